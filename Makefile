@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: long releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
+.PHONY: mutants long releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
 .PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
@@ -88,6 +88,7 @@ SLOW := \
 	./internal/testkit \
 	./internal/testkit/leastprivilege \
 	./internal/testkit/state \
+	./test/mutants \
 	./migrations \
 	./deploy
 # The race detector watches the packages whose goroutines share memory.
@@ -107,19 +108,26 @@ CONCURRENT := \
 	./internal/process/health
 # `make test-long` also watches these, which run a bridge or a publisher in their own process.
 IN_PROCESS := ./publish/ordered ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept
-# It compiles the bridge a second time.
-MUTANTS := TestTheSimulationNeedsEveryRule
+# The table of planted bugs names the test that catches each, as package:test. `make test` also runs those that are in a slow package.
+CATCHING = $(subst :, ,$(filter $(SLOW:=:%),$(sort $(shell sed -n 's|^= |./|p' test/mutants/testdata/*.txt))))
 
 test test-all: FORM := -short
 
 # Each package is in one group: race if it is CONCURRENT, else slow if it is SLOW, else quick. EXCEPT names groups to leave out.
 unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
-QUICK = $(filter-out $(SLOW) $(CONCURRENT),$(PACKAGES))
+QUICK = $(LONGEST) $(filter-out $(LONGEST) $(SLOW) $(CONCURRENT),$(PACKAGES))
+LONGEST := ./test/proof ./docs ./publish/ordered
 PLAIN = $(strip $(call unless,slow,$(filter-out $(CONCURRENT),$(SLOW))) $(call unless,quick,$(QUICK)))
 
-test: programs ## run the quick tests, and publish from end to end with a slot and with polling (FLAGS='-run Name -v')
-	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(call unless,race,$(filter-out $(SLOW),$(CONCURRENT))) $(QUICK)
-	$(call unless,slow,$(GOTEST) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance)
+test: programs ## run the quick tests, which catch the bugs of make mutants (FLAGS='-run Name -v')
+	@status=0; \
+	$(call unless,slow,$(GOTEST) -p 1 -run "^($$(echo $(filter Test%,$(CATCHING)) | tr ' ' '|'))$$" $(FLAGS) $(sort $(filter ./%,$(CATCHING))),true) & slow=$$!; \
+	$(GOTEST) $(FLAGS) $(call unless,race,$(filter-out $(SLOW),$(CONCURRENT))) $(QUICK) || status=1; \
+	wait $$slow || status=1; \
+	exit $$status
+
+mutants: setup ## plant bugs in the code that decides about rows, and check that make test catches each (ONLY='maintain deletes')
+	TMPDIR=$$(scripts/tmpdir.sh) go test -count=1 -vet=off -parallel 8 -timeout 60m -v -tags mutants $(if $(ONLY),-run '/$(ONLY)') $(FLAGS) ./test/mutants
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
 test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt
@@ -128,8 +136,7 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	@status=0; \
 	$(if $(PLAIN),$(GOTEST) $(FLAGS) $(PLAIN),true) & plain=$$!; \
 	if $(call unless,race,true,false); then \
-		$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
-		$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
+		$(GOTEST) -race -p 2 $(FLAGS) $(CONCURRENT) || status=1; \
 		$(MAKE) --no-print-directory -o programs test-nocgo FORM=-short || status=1; \
 		go -C test/goapi test -count=1 $(FLAGS) . || status=1; \
 	fi; \
