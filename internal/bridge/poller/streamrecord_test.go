@@ -71,11 +71,11 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	}
 
 	// A killed poller saves nothing more, so each check has to.
-	w = &watched{conn: conn, key: "record"}
+	w = &watched{conn: conn, key: streamKey("app", "OTHER")}
 	mark := store("third")
 	w.acknowledged(mark)
 	check(w.check(ctx, stream, false))
-	next := &watched{conn: conn, key: "record"}
+	next := &watched{conn: conn, key: streamKey("app", "OTHER")}
 	if check(next.read(ctx)); next.stored.Mark != mark {
 		t.Errorf("the stream record has %+v, want %+v", next.stored.Mark, mark)
 	}
