@@ -168,6 +168,8 @@ type damagedSource struct {
 	*env.System
 	t      *testing.T
 	bridge *testkit.Process
+	// window holds the flags with which a repair selects the unsent rows.
+	window []string
 }
 
 func newDamagedSource(t *testing.T, mode env.Mode) *damagedSource {
@@ -234,7 +236,7 @@ func (s *damagedSource) meet(d damage, value string) {
 	if out := s.maintain(); strings.Contains(out, names) {
 		t.Errorf("the record is still damaged:\n%s", out)
 	}
-	run(t, s.System, 0, "verify", "--repair")
+	run(t, s.System, 0, append([]string{"verify", "--repair"}, s.window...)...)
 	if report := s.Compare(t); report.Missing != d.parked || report.Duplicate+report.Extra > 0 || len(env.Parked(t, s.Admin, env.Source)) != d.parked {
 		t.Errorf("with %d parked rows: %v", d.parked, report)
 	}
@@ -350,7 +352,8 @@ func (s *damagedSource) insertDraft() {
 func (s *damagedSource) widenFilter() string {
 	s.insertDraft()
 	s.stop()
-	s.Config = strings.Replace(s.Config, onlyMade, "", 1)
+	s.Config = strings.Replace(s.Config, onlyMade, "", 1) + "slot: {snapshot: skip}\n" // with this, a missing boundary would be derived without the row
+	s.window = []string{"--all"}
 	s.bridge = s.Start(s.t)
 	s.AwaitConfirmed(s.t, time.Minute)
 	return parking.BoundaryKey(env.Source, outboxTable)

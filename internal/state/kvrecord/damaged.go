@@ -46,10 +46,10 @@ func StopsOneOutbox(err error) bool {
 
 // UnlessDamaged returns nil for a *DamagedError, and any other error as it is. It is for a caller that does not depend on the record.
 func UnlessDamaged(err error) error {
-	if Damage(err) != nil {
-		return nil
+	if Damage(err) == nil {
+		return err
 	}
-	return err
+	return nil
 }
 
 // DeleteCommand returns the command that deletes a key.

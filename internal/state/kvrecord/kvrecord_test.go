@@ -169,12 +169,16 @@ func TestWriteKeepsUnknownFields(t *testing.T) {
 		{"nested", `{"name":"a","of":{"id":"x","newer":1}}`, value{Name: "a", Of: part{"y"}}, `{"name":"a","of":{"id":"y","newer":1}}`},
 		{"in a cleared field", `{"name":"a","of":{"id":"x","newer":1}}`, value{Name: "a"}, `{"name":"a"}`},
 		{
-			"in a map", `{"name":"a","parts":{"k":{"id":"x","newer":1},"K":{"id":"x","newer":2},"gone":{"id":"x","newer":3}}}`,
-			value{Name: "a", Parts: map[string]part{"k": {"y"}}}, `{"name":"a","parts":{"k":{"id":"y","newer":1}}}`,
+			"in a map",
+			`{"name":"a","parts":{"k":{"id":"x","newer":1},"K":{"id":"x","newer":2},"gone":{"id":"x","newer":3}}}`,
+			value{Name: "a", Parts: map[string]part{"k": {"y"}}},
+			`{"name":"a","parts":{"k":{"id":"y","newer":1}}}`,
 		},
 		{
-			"beside bytes that are not UTF-8", `{"name":"a","newer":"\u0000xfe","parts":{"\u0000xfd":{"id":"x","newer":1}}}`,
-			value{Name: "\xff", Parts: map[string]part{"\xfd": {"y"}}}, `{"name":"\u0000xff","newer":"\u0000xfe","parts":{"\u0000xfd":{"id":"y","newer":1}}}`,
+			"beside bytes that are not UTF-8",
+			`{"name":"a","newer":"\u0000xfe","parts":{"\u0000xfd":{"id":"x","newer":1}}}`,
+			value{Name: "\xff", Parts: map[string]part{"\xfd": {"y"}}},
+			`{"name":"\u0000xff","newer":"\u0000xfe","parts":{"\u0000xfd":{"id":"y","newer":1}}}`,
 		},
 	} {
 		b.put(c.stored)

@@ -37,17 +37,20 @@ func TestNewGapNeverReplacesOrNarrowsTheOpenOne(t *testing.T) {
 		{"an earlier one", missing.Gap{Since: hour(2), Floor: 20}, missing.Gap{Since: hour(1), Floor: 10}, missing.Gap{Since: hour(1), Floor: 10}},
 		{"after an estimated one", missing.Gap{Since: hour(1)}, missing.Gap{Since: hour(2), Floor: 20}, missing.Gap{Since: hour(1)}},
 		{
-			"a later end", missing.Gap{Since: hour(1), Ceiling: 15, Until: hour(2)},
+			"a later end",
+			missing.Gap{Since: hour(1), Ceiling: 15, Until: hour(2)},
 			missing.Gap{Since: hour(3), Ceiling: 25, Until: hour(4)},
 			missing.Gap{Since: hour(1), Ceiling: 25, Until: hour(4)},
 		},
 		{
-			"a loss after a lost slot", missing.Gap{Since: hour(1), Floor: 10},
+			"a loss after a lost slot",
+			missing.Gap{Since: hour(1), Floor: 10},
 			missing.Gap{Losses: losses{"A": {Since: hour(2)}}},
 			missing.Gap{Since: hour(1), Floor: 10, Losses: losses{"A": {Since: hour(2)}}},
 		},
 		{
-			"losses of several streams", missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}}},
+			"losses of several streams",
+			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}}},
 			missing.Gap{Losses: losses{"A": {Since: hour(2)}, "C": {Since: hour(2)}}},
 			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}, "C": {Since: hour(2)}}},
 		},
