@@ -69,6 +69,7 @@ func mountedFile(t *testing.T, manifests map[string]string, path string) string 
 }
 
 func TestPodsGetAConfigurationOfAnyAllowedSize(t *testing.T) {
+	long(t)
 	for _, size := range []int{annotationLimit, annotationLimit + 1, validation.TotalAnnotationSizeLimitB, configMapLimit} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			manifests := render(t, valuesOfSize(t, 700, size))
@@ -88,6 +89,7 @@ func TestPodsGetAConfigurationOfAnyAllowedSize(t *testing.T) {
 }
 
 func TestProgramLoadsTheLargestConfiguration(t *testing.T) {
+	long(t)
 	text := mountedFile(t, render(t, valuesOfSize(t, 700, configMapLimit)), "bridge.yaml")
 	file := filepath.Join(t.TempDir(), "tidegate.yaml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -127,5 +129,13 @@ func TestChartRefusesAConfigurationThatNoConfigMapHolds(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("the error is %v, want %q in it", err, want)
 		}
+	}
+}
+
+// long is testkit.Long, which this module does not import.
+func long(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("part of make long")
 	}
 }

@@ -222,6 +222,9 @@ func TestPrintedCommandsRun(t *testing.T) {
 	for seed := range *seeds {
 		mode, encoding, conforming := []string{"table", "wal", "poll"}[seed%3], []string{"UTF8", "LATIN1", "LATIN1", "UTF8", "SQL_ASCII"}[seed%5], seed%2 == 0
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			if seed >= 3 { // each mode has had its turn
+				testkit.Long(t)
+			}
 			t.Logf("%s in %s, standard_conforming_strings %v", mode, encoding, conforming)
 			w := &world{T: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), url: pg.EncodedDatabase(t, encoding), dir: t.TempDir(), nats: testkit.NATS(t)}
 			w.env, w.sql, w.role = []string{"PATH=" + os.Getenv("PATH")}, testkit.Connect(t, w.url), w.name(fmt.Sprint("r", seed))

@@ -90,10 +90,14 @@ func both(a, b func(*scenario) bool) func(*scenario) bool {
 
 func scenarios(t *testing.T) (all []*scenario) {
 	if os.Getenv("ROUTINE") == "" {
-		return []*scenario{
+		all = []*scenario{
 			{seed: 1, mode: env.Slot, layout: sharedLayout, expiry: expireByCount, changes: changesNamed(t, "rewrite,subject")},
 			{seed: 1, mode: env.Mark, layout: ownLayout, expiry: neverExpire, changes: changesNamed(t, "rename-database,other-mark")},
 		}
+		if testing.Short() {
+			return all[:1]
+		}
+		return all
 	}
 	for n := range setting(t, "SEEDS") {
 		seed := setting(t, "SEED") + n
