@@ -283,8 +283,8 @@ lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format,
 	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.ts src/*.tsx
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(foreach module,$(MODULES),$(call lint_module,$(module)))
-	@# These files are hidden by the build tags of the lines above.
-	CGO_ENABLED=0 $(RUN_LINT) --tests=false ./area ./geometry ./outbox
+	@# These files are hidden by the build tags of the lines above. Code that only cgo needs is not unused.
+	CGO_ENABLED=0 $(RUN_LINT) --tests=false --disable unused ./area ./geometry ./outbox
 	GOARCH=arm64 $(RUN_LINT) --tests=false ./internal/process/prefetch
 	$(RUN_LINT) --build-tags released ./bench/consumer
 	$(RUN_LINT) ./internal/testkit/race.go
