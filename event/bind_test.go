@@ -2,6 +2,7 @@ package event_test
 
 import (
 	"errors"
+	"reflect"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -74,12 +75,10 @@ func TestMissingColumnNamesItsKey(t *testing.T) {
 		"a wrong type":         {change: map[string]uint32{"id": bytea}},
 	} {
 		_, err := (&event.Table{Name: "public.t", Kind: event.KindEvent, Fields: c.fields}).BindColumns(columns(event.KindEvent, c.change))
-		var missing interface{ MissingPart() string }
-		got := ""
-		if errors.As(err, &missing) {
-			got = missing.MissingPart()
+		if reflect.TypeOf(err) != reflect.TypeFor[*event.SchemaError]() { // programs may assert it
+			t.Fatalf("%s: the error is a %T", name, err)
 		}
-		if got != c.want || !errors.As(err, new(*event.SchemaError)) {
+		if got := reflect.ValueOf(err).Elem().FieldByName("missingPart").String(); got != c.want {
 			t.Errorf("%s: %v names %q, want %q", name, err, got, c.want)
 		}
 	}

@@ -9,6 +9,9 @@ type SchemaError struct {
 	// Column is "" if the error concerns no single column.
 	Column string
 	Reason string
+
+	// missingPart is the key below columns whose column the table lacks, such as "payload", or "". tidegate doctor reads it by this name.
+	missingPart string
 }
 
 func (e *SchemaError) Error() string {
@@ -17,17 +20,6 @@ func (e *SchemaError) Error() string {
 	}
 	return "bind table " + e.Table + ": column " + e.Column + ": " + e.Reason
 }
-
-// missingColumnError is a *SchemaError that another name in the configuration can fix.
-type missingColumnError struct {
-	*SchemaError
-	part string
-}
-
-func (e *missingColumnError) Unwrap() error { return e.SchemaError }
-
-// MissingPart returns the key below columns that names the column, such as "payload".
-func (e *missingColumnError) MissingPart() string { return e.part }
 
 // PoisonError reports that a row can never be published as it is. It does not affect the other rows.
 type PoisonError struct {

@@ -189,7 +189,7 @@ func (b *Binding) addInput(name, key string) (int, error) {
 	if at < 0 {
 		err := &SchemaError{Table: b.table.Name, Column: name, Reason: "missing: add it, or set another name in " + key}
 		if part, isPart := strings.CutPrefix(key, "columns."); isPart {
-			return 0, &missingColumnError{err, part}
+			err.missingPart = part
 		}
 		return 0, err
 	}

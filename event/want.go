@@ -104,5 +104,5 @@ func (w want) find(t *Table, cols []Column) (int, error) {
 }
 
 func (w want) missing(t *Table, reason string) error {
-	return &missingColumnError{&SchemaError{Table: t.Name, Column: w.column, Reason: reason}, w.key}
+	return &SchemaError{Table: t.Name, Column: w.column, Reason: reason, missingPart: w.key}
 }

@@ -72,6 +72,8 @@ type LostError struct {
 	// After and Until are zero if they are not known.
 	After, Until time.Time
 	Reason       string
+
+	marks
 }
 
 func (e *LostError) Error() string {
@@ -202,6 +204,8 @@ func (e *ConnectError) Hint() string { return e.Fix }
 type StreamError struct {
 	Stream, Reason, Fix string
 	Err                 error
+
+	marks
 }
 
 func (e *StreamError) Error() string {

@@ -34,6 +34,8 @@ type RefusedError struct {
 	Fix string
 	// Err is the server's error, if there is one.
 	Err error
+
+	marks
 }
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("check %s: %s", e.Check, e.Seen) }
@@ -96,6 +98,8 @@ type DriftError struct {
 	Err    error
 	// Overwrites is set if Fix replaces settings of the publication on which another reader may rely.
 	Overwrites bool
+
+	marks
 }
 
 func (e *DriftError) Error() string { return fmt.Sprintf("check %s: %s", e.Object, e.Seen) }

@@ -43,7 +43,7 @@ func TestStepsFollowTheKindOfARefusal(t *testing.T) {
 
 func TestMissingColumnIsTracedToItsKey(t *testing.T) {
 	_, err := (&event.Table{Name: "public.t", Kind: event.KindEvent}).BindColumns(nil)
-	if got := missingPart(err); got != "id" {
-		t.Errorf("%v: got %q, want id", err, got)
+	if schema, is := errors.AsType[*event.SchemaError](err); !is || missingPart(schema) != "id" {
+		t.Errorf("%v is not traced to id", err)
 	}
 }

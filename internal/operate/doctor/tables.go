@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -81,7 +82,7 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	var schema *event.SchemaError
 	switch {
 	case errors.As(err, &schema):
-		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(err), schema.Column, t))
+		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(schema), schema.Column, t))
 	case err != nil:
 		return unseen("the columns", err)
 	}
@@ -113,13 +114,10 @@ func (t *tableFacts) dateRows(i int) []Step {
 	}
 }
 
-// missingPart returns the key below columns for which the table has no column, or "" if the error has another cause.
-func missingPart(err error) string {
-	var missing interface{ MissingPart() string }
-	if errors.As(err, &missing) {
-		return missing.MissingPart()
-	}
-	return ""
+// missingPart returns the key below columns for which the table has no column, or "" if the error has another cause. The field is not
+// exported, because a public name would stay for good.
+func missingPart(err *event.SchemaError) string {
+	return reflect.ValueOf(err).Elem().FieldByName("missingPart").String()
 }
 
 // mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.

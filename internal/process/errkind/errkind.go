@@ -1,8 +1,8 @@
 // Package errkind marks errors with what a caller decides by, so that none has to read their text. It serves the public packages, whose
-// error types get no new fields. A marked error has the same text, and errors.As finds the same types in it.
+// error types get no exported fields for that. A marked error has the same text.
 package errkind
 
-import "errors"
+import "cmp"
 
 // Kind is something that is known about an error.
 type Kind int
@@ -23,38 +23,69 @@ const (
 	NoPostGIS
 )
 
-// Mark returns err with a kind, in addition to those that it has.
-func (k Kind) Mark(err error) error { return &marked{error: err, kind: k} }
-
-// Is reports whether err, or an error that it wraps, has the kind.
-func (k Kind) Is(err error) bool { return errors.Is(err, &marked{kind: k}) }
-
-type marked struct {
-	error
-	kind Kind
-}
-
-func (e *marked) Unwrap() error { return e.error }
-
-func (e *marked) Is(target error) bool {
-	other, is := target.(*marked)
-	return is && other.error == nil && other.kind == e.kind
-}
-
-// OnTable returns err with the name of the table that it concerns.
-func OnTable(table string, err error) error { return &onTable{err, table} }
-
-// Table returns the name that OnTable has added to err, or "".
-func Table(err error) string {
-	if e, is := errors.AsType[*onTable](err); is {
-		return e.table
-	}
-	return ""
-}
-
-type onTable struct {
-	error
+// Marks is embedded in public error types, under an unexported name. Such an error is marked in place, because a caller may assert its
+// type. Other errors are wrapped.
+type Marks struct {
+	kinds uint64
 	table string
 }
 
-func (e *onTable) Unwrap() error { return e.error }
+func (m *Marks) own() *Marks { return m }
+
+type markable interface {
+	error
+	own() *Marks
+}
+
+type wrapped struct {
+	error
+	Marks
+}
+
+func (e *wrapped) Unwrap() error { return e.error }
+
+func asMarkable(err error) markable {
+	if m, is := err.(markable); is { //nolint:errorlint // an error that it wraps must not change
+		return m
+	}
+	return &wrapped{error: err}
+}
+
+// marksOf returns the marks of err, and of the errors that it wraps.
+func marksOf(err error) (all Marks) {
+	if m, is := err.(markable); is { //nolint:errorlint // this walks the tree
+		all = *m.own()
+	}
+	var causes []error
+	switch e := err.(type) { //nolint:errorlint // this walks the tree
+	case interface{ Unwrap() error }:
+		causes = []error{e.Unwrap()}
+	case interface{ Unwrap() []error }:
+		causes = e.Unwrap()
+	}
+	for _, cause := range causes {
+		more := marksOf(cause)
+		all = Marks{all.kinds | more.kinds, cmp.Or(all.table, more.table)}
+	}
+	return all
+}
+
+// Mark returns err with a kind, in addition to those that it has.
+func (k Kind) Mark(err error) error {
+	m := asMarkable(err)
+	m.own().kinds |= 1 << k
+	return m
+}
+
+// Is reports whether err, or an error that it wraps, has the kind.
+func (k Kind) Is(err error) bool { return marksOf(err).kinds&(1<<k) != 0 }
+
+// OnTable returns err with the name of the table that it concerns.
+func OnTable(table string, err error) error {
+	m := asMarkable(err)
+	m.own().table = table
+	return m
+}
+
+// Table returns the name that OnTable has added to err, or "".
+func Table(err error) string { return marksOf(err).table }
