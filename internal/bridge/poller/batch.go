@@ -315,12 +315,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	}
 	b.lastRows = len(b.rows)
 	memoryFull := p.budget.Full()
-	cutShort := memoryFull || b.more || len(b.rows) == b.limit
-	for _, read := range b.read {
-		usedItsShare := !b.sql.Whole && len(read.orderValues) == b.limit/len(parts)
-		read.full = cutShort || usedItsShare
-		b.more = b.more || read.full
-	}
+	b.noteUnread(len(parts), memoryFull)
 	b.limit = min(2*b.limit, p.res.Config.Poll.Batch)
 	if memoryFull && len(b.rows) > 0 {
 		// The rows are large. The next batch reads no more of them than the memory has held.
@@ -328,6 +323,16 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	}
 	p.budget.AddInLoop(b.items)
 	return nil
+}
+
+// noteUnread notes which of the locked partitions may have rows that were not read.
+func (b *batch) noteUnread(partitions int, memoryFull bool) {
+	cutShort := memoryFull || b.more || len(b.rows) == b.limit
+	for _, read := range b.read {
+		usedItsShare := !b.sql.Whole && len(read.orderValues) == b.limit/partitions
+		read.full = cutShort || usedItsShare
+		b.more = b.more || read.full
+	}
 }
 
 // publish publishes the rows of a batch, and parks those that cannot be published.
@@ -373,13 +378,7 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 	if err == nil {
 		return nil
 	}
-	waiting := map[int64]bool{}
-	for _, r := range b.rows {
-		if isReleased(r) || waiting[r.aggregate] {
-			waiting[r.aggregate] = true
-			r.finished = false
-		}
-	}
+	b.holdBack(isReleased)
 	if errors.Is(err, errStreamFull) {
 		return errorpolicy.FromNATS(fmt.Errorf("the bucket %s is full: %w", publish.ParkedBucket, errUnknownOutcome))
 	}
@@ -438,6 +437,17 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 		}
 	}
 	return nil
+}
+
+// holdBack leaves the rows that meet a condition unfinished, with the later rows of their aggregates.
+func (b *batch) holdBack(isHeld func(*row) bool) {
+	waiting := map[int64]bool{}
+	for _, r := range b.rows {
+		if isHeld(r) || waiting[r.aggregate] {
+			waiting[r.aggregate] = true
+			r.finished = false
+		}
+	}
 }
 
 // free releases the memory of rows. The publisher must be idle.

@@ -219,6 +219,17 @@ func (p *Poller) putRecord(ctx context.Context, t *table, key string, n batchRec
 	return batchKey(key, t.Outbox).Write(ctx, p.res.Conn, n, over)
 }
 
+// withMessages returns the rows of a partition of which the stream has a message.
+func (b *batch) withMessages(part int32) *unpublished {
+	stored := &unpublished{full: true}
+	for _, r := range b.rows {
+		if r.part == part && (r.finished || r.hasLeft()) {
+			stored.add(r)
+		}
+	}
+	return stored
+}
+
 // narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
 // or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream.
 func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
@@ -226,12 +237,7 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 		return nil
 	}
 	for part, read := range b.read {
-		stored := &unpublished{full: true}
-		for _, r := range b.rows {
-			if r.part == part && (r.finished || r.hasLeft()) {
-				stored.add(r)
-			}
-		}
+		stored := b.withMessages(part)
 		if len(stored.ids) == len(read.ids) {
 			continue
 		}
