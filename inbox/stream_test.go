@@ -287,7 +287,7 @@ func TestVersionsCanRestart(t *testing.T) {
 	}
 	e.publish(t, message("a", 8), message("a", 9), again(2, ""))
 	e.waitApplied(t, "a", 8, 9, 2)
-	e.publish(t, again(1, "repair"), again(3, "repair"), again(1, "parked"))
+	e.publish(t, again(1, "repair"), again(1, "replay"), again(3, "repair"), again(1, "parked"))
 	e.waitApplied(t, "a", 8, 9, 2, 3, 1)
 }
 

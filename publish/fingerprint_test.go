@@ -34,3 +34,23 @@ func TestWhenTheStateOfAStreamIsEnough(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichLimitsRemoveMessages(t *testing.T) {
+	for _, c := range []struct {
+		config jetstream.StreamConfig
+		want   bool
+	}{
+		{jetstream.StreamConfig{}, false},
+		{jetstream.StreamConfig{MaxMsgs: 1}, true},
+		{jetstream.StreamConfig{MaxBytes: 1}, true},
+		{jetstream.StreamConfig{MaxMsgs: 1, Discard: jetstream.DiscardNew}, false},
+		{jetstream.StreamConfig{MaxBytes: 1, Discard: jetstream.DiscardNew}, false},
+		{jetstream.StreamConfig{MaxMsgsPerSubject: 1, Discard: jetstream.DiscardNew}, true},
+		{jetstream.StreamConfig{AllowRollup: true}, true},
+	} {
+		var f Fingerprint
+		if f.seen(&streamInfo{config: c.config}); f.Limited != c.want {
+			t.Errorf("%+v: got %v", c.config, f.Limited)
+		}
+	}
+}

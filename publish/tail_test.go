@@ -396,3 +396,11 @@ func TestTailKnowsWhatWasRemovedAroundAMarker(t *testing.T) {
 		}
 	}
 }
+
+func TestWhenAStreamMayHaveRemovedMessagesAfterAMark(t *testing.T) {
+	for state, want := range map[State]bool{{First: 6}: false, {First: 7}: true, {First: 1, Deleted: 1}: true} {
+		if got := NewTail(&Stream{}, "src", 5, state).removed; got != want {
+			t.Errorf("after sequence 5 in %+v: got %v", state, got)
+		}
+	}
+}

@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func TestASettlementDropsOnlyWhatWasExamined(t *testing.T) {
@@ -34,5 +37,18 @@ func TestASettlementDropsOnlyWhatWasExamined(t *testing.T) {
 	s.Examined.Missing.SeenAt = time.Now()
 	if rows := s.NoLongerMissing(); !rows.IsZero() {
 		t.Errorf("the examination began before these rows were seen: %+v", rows)
+	}
+}
+
+func TestJoinedRowsStayWhileATransactionMayCommitMoreOfThem(t *testing.T) {
+	url, table := openWithRows(t, "")
+	if _, err := testkit.Connect(t, url).Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()"); err != nil {
+		t.Fatal(err)
+	}
+	next := testkit.Value[uint64](t, url, "SELECT pg_current_xact_id()::text::bigint")
+	s := outboxsql.Settlement{Examined: outboxsql.Boundary{Joined: outboxsql.RowSet{XID: next}}, Unsent: true}
+	err := outboxsql.Reading(t.Context(), testkit.Connect(t, url), func(tx pgx.Tx) error { return s.Prepare(t.Context(), tx, table, 10) })
+	if err != nil || s.Apply(s.Examined).Joined.IsZero() {
+		t.Errorf("the rows are settled; error %v", err)
 	}
 }

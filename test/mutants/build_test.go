@@ -47,8 +47,9 @@ func newBuild(t *testing.T) *build {
 	must(t, os.MkdirAll(b.dir, 0o750))
 	copies := map[string]string{}
 	for file, text := range plantAll(t, readTable(t)) {
-		copies[filepath.Join(repository, file)] = b.pathOf(file)
-		must(t, os.WriteFile(b.pathOf(file), []byte(text), 0o600))
+		copied := b.pathOf(file) + ".txt" // so that ./... finds no package here
+		copies[filepath.Join(repository, file)] = copied
+		must(t, os.WriteFile(copied, []byte(text), 0o600))
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": copies})
 	must(t, err)
@@ -84,7 +85,7 @@ func (b *build) compile(t *testing.T, pkg string) {
 
 // run runs a test of a compiled package as `make test` does, with one bug or, for "", with none.
 func (b *build) run(c test, bugName string, flags ...string) (passed bool, output string) {
-	flags = append([]string{"-test.short", "-test.failfast", "-test.timeout=10m", "-test.parallel=3", "-test.run=^" + c.name + "$"}, flags...)
+	flags = append([]string{"-test.short", "-test.failfast", "-test.timeout=5m", "-test.parallel=3", "-test.run=^" + c.name + "$"}, flags...)
 	cmd := exec.Command(b.pathOf(c.pkg+".test"), flags...)
 	cmd.Dir = filepath.Join(root, c.pkg)
 	cmd.Env = append(os.Environ(), "TEST_PROGRAMS="+b.dir, bugEnv+"="+bugName)

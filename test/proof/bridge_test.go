@@ -3,12 +3,16 @@ package proof_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -34,11 +38,17 @@ func (s *scene) forgetIDs() {
 
 func TestAPollerSkipsARowOnlyIfItsOwnMessageIsStored(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, polling, plainTable+insertSQL("stored changed", sameTime)+"CREATE TABLE other (LIKE outbox INCLUDING ALL)")
+	s := newScene(t, polling, plainTable+insertSQL("stored changed redelivered", sameTime)+"CREATE TABLE other (LIKE outbox INCLUDING ALL)")
 	s.outboxes = fmt.Sprintf(outboxOf, "other") + ", " + s.outboxes
 	s.runBridge()
 	s.exec("INSERT INTO other (id, created_at) VALUES ('twin', " + sameTime + ");" + insertSQL("last", sameTime))
 	s.runBridge()
+	s.readStream()
+	own, err := s.stream().GetMsg(t.Context(), 3)
+	s.must(err)
+	own.Header.Set(event.HeaderMsgID, own.Header.Get(event.HeaderMsgID)+";replay=monday")
+	_, err = s.js.PublishMsg(t.Context(), &nats.Msg{Subject: own.Subject, Header: own.Header, Data: own.Data})
+	s.must(errors.Join(err, s.stream().DeleteMsg(t.Context(), 3)))
 	s.forgetIDs()
 	s.readStream()
 	s.stored = nil
@@ -48,7 +58,7 @@ func TestAPollerSkipsARowOnlyIfItsOwnMessageIsStored(t *testing.T) {
 	s.exec("UPDATE outbox SET payload = 'another event' WHERE id = 'changed';" + insertSQL("twin", sameTime))
 	s.exec("INSERT INTO outbox (id, aggregate_type) VALUES ('foreign', 'cart')")
 	s.runBridge()
-	s.wantStored("changed twin")
+	s.wantStored("changed redelivered twin")
 }
 
 func TestARowWithTheIDOfAnotherEventIsPublished(t *testing.T) {
@@ -78,25 +88,31 @@ func (c tappedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// beforeStreamInfo returns a context whose connections to NATS call a function whenever they are about to ask for the stream's state.
+func beforeStreamInfo(ctx context.Context, call func()) context.Context {
+	writing := func(data []byte) {
+		if bytes.Contains(data, []byte("$JS.API.STREAM.INFO.OUTBOX")) {
+			call()
+		}
+	}
+	return natsdial.With(ctx, func(network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return tappedConn{conn, writing}, err
+	})
+}
+
 // The stream is purged after it has stored the row, just before the poller next asks for its state.
 func TestARowThatTheStreamHasJustLostIsNotMarked(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, polling, plainTable+insertSQL("lost", young))
 	stream := s.stream()
-	var lose sync.Once
-	writing := func(data []byte) {
-		if !bytes.Contains(data, []byte("$JS.API.STREAM.INFO.OUTBOX")) {
-			return
-		}
-		if info, err := stream.Info(t.Context()); err == nil && info.State.Msgs > 0 {
-			lose.Do(func() { _ = stream.Purge(t.Context()) })
-		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(timeout))
+	lose := sync.OnceFunc(func() { _ = stream.Purge(t.Context()) })
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(timeout/3))
 	defer cancel()
-	ctx = natsdial.With(ctx, func(network, address string) (net.Conn, error) {
-		conn, err := net.Dial(network, address)
-		return tappedConn{conn, writing}, err
+	ctx = beforeStreamInfo(ctx, func() {
+		if info, err := stream.Info(t.Context()); err == nil && info.State.Msgs > 0 {
+			lose()
+		}
 	})
 	bridge, err := relay.New(s.config(), s.log())
 	s.must(err)
@@ -160,4 +176,23 @@ func TestARunningPollerDoesNotRepeatTheRestOfAPartlyMarkedBatch(t *testing.T) {
 	testkit.Eventually(t, timeout, s.allMarked, "the row is marked again")
 	s.must(bridge.End(t))
 	s.wantStored("first second")
+}
+
+// Nothing in the catalog shows it afterwards.
+func TestAPartitionThatWasSeenUnloggedIsRemembered(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, partitionedTable+`CREATE TABLE rest PARTITION OF outbox DEFAULT;
+		CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root)`)
+	running, next := drift.New(s.source()), drift.New(s.source())
+	defer running.Disconnect()
+	defer next.Disconnect()
+	s.must(running.Check(t.Context()))
+	s.exec("ALTER TABLE rest SET UNLOGGED")
+	if err := running.Check(t.Context()); err == nil {
+		t.Fatal("the check passes")
+	}
+	s.exec("ALTER TABLE rest SET LOGGED")
+	if found, _, err := next.CheckSince(t.Context(), &publish.Checkpoint{Catalog: running.Verified().JSON}); found == nil || err != nil {
+		t.Errorf("the next start finds no drift: %v", err)
+	}
 }

@@ -3,13 +3,18 @@ package proof_test
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -170,6 +175,9 @@ func TestMaintainKeepsTheOldRowsOfAnAddedOutbox(t *testing.T) {
 	s.insert("after", old)
 	s.runBridge()
 	s.wantStored("after")
+	if takeover, err := s.records().Takeover(t.Context(), s.source().Outboxes[1]); err != nil || !takeover.Recorded {
+		t.Errorf("nothing records which rows another relay has published: %v", err)
+	}
 	s.countUnsent()
 	s.wantMaintained("before")
 	s.expire()
@@ -201,4 +209,72 @@ func TestMaintainDeletesOnlyOldRowsThatPollingHasMarked(t *testing.T) {
 		('deleted', 'SENT', 'order', '2001-01-01'), ('pending2', 'NEW', 'order', '2001-01-01'), ('failed2', 'FAILED', 'order', '2001-01-01'),
 		('foreign2', 'SENT', 'cart', '2001-01-01'), (NULL, 'SENT', 'order', '2001-01-01'), ('young2', 'SENT', 'order', '2300-01-01')`)
 	s.wantMaintained("pending failed foreign young pending2 failed2 foreign2 null young2")
+}
+
+// Verification is off, so only the proof of the slot and the bucket keep these rows.
+func TestMaintainKeepsUnsentRowsWithoutVerification(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("sent", old))
+	s.runBridge()
+	s.insert("waiting", old)
+	s.putParked(parking.Row{ID: "waiting", State: parking.Waiting})
+	open := testkit.Connect(t, s.url)
+	_, err := open.Exec(t.Context(), "BEGIN;"+insertSQL("late", old))
+	s.must(err)
+	s.exec("SELECT pg_current_xact_id()") // a later transaction has ended
+
+	m := s.maintainer()
+	m.Source.Config.Slot.VerifyInterval = 0
+	m.Progress = func(string, int64) {
+		s.passOver()
+		_, err := open.Exec(t.Context(), "COMMIT")
+		s.must(err)
+	}
+	_, err = m.Run(t.Context())
+	s.must(err)
+	s.wantRows("waiting late")
+}
+
+func TestMaintainKeepsARowThatIsRequeuedWhileItSearchesTheStream(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, partitionedTable+`CREATE TABLE rest PARTITION OF outbox DEFAULT;
+		CREATE TABLE of_2020 PARTITION OF outbox FOR VALUES FROM ('2020-01-01Z') TO ('2021-01-01Z');`+
+		insertSQL("meanwhile", "'2020-06-01'")+insertSQL("before", old)+"UPDATE outbox SET status = 'SENT'")
+	s.runBridge()
+	s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'before'")
+	m := s.maintainer()
+	m.Source.Config.Slot.VerifyInterval = 0 // so that nothing else reads the stream
+	requeue := sync.OnceFunc(func() { s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'meanwhile'") })
+	_, err := m.Run(beforeStreamInfo(t.Context(), requeue))
+	s.must(err)
+	s.wantRows("before meanwhile")
+}
+
+func TestMaintainDeletesARowThatWasDismissedSinceTheLastVerification(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.insert("dismissed", old)
+	s.must(s.records().RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
+	s.wantMaintained("")
+}
+
+// Releases before 0.4.0 have stored no boundary.
+func TestADerivedBoundaryProvesNoMoreThanTheOldRecords(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("failed", old)+"UPDATE outbox SET status = 'FAILED'")
+	s.runBridge()
+	s.exec("UPDATE outbox SET status = 'NEW';" + insertSQL("later", old))
+	recorder := unsent.Recorder{Source: s.source(), NATS: s.conn, SQL: testkit.Connect(t, s.url), Checkpoint: &publish.Checkpoint{}}
+	outbox := recorder.Source.Outboxes[0]
+	table, err := outbox.Fitting(t.Context(), recorder.SQL)
+	s.must(err)
+	b, err := recorder.Derive(t.Context(), outbox, table, outboxsql.Boundary{})
+	s.must(err)
+	if !slices.Contains(b.Unknown.IDs, "later") {
+		t.Errorf("the filter may have changed, and only the rows %+v are unproven", b.Unknown)
+	}
+	if !slices.Contains(b.Withheld.IDs, "failed") {
+		t.Errorf("a row had failed at the takeover, and only the rows %+v were withheld", b.Withheld)
+	}
 }

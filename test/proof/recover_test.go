@@ -1,7 +1,9 @@
 package proof_test
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -114,10 +117,12 @@ func TestAGapStaysOpenWhileRowsAreInDoubt(t *testing.T) {
 	v, err := verify.New(s.config(), s.log())
 	s.must(err)
 	defer v.Close()
-	repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: verify.Options{Timeout: testkit.Patience(timeout)}})
-	s.must(err)
-	s.must(repaired.Close())
-	s.awaitFreeSlot()
+	for _, window := range []missing.Window{{}, {All: true, Aggregate: "order/other"}} {
+		repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: verify.Options{Window: window, Timeout: testkit.Patience(timeout)}})
+		s.must(err)
+		s.must(repaired.Close())
+		s.awaitFreeSlot()
+	}
 	s.wantStored("")
 	s.wantPlan(incident.GapOpen, 0, 1)
 }
@@ -213,4 +218,31 @@ func TestRowsStayIfARestoreHasUsedTransactionIDsAgain(t *testing.T) {
 	s.recover(flags{})
 	s.editCheckpoint(func(cp *publish.Checkpoint) { cp.AcceptedAt = time.Time{} }) // as after retention.keep
 	s.wantMaintained("unsent")
+}
+
+// Whatever has lost the row may have lost changes of the table too.
+func TestRecoverHasTablesCopiedIfRowsAreMissingWithoutACause(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+"CREATE TABLE piers (id int PRIMARY KEY);"+insertSQL("first", young))
+	s.tables = "{table: public.piers, stream: OUTBOX, columns: [], geometry: none}"
+	s.runBridge()
+	s.insert("lost", young)
+	s.passOver()
+	s.insert("last", young)
+	bridge := inprocess.Start(t, s.config())
+	defer bridge.End(t)
+	testkit.Eventually(t, timeout, func() bool { return inprocess.Slots(t, s.url, "active") == 1 }, "the bridge streams")
+	s.wantPlan(incident.RowsMissing, 1, 0)
+	watcher := s.nats.Connect(t)
+	requests, err := watcher.SubscribeSync("$KV." + publish.ParkedBucket + "." + parking.RequestPrefix("app") + ".>")
+	s.must(errors.Join(err, watcher.Flush()))
+	_, err = s.plan(flags{}).Apply(t.Context())
+	s.must(err)
+	for {
+		m, err := requests.NextMsg(testkit.Patience(5 * time.Second))
+		s.must(err)
+		if strings.Contains(string(m.Data), "public.piers") {
+			return
+		}
+	}
 }

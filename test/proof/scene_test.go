@@ -53,8 +53,8 @@ type scene struct {
 	nats *testkit.NATSServer
 	js   jetstream.JetStream
 	conn *publish.Conn
-	// outboxes is that part of the configuration.
-	outboxes string
+	// These are parts of the configuration.
+	outboxes, tables string
 	// stored holds the ids of the rows that the stream has stored up to the sequence readUpTo, and that no check has taken yet.
 	stored   []string
 	readUpTo uint64
@@ -68,7 +68,7 @@ func newScene(t *testing.T, kind, setup string) *scene {
 	s.exec(setup)
 	s.js = s.nats.JetStream(t)
 	s.nats.Stream(t, jetstream.StreamConfig{
-		Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgs: streamHolds, MaxMsgSize: 2000, Duplicates: 100 * time.Millisecond,
+		Name: "OUTBOX", Subjects: []string{"outbox.>", "table.>"}, MaxMsgs: streamHolds, MaxMsgSize: 2000, Duplicates: 100 * time.Millisecond,
 	})
 	var err error
 	s.conn, err = s.source().DialNATS(t.Context(), publish.Hooks{})
@@ -107,8 +107,9 @@ nats: {url: %q}
 http: {listen: "127.0.0.1:0"}
 streams: [{name: OUTBOX, max_age: 0}]
 outboxes: [%s]
+tables: [%s]
 retention: {keep: 1h, batch: 2}
-`, s.kind, s.url, s.nats.URL(), s.outboxes)
+`, s.kind, s.url, s.nats.URL(), s.outboxes, s.tables)
 	if s.kind == withSlot {
 		text += "slot: {snapshot: publish, verify_interval: 1h}"
 	}

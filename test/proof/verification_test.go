@@ -7,12 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -137,6 +140,11 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 	s.expire()
 	s.wantMissing(s.verify(), "lost")
 
+	s.insert("forgotten", young)
+	s.must(s.records().RecordForgotten(t.Context(), "public.outbox", testkit.Value[time.Time](t, s.url, "SELECT now()")))
+	s.wantMissing(s.verify(), "lost")
+
+	s.verify()
 	s.insert("dismissed", young)
 	s.must(s.records().RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
 	s.wantMissing(s.verify(), "lost")
@@ -146,4 +154,37 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 	s.exec("INSERT INTO outbox (id, aggregate_type) VALUES ('cart', 'cart')")
 	s.outboxes = strings.Replace(s.outboxes, "[order]", "[order, cart]", 1)
 	s.wantMissing(s.verify(), "lost")
+}
+
+// putParked writes the entry of a parked row, without a bridge.
+func (s *scene) putParked(row parking.Row) {
+	s.Helper()
+	row.Source, row.Table, row.Key, row.Name = "app", "public.outbox", row.ID, row.ID
+	var m event.Message
+	row.Fill(&m, func(key string) string { return "$KV." + publish.ParkedBucket + "." + key }, 1<<20)
+	entry := &nats.Msg{Subject: m.Subject, Header: nats.Header{}, Data: m.Body}
+	for _, h := range m.Headers {
+		entry.Header.Set(h.Name, h.Value)
+	}
+	_, err := s.js.PublishMsg(s.Context(), entry)
+	s.must(err)
+}
+
+func TestOnlyAnEntryThatHoldsARowBackExcusesIt(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.insert("parked released", young)
+	s.putParked(parking.Row{ID: "parked", State: parking.Parked})
+	s.putParked(parking.Row{ID: "released", State: parking.Released})
+	s.wantMissing(s.verify(), "released")
+
+	s.putParked(parking.Row{ID: "redelivered", State: parking.Parked, Run: "monday"})
+	isParked, err := s.records().ParkedRows(t.Context())
+	s.must(err)
+	for id, want := range map[string]bool{"parked": true, "released": false, "redelivered": false} {
+		if got := isParked("public.outbox", id); got != want {
+			t.Errorf("a comparison excuses row %s: %v", id, got)
+		}
+	}
 }

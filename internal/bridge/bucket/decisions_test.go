@@ -29,3 +29,11 @@ func TestWhenARowMayBeForgotten(t *testing.T) {
 		}
 	}
 }
+
+func TestNoReleasedRowIsPassedDuringACopy(t *testing.T) {
+	for phase, want := range map[string]bool{"": true, "initial": false} {
+		if got := IsPassed(&parking.Row{}, &publish.Checkpoint{Phase: phase}); got != want {
+			t.Errorf("in phase %q, a copied row is passed: %v", phase, got)
+		}
+	}
+}

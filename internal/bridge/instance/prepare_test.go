@@ -5,6 +5,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 func TestWhichRowsKeepTheirTurn(t *testing.T) {
@@ -59,6 +62,23 @@ func TestWhenARenumberedRowCountsAsStored(t *testing.T) {
 		seq, ok := p.findRenumbered(c.commit, []byte(c.id))
 		if seq != c.want || ok != (c.want != 0) {
 			t.Errorf("%s: got %d, %v", c.name, seq, ok)
+		}
+	}
+}
+
+func TestWhichMessagesMayDifferBetweenTwoAttempts(t *testing.T) {
+	outbox, table := &source.Outbox{}, &source.Outbox{Changes: &config.Table{}}
+	for name, c := range map[string]struct {
+		row  *inflight.Row
+		want bool
+	}{
+		"a parked row of an outbox is the same": {&inflight.Row{Outbox: outbox, Parked: true}, false},
+		"a change from the slot is the same":    {&inflight.Row{Outbox: table}, false},
+		"a parked change may be read again":     {&inflight.Row{Outbox: table, Parked: true}, true},
+		"a copied row may be read again":        {&inflight.Row{Outbox: table, Event: event.Event{Run: "1"}}, true},
+	} {
+		if got := mayBeReadFromTable(c.row); got != c.want {
+			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }

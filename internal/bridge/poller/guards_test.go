@@ -54,20 +54,3 @@ func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
 		})
 	}
 }
-
-func TestTheStreamIsReadFromTheFirstOfSeveralInterruptedBatches(t *testing.T) {
-	var rows unpublished
-	rows.add(&row{orderValue: 41, id: 1})
-	rows.full = true
-	var record batchRecord
-	for i, step := range []struct {
-		end         uint64
-		interrupted bool
-		want        uint64
-	}{{900, false, noneSent}, {950, true, 900}, {980, true, 900}} {
-		var after uint64
-		if record, after = record.follow(&rows, step.end, step.interrupted, time.Now()); after != step.want {
-			t.Errorf("batch %d reads the stream after %d, want %d", i+1, after, step.want)
-		}
-	}
-}

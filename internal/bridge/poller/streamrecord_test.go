@@ -6,6 +6,10 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -78,5 +82,17 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	next := &watched{conn: conn, key: streamKey("app", "OTHER")}
 	if check(next.read(ctx)); next.stored.Mark != mark {
 		t.Errorf("the stream record has %+v, want %+v", next.stored.Mark, mark)
+	}
+
+	// After NATS was restored, another instance may have written a later record. Only this process knows of the loss.
+	next.acknowledged(store("fourth"))
+	check(next.check(ctx, stream, false))
+	check(w.read(ctx))
+	cfg := &config.Config{Source: config.Source{Name: "app"}}
+	r := &instance.Resources{Config: cfg, Source: &source.Source{Config: cfg}, Conn: conn, Link: liveness.NewLink()}
+	r.Link.Back()
+	(&Streams{byName: map[string]*watched{"S": w}}).Save(ctx, r, &publish.LostError{Stream: "S"})
+	if check(next.read(ctx)); next.stored.Mark != mark || !next.stored.Disputed {
+		t.Errorf("after a loss, the stream record is %+v", next.stored)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
@@ -33,6 +35,20 @@ func TestARowIsMissingOnlyWithProof(t *testing.T) {
 		got := judge(&rows{unmatched: map[string]uint64{"7": c.xid}, removed: c.removed, excusedUpTo: time.Unix(c.excused, 0)}, earlier, last)
 		if got.lapse != c.want || (len(got.missing) == 1) != (c.want == missing) {
 			t.Errorf("%s: got %+v, want the lapse %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestVerificationBeginsAnewAfterARestore(t *testing.T) {
+	last := records.Cut{Seq: 20, XID: 200}
+	for name, c := range map[string]struct{ cut, want records.Cut }{
+		"nothing was restored":    {records.Cut{Seq: 21, XID: 201}, last},
+		"NATS was restored":       {records.Cut{Seq: 19, XID: 201}, records.Cut{Seq: 19, XID: 201}},
+		"PostgreSQL was restored": {records.Cut{Seq: 21, XID: 199}, records.Cut{Seq: 21, XID: 199}},
+	} {
+		o := &outbox{source: &source.Outbox{Table: &event.Table{}}, cut: c.cut}
+		if got := o.resume(records.Verified{Last: last}).Last; got != c.want {
+			t.Errorf("%s: it goes on from %+v", name, got)
 		}
 	}
 }

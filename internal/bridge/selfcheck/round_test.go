@@ -155,9 +155,11 @@ func TestExactlyTheLostRowsAreReported(t *testing.T) {
 
 func TestEveryPassOfARoundIsCompared(t *testing.T) {
 	t.Parallel()
-	c := start(t, "")
+	c := start(t, "ALTER TABLE outbox DROP seq") // the rows of one transaction then tie
 	c.round.LimitRows(2)
-	c.exec(loseSQL(3) + insertSQL("order", "a", 2) + loseSQL(2))
+	for _, sql := range []string{loseSQL(3), insertSQL("order", "a", 2), loseSQL(2)} {
+		c.exec(sql)
+	}
 	c.wantMissing(c.verify(), c.lost())
 }
 

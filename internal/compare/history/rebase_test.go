@@ -118,6 +118,10 @@ func TestRebaseKeepsWhatAnIntactStreamHolds(t *testing.T) {
 	if want := map[string]uint64{"A": 44, "B": 7}; !reflect.DeepEqual(n.Lost, want) {
 		t.Errorf("got lost %v, want %v", n.Lost, want)
 	}
+	if next := Rebase("app", n, s, []Stream{{Name: "A", Last: 44}, whole}, nil, nil, accepted).Next; !reflect.DeepEqual(next.Lost, n.Lost) {
+		t.Errorf("a second acceptance leaves lost %v of %v", next.Lost, n.Lost)
+	}
+
 	whole.Fingerprint.Consumed = true
 	p := Rebase("app", cp, s, []Stream{emptied, whole}, nil, nil, accepted)
 	if len(p.Findings) != 2 || !strings.Contains(p.Findings[0].Lost, "stored twice") {

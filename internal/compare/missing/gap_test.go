@@ -28,3 +28,15 @@ func TestDismissedRowsAreNotMissing(t *testing.T) {
 		t.Errorf("found %v, want only the row that is younger than the dismissal", findings)
 	}
 }
+
+// Every row has a transaction id above the gap's ceiling, as after an update.
+func TestAnUpdatedRowStaysInItsGap(t *testing.T) {
+	s := newSetup(t, 4, jetstream.StreamConfig{MaxMsgs: 1})
+	s.put(message(1), message(4))
+	_, findings := s.compare(func(c *missing.Comparison) {
+		c.Gap = &missing.Gap{Since: createdAt(1).Add(time.Second), Ceiling: 1, Until: createdAt(2).Add(time.Second)}
+	})
+	if !slices.Equal(findings, []string{"missing 2"}) {
+		t.Errorf("found %v, want only the row that was created during the gap", findings)
+	}
+}

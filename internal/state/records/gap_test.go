@@ -49,6 +49,11 @@ func TestNewGapNeverReplacesOrNarrowsTheOpenOne(t *testing.T) {
 			missing.Gap{Since: hour(1), Floor: 10, Losses: losses{"A": {Since: hour(2)}}},
 		},
 		{
+			"a loss with an unknown start", missing.Gap{Losses: losses{"A": {Since: hour(1)}}},
+			missing.Gap{Losses: losses{"A": {}}},
+			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}}},
+		},
+		{
 			"losses of several streams",
 			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}}},
 			missing.Gap{Losses: losses{"A": {Since: hour(2)}, "C": {Since: hour(2)}}},

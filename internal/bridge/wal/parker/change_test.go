@@ -139,7 +139,6 @@ func TestRepairReachesTheAreaThatARowHasLeft(t *testing.T) {
 const makePiers = "CREATE TABLE piers (id int PRIMARY KEY, name text);"
 
 func TestTableIsCopiedAfterItsTruncationIsDiscarded(t *testing.T) {
-	testkit.Long(t)
 	t.Parallel()
 	e := newParkedChanges(t, makePiers)
 	defer inprocess.Start(t, e.Config).End(t)

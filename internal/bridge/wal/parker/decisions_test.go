@@ -5,8 +5,11 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestWhenARowMovesToTheQueueOfItsAggregate(t *testing.T) {
@@ -40,6 +43,34 @@ func TestOnlyTheSameRowCountsAsParked(t *testing.T) {
 		r.Event.Key = []byte(key)
 		if got := s.IsParked(r); got != want {
 			t.Errorf("row %s counts as parked: %v", key, got)
+		}
+	}
+}
+
+func TestWhenARowWaitsForTheQueueOfItsTable(t *testing.T) {
+	queueOf := func(number uint64) []*parkedRow { return []*parkedRow{{Row: &parking.Row{Queue: number}}} }
+	for name, c := range map[string]struct {
+		table *parkedQueue
+		want  bool
+	}{
+		"an earlier row is leaving": {&parkedQueue{rows: queueOf(4), releasing: true}, true},
+		"a later row is leaving":    {&parkedQueue{rows: queueOf(6), releasing: true}, false},
+		"an earlier row stays":      {&parkedQueue{rows: queueOf(4)}, false},
+	} {
+		s := &Parker{queues: map[string]*parkedQueue{"table": c.table}}
+		if got := s.awaitsRegroup(&parkedQueue{outbox: &source.Outbox{TableQueueKey: "table"}, rows: queueOf(5)}); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestAnEntryRecordsWhetherTheDepartureOfItsRowIsStored(t *testing.T) {
+	s := &Parker{res: &instance.Resources{Config: &config.Config{}}}
+	for _, begun := range []bool{false, true} {
+		r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{}}, Unpublishable: &slot.TooLargeError{}}
+		r.Pub.First, r.Pub.Begun = &event.Message{}, begun
+		if got := s.describe(r, &parkedQueue{}).HasLeft; got != begun {
+			t.Errorf("got %v, want %v", got, begun)
 		}
 	}
 }

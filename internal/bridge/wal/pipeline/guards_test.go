@@ -105,3 +105,22 @@ func TestNoRowIsSkippedAfterARestoreBeforeAGapIsRecorded(t *testing.T) {
 		t.Errorf("a new transaction at a published position ends with %v", err)
 	}
 }
+
+// endingAt is a replication connection to a server whose WAL ended at an LSN when the session began.
+type endingAt struct {
+	Replication
+	end decoder.LSN
+}
+
+func (r endingAt) System() slot.System { return slot.System{WALEnd: r.end} }
+
+func TestTheOverlapWithAFormerDatabaseLastsUntilTheBacklogIsPublished(t *testing.T) {
+	for end, want := range map[decoder.LSN]bool{7: false, 8: true} {
+		s := linkedSession()
+		s.replication = endingAt{end: end}
+		s.saved.Overlaps = true
+		if got := s.nextCheckpoint(time.Now()).checkpoint.Overlaps; got != want {
+			t.Errorf("with a backlog up to %v, the checkpoint overlaps: %v", end, got)
+		}
+	}
+}

@@ -152,9 +152,9 @@ func (w *world) crashBeforeACheckpoint(work func()) {
 func TestADiscardedRowThatTheSlotSendsAgainStaysDiscarded(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.crashBeforeACheckpoint(func() {
-			w.insert("b", large)
-			w.request(parking.Discard, 2)
-			w.wantStates("discarded 2")
+			w.insert("b", large, large)
+			w.request(parking.Discard, 2, 3)
+			w.wantStates("discarded 2, discarded 3")
 			w.setLimit(2 * large)
 		})
 		w.wantNothingParked()
@@ -185,13 +185,16 @@ func TestNoRowOvertakesOneThatWaitsForRoomToPark(t *testing.T) {
 	})
 }
 
-// The stream has the message, and the bridge has no acknowledgement.
+// The stream has the message of row 2, and the bridge has only the acknowledgement of a later one.
 func TestARowInFlightIsStoredOnceAfterALongOutage(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.startAndPublish()
 		w.bridge.change(func() { w.bridge.deaf = true })
 		w.insert("a", small)
 		w.wantEvents("a", "1 2")
+		w.bridge.change(func() { w.bridge.deaf = false })
+		w.insert("b", small)
+		w.wantEvents("b", "3")
 		w.bridge.cut()
 		time.Sleep(2 * duplicateWindow)
 		w.bridge.heal()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // events returns the numbers of an aggregate's stored rows. A '*' marks one that was parked before.
@@ -227,6 +228,25 @@ func TestBridgeKilledDuringAReleasePublishesRowsOnce(t *testing.T) {
 	}
 }
 
+// Only its run tells the message of a copied row from others of the same row.
+func TestBridgeKilledDuringAReleaseFindsTheMessageOfACopiedRow(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.start(nil)
+		w.commit(&row{table: piers, aggregate: "a", size: large, copied: true})
+		w.wantStates("parked 1")
+		w.stop()
+		w.setLimit(2 * large)
+		asked := w.request(parking.Retry, 1)
+		w.start(func(subject string) bool { return strings.HasPrefix(subject, "$KV.tidegate_parked.row.") })
+		w.killWhenBlown()
+		w.must(asked.Withdraw(w.t.Context()))
+		w.start(nil)
+		if w.wantNothingParked(); len(w.stored()) != 1 {
+			w.t.Errorf("%d messages", len(w.stored()))
+		}
+	})
+}
+
 // The stream keeps only the newest message of a subject, so it does not show that an older row was published.
 func TestBridgeKilledDuringAReleaseKeepsTheNewestEvent(t *testing.T) {
 	simulate(t, func(w *world) {
@@ -265,5 +285,27 @@ func TestBucketAtItsMaxBytesIsFreedByDiscard(t *testing.T) {
 		w.wantAnswer(w.request(parking.Retry, 2, 3), "", "")
 		w.wantEvents("c", "3*")
 		w.wantEvents("z", "4")
+	})
+}
+
+// Verification would otherwise call the younger row missing.
+func TestForgettingRowsRecordsTheTimeOfTheYoungest(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.start(nil)
+		store := records.Of(w.bridge.resources.Source, w.operator)
+		w.must(store.ChangeVerified(w.t.Context(), "public.outbox", func(v records.Verified) records.Verified {
+			v.Earlier.At = time.Now().Add(-time.Second)
+			return v
+		}))
+		w.insert("a", large)
+		time.Sleep(time.Second)
+		youngest := time.Now()
+		w.insert("b", large)
+		w.wantAnswer(w.request(parking.Discard, 1, 2), "", "")
+		time.Sleep(awhile)
+		w.wantAnswer(w.request(parking.Forget, 1, 2), "", "")
+		if v, err := store.ReadVerified(w.t.Context(), "public.outbox"); err != nil || !v.Forgotten.Equal(youngest) {
+			w.t.Errorf("rows are forgotten up to %v, want %v; error %v", v.Forgotten, youngest, err)
+		}
 	})
 }
