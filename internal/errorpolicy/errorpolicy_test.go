@@ -87,11 +87,10 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 func TestRunningBridgeWaitsForASubjectButNotForOtherSettings(t *testing.T) {
 	var p Policy
 	p.Running()
-	unfit := &publish.StreamError{Stream: "OUTBOX"}
-	if err := p.Fatal(FromNATS(errkind.SubjectMissing.Mark(unfit))); err != nil {
+	if err := p.Fatal(FromNATS(errkind.SubjectMissing.Mark(&publish.StreamError{Stream: "OUTBOX"}))); err != nil {
 		t.Errorf("a missing subject ends the bridge: %v", err)
 	}
-	if p.Fatal(FromNATS(unfit)) == nil {
+	if p.Fatal(FromNATS(&publish.StreamError{Stream: "OUTBOX"})) == nil {
 		t.Error("the bridge waits for a stream that is unfit")
 	}
 }
