@@ -73,7 +73,7 @@ type LostError struct {
 	After, Until time.Time
 	Reason       string
 
-	marks
+	marks //nolint:unused // package errkind uses it
 }
 
 func (e *LostError) Error() string {
@@ -205,7 +205,7 @@ type StreamError struct {
 	Stream, Reason, Fix string
 	Err                 error
 
-	marks
+	marks //nolint:unused // package errkind uses it
 }
 
 func (e *StreamError) Error() string {

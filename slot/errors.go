@@ -35,7 +35,7 @@ type RefusedError struct {
 	// Err is the server's error, if there is one.
 	Err error
 
-	marks
+	marks //nolint:unused // package errkind uses it
 }
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("check %s: %s", e.Check, e.Seen) }
@@ -99,7 +99,7 @@ type DriftError struct {
 	// Overwrites is set if Fix replaces settings of the publication on which another reader may rely.
 	Overwrites bool
 
-	marks
+	marks //nolint:unused // package errkind uses it
 }
 
 func (e *DriftError) Error() string { return fmt.Sprintf("check %s: %s", e.Object, e.Seen) }

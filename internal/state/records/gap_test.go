@@ -49,7 +49,8 @@ func TestNewGapNeverReplacesOrNarrowsTheOpenOne(t *testing.T) {
 			missing.Gap{Since: hour(1), Floor: 10, Losses: losses{"A": {Since: hour(2)}}},
 		},
 		{
-			"a loss with an unknown start", missing.Gap{Losses: losses{"A": {Since: hour(1)}}},
+			"a loss with an unknown start",
+			missing.Gap{Losses: losses{"A": {Since: hour(1)}}},
 			missing.Gap{Losses: losses{"A": {}}},
 			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}}},
 		},
