@@ -56,7 +56,7 @@ services:
       retries: 30
 
   nats:
-    image: nats:2.15.2-alpine@sha256:823e7f1d6d8ffe3b30dbd73d4a06bbb939acf94929f7fdf224404da7a05bafb5
+    image: nats:2.15.3-alpine@sha256:558394a23dd3c36f2d3a64b51865fd09908010e80a542cea5e75c2af543ed62a
     command: [--config, /etc/nats/nats.conf]
     volumes:
       - ./deploy/compose/nats.conf:/etc/nats/nats.conf:ro
