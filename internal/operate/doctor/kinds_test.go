@@ -22,14 +22,14 @@ func TestChecksThatWaitForTheSameThingShareALine(t *testing.T) {
 }
 
 func TestStepsFollowTheKindOfARefusal(t *testing.T) {
-	refusal := errkind.OnTable("public.t", errors.New("refused"))
+	refusal := func() error { return errkind.OnTable("public.t", errors.New("refused")) }
 	for name, c := range map[string]struct {
 		err  error
 		want []Kind
 	}{
-		"advice":              {refusal, []Kind{Do}},
-		"SQL":                 {errkind.FixIsSQL.Mark(refusal), []Kind{SQL, SQL}},
-		"no replica identity": {errkind.NoReplicaIdentity.Mark(refusal), []Kind{Do, SQL}},
+		"advice":              {refusal(), []Kind{Do}},
+		"SQL":                 {errkind.FixIsSQL.Mark(refusal()), []Kind{SQL, SQL}},
+		"no replica identity": {errkind.NoReplicaIdentity.Mark(refusal()), []Kind{Do, SQL}},
 	} {
 		var got []Kind
 		for _, s := range identify(c.err, "SELECT 1; SELECT 2") {

@@ -70,7 +70,7 @@ func marksOf(err error) (all Marks) {
 	return all
 }
 
-// Mark returns err with a kind, in addition to those that it has.
+// Mark returns err with a kind, in addition to those that it has. It may change err, so that must be new.
 func (k Kind) Mark(err error) error {
 	m := asMarkable(err)
 	m.own().kinds |= 1 << k
