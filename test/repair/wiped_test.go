@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -72,7 +73,7 @@ func TestMarksInAnotherTableAreATakeover(t *testing.T) {
 	if err == nil { // 0.3.0 has recorded no takeover for such a table
 		var last *jetstream.RawStreamMsg
 		if last, err = record.GetLastMsgForSubject(t.Context(), "$KV.tidegate_parked.answer.app.takeover.*"); err == nil {
-			_, err = s.JS.Publish(t.Context(), last.Subject, nil)
+			_, err = s.JS.PublishMsg(t.Context(), &nats.Msg{Subject: last.Subject, Header: nats.Header{"KV-Operation": {"DEL"}}})
 		}
 	}
 	if err != nil {

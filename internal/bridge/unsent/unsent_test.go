@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -203,7 +204,7 @@ func forgetBoundaries(t *testing.T, s *env.System) {
 	}
 	record, err := bucket.GetLastMsgForSubject(t.Context(), "$KV.tidegate_parked.answer.app.boundary.*")
 	if err == nil {
-		_, err = s.JS.Publish(t.Context(), record.Subject, nil)
+		_, err = s.JS.PublishMsg(t.Context(), &nats.Msg{Subject: record.Subject, Header: nats.Header{"KV-Operation": {"DEL"}}})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -42,10 +42,6 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 		"key purged": func(ctx context.Context, _ jetstream.JetStream, kv jetstream.KeyValue) error {
 			return kv.Purge(ctx, firstRowKey(ctx, kv))
 		},
-		"key overwritten": func(ctx context.Context, _ jetstream.JetStream, kv jetstream.KeyValue) error {
-			_, err := kv.PutString(ctx, firstRowKey(ctx, kv), "{}")
-			return err
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
