@@ -15,6 +15,7 @@ import (
 )
 
 func TestBacklogOfSeveralSubjects(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	own := []string{"outbox.order.%d", "outbox.invoice.%d", "outbox.invoice.%d.line"}
 	others := []string{"outbox.order.%d.line", "outbox.orders.%d", "outbox.%d"}

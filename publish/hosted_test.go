@@ -60,6 +60,9 @@ func TestLargeMessagesAreReadBehindALeafNode(t *testing.T) {
 		"max_msg_size lowered":    {direct: true, limited: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "direct get" {
+				testkit.Long(t)
+			}
 			t.Parallel()
 			h := testkit.StartHostedNATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$JS.hub.API.DIRECT.>", "$JS.hub.API.CONSUMER.DELETE.>"]}}`))
 			js, ctx, url, others := h.JetStream(t), t.Context(), h.Leaf.URL(), 0

@@ -95,6 +95,7 @@ func TestRecoverPrintsWhatTheRoleMayNotDoAndChangesNothing(t *testing.T) {
 }
 
 func TestRecoverKnowsWhichRowsADeletedStreamHeld(t *testing.T) {
+	testkit.Long(t)
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {
 		t.Run(mode.String(), func(t *testing.T) {
 			t.Parallel()

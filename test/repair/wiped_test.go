@@ -103,6 +103,7 @@ func TestRecoverRestoresAWipedNATSAlsoAfterAccept(t *testing.T) {
 }
 
 func TestRecoverCountsNoRefusedRowAsPublished(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const large = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'large', 'made', to_jsonb(repeat('x', 9000)))"
 	t.Run("parked", func(t *testing.T) {

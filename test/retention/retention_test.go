@@ -27,6 +27,7 @@ const timeout = time.Minute
 // SEED is the first seed, and SEEDS their number. PROGRAM is another program to test, and UPGRADE_FROM one that runs the first half of
 // each history.
 func TestOnlyRowsWithProofAreDeleted(t *testing.T) {
+	testkit.Long(t)
 	part := testkit.PartOf(t)
 	for n := range setting(t, "SEEDS") {
 		for _, mode := range []env.Mode{env.Slot, env.Mark} {

@@ -48,6 +48,7 @@ func (e *pollEnv) waitForDuplicateWindow() {
 
 // A batch is interrupted at each of its steps, for longer than the duplicate window. The next instance reads smaller batches.
 func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
+	testkit.Long(t)
 	const rows = 400 // in one partition, because all have the same aggregate id
 	interruptions := map[string]func(t *testing.T, e *pollEnv){
 		"partly stored": func(t *testing.T, e *pollEnv) {

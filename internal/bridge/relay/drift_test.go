@@ -133,6 +133,7 @@ const partitionedTable = `CREATE TABLE outbox (
 // After each of these changes, PostgreSQL omits rows without an error, or could have done so. The error names the time window in which
 // rows may be missing.
 func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, tc := range map[string]struct{ table, sql, wantText string }{
 		"publication dropped":       {inprocess.OutboxTable, "DROP PUBLICATION tidegate", "publication tidegate: it does not exist"},

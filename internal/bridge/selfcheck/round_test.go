@@ -231,6 +231,7 @@ func TestAWiderFilterDoesNotTrustTheRecord(t *testing.T) {
 }
 
 func TestMissingRowsAreKeptUntilTheyAreRecovered(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, rows := range map[string]int{"listed": 3, "too many for the list": 2100} {
 		t.Run(name, func(t *testing.T) {

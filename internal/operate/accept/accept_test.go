@@ -24,6 +24,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 const streamConfig = `{"name":"OUTBOX","subjects":["outbox.*.*"]}`
 
 func TestDataLossInNATSStopsTheBridgeUntilAccepted(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	recreateStream := func(ctx context.Context, s *inprocess.System) error {
 		if err := s.JS.DeleteStream(ctx, "OUTBOX"); err != nil {
@@ -157,6 +158,7 @@ func TestRestoredNATSStopsTheBridgeUntilAccepted(t *testing.T) {
 }
 
 func TestMessagesRemovedByRetentionDoNotStopTheBridge(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for name, cfg := range map[string]jetstream.StreamConfig{
 		"age":                  {MaxAge: time.Second, Duplicates: time.Second},
@@ -240,6 +242,7 @@ func TestCloneOfTheDatabaseIsRefused(t *testing.T) {
 }
 
 func TestDatabaseWithoutPublishedEventsIsRefusedUntilAccepted(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, tc := range []struct {
 		name     string
