@@ -2,6 +2,7 @@ package parker
 
 import (
 	"testing"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
@@ -72,5 +73,16 @@ func TestAnEntryRecordsWhetherTheDepartureOfItsRowIsStored(t *testing.T) {
 		if got := s.describe(r, &parkedQueue{}).HasLeft; got != begun {
 			t.Errorf("got %v, want %v", got, begun)
 		}
+	}
+}
+
+func TestAWaitingRowJoinsItsAggregateWhenTheQueueOfItsTableEnds(t *testing.T) {
+	r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{Name: "public.outbox"}}}
+	r.Pub.Aggregate = []byte("a")
+	own, table := &parkedQueue{releasing: true}, &parkedQueue{key: "table", table: true, waiting: []*inflight.Row{r}}
+	s := &Parker{queues: map[string]*parkedQueue{"table": table, queueKey(r): own}}
+	s.advanceQueue(table, time.Now())
+	if len(own.waiting) != 1 {
+		t.Error("the row does not wait behind the parked rows of its aggregate")
 	}
 }
