@@ -219,7 +219,7 @@ func (p *Poller) putRecord(ctx context.Context, t *table, key string, n batchRec
 	return batchKey(key, t.Outbox).Write(ctx, p.res.Conn, n, over)
 }
 
-// withMessages returns the rows of a partition of which the stream has a message.
+// withMessages returns a partition's rows that have a message in the stream.
 func (b *batch) withMessages(part int32) *unpublished {
 	stored := &unpublished{full: true}
 	for _, r := range b.rows {

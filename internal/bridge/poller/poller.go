@@ -264,7 +264,8 @@ func (p *Poller) checkStreams(ctx context.Context) error {
 // checkMappings checks the mapping of each table, if that is due.
 func (p *Poller) checkMappings(ctx context.Context) error {
 	for _, t := range p.tables {
-		if t.paused = p.res.WaitsForRecord(t.Table.Name); t.paused {
+		t.paused = p.res.WaitsForRecord(t.Table.Name)
+		if t.paused {
 			continue
 		}
 		err := p.checkMapping(ctx, t)

@@ -17,7 +17,8 @@ var general = []string{"postgres-messages", "role-monitor", "nats-login", "strea
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count, unmade := map[Level]int{}, map[string]int{}
 	for _, f := range all {
-		if count[f.Level]++; f.unmade {
+		count[f.Level]++
+		if f.unmade {
 			unmade[f.Seen]++
 		}
 	}

@@ -36,7 +36,8 @@ func runPieces(ctx context.Context, pieces []piece, o options, out io.Writer) er
 			return err
 		}
 		before := files.versionOf(p)
-		if !o.isWanted(p) || r.stateFor(before) == passed && !o.again {
+		isDone := r.stateFor(before) == passed && !o.again
+		if !o.isWanted(p) || isDone {
 			continue
 		}
 		fmt.Fprintf(out, "[%d/%d] %s: %s\n", n+1, len(pieces), p.name, p.command)

@@ -177,7 +177,8 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	in, err := read()
 	dropped := m.added != 0 && in.Remedy == catalog.Create // a restore drops the publication, and then creates it itself
 	mayAdd := c.Create && m.added != shape.OID && !dropped
-	if err == nil && in.Absent && mayAdd && !isRestoring(ctx, sql) {
+	isAbsent := err == nil && in.Absent
+	if isAbsent && mayAdd && !isRestoring(ctx, sql) {
 		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
 			return err
