@@ -103,15 +103,15 @@ func (t *Table) leading() []string {
 }
 
 func (o *Order) readConstraints(ctx context.Context, q Querier) error {
-	const query = `SELECT nullable, counted, EXISTS (SELECT FROM pg_index i WHERE i.indrelid = o.oid AND i.indisunique AND i.indisvalid
-   AND i.indpred IS NULL AND (i.indkey::int2[])[0:i.indnkeyatts - 1] <@ o.numbers)
- FROM (SELECT c.oid, array_agg(a.attnum) AS numbers, array_agg(a.attname::text) FILTER (WHERE NOT a.attnotnull) AS nullable,
-   bool_or(a.attidentity <> '' OR EXISTS (SELECT FROM pg_attrdef d
-     WHERE d.adrelid = c.oid AND d.adnum = a.attnum AND pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%')) AS counted
-  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid
-  WHERE n.nspname = $1 AND c.relname = $2 AND a.attname = ANY ($3::text[]) GROUP BY c.oid) AS o`
-	schema, name, _ := strings.Cut(o.table.Name, ".")
-	if err := q.QueryRow(ctx, query, schema, name, o.Columns).Scan(&o.nullable, &o.counted, &o.unique); err != nil {
+	for _, name := range o.Columns {
+		g := o.table.GrowthOf(name)
+		if g.Nullable {
+			o.nullable = append(o.nullable, name)
+		}
+		o.counted = o.counted || g.Sequence != ""
+	}
+	var err error
+	if o.unique, err = IsUnique(ctx, q, o.table.Name, o.Columns); err != nil {
 		return fmt.Errorf("read constraints of column %s of %s: %w", o, o.table.Name, err)
 	}
 	o.Nullable = slices.Contains(o.nullable, o.Columns[0])
@@ -121,7 +121,6 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 	if !o.ByVersion {
 		return nil
 	}
-	var err error
 	typ, id := o.table.aggregateFields()
 	o.exact, err = IsUnique(ctx, q, o.table.Name, []string{typ.Column, id.Column, o.Columns[0]})
 	return err

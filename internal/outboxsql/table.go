@@ -42,6 +42,7 @@ type Table struct {
 	Spec
 	Binding *event.Binding
 	order   Order
+	growth  map[string]Growth
 }
 
 // Querier is a connection or a transaction.
@@ -73,6 +74,9 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 	}
 	if err == nil {
 		err = t.checkZone(ctx, q)
+	}
+	if err == nil {
+		t.growth, err = ReadGrowth(ctx, q, t.Name)
 	}
 	if err == nil {
 		err = t.order.readConstraints(ctx, q)

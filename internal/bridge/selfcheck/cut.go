@@ -3,7 +3,6 @@ package selfcheck
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -164,20 +163,23 @@ func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (column, o
 	if err != nil || !may {
 		return "", records.VerifyNoSelect, err
 	}
-	growing := t.Growing()
-	best := slices.IndexFunc(growing, t.Has)
-	if best < 0 {
-		return "", records.VerifyNoColumn, nil
+	finders, err := t.Finders(ctx, tx)
+	if err != nil || len(finders) == 0 {
+		return "", records.VerifyNoColumn, err
 	}
-	column, _, err = t.IndexedColumn(ctx, tx, t.Quoted())
-	if err != nil || column != "" {
-		return column, "", err
+	if finders[0].Indexed {
+		return finders[0].Column, "", nil
 	}
 	size, err := t.Activity(ctx, tx)
-	if err != nil || size.Bytes > outboxsql.SmallTable {
-		return "", records.VerifyNoIndex, err
+	if err != nil {
+		return "", "", err
 	}
-	return growing[best], "", nil
+	for _, f := range finders {
+		if f.Indexed || size.Bytes <= outboxsql.SmallTable {
+			return f.Column, "", nil
+		}
+	}
+	return "", records.VerifyNoIndex, nil
 }
 
 // readHighest reads the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.

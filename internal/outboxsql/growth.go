@@ -1,0 +1,111 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Filler is what gives a column its value in a new row.
+type Filler int
+
+const (
+	// ByApplication is any value about which the catalog proves nothing. That includes a sequence from which the application takes blocks
+	// of ids, and a time without a zone, which depends on the session that writes it.
+	ByApplication Filler = iota
+	// ByTransactionStart is a default such as now(). A transaction that begins early and writes late has a low value.
+	ByTransactionStart
+	// ByCachedSequence is a sequence of which each session reserves several values.
+	ByCachedSequence
+	// ByClock is the default clock_timestamp(), with microseconds.
+	ByClock
+	// BySequence is an identity or a serial column.
+	BySequence
+)
+
+// Growth is what the catalog says about the values that a column gets. It never comes from a sample: the ids of one instance of an
+// application can agree with the clock until a second instance starts.
+type Growth struct {
+	Filler Filler
+	// Sequence names the sequence of the column's identity or default, quoted for SQL. It is set even if its values do not grow.
+	Sequence string
+	Nullable bool
+}
+
+// Grows reports whether a row has a higher value than each row that was inserted before it. An insert that sets the column itself can
+// break that, and so can a clock that is set back.
+func (g Growth) Grows() bool { return g.Filler == BySequence || g.Filler == ByClock }
+
+// GrowthOf returns how a column grows. A table from Describe or Partial has no column that grows.
+func (t *Table) GrowthOf(column string) Growth { return t.growth[column] }
+
+// GrowingColumns returns the columns that grow, in the table's order, but those of sequences first.
+func (t *Table) GrowingColumns() (names []string) {
+	for _, filler := range []Filler{BySequence, ByClock} {
+		for _, c := range t.Binding.Columns() {
+			if t.growth[c.Name].Filler == filler {
+				names = append(names, c.Name)
+			}
+		}
+	}
+	return names
+}
+
+// columnDefault is a column's default as the catalog has it.
+type columnDefault struct {
+	Name     string
+	Nullable bool
+	// Expression is the default. It is empty for an identity.
+	Expression string
+	// Type is the column's type with its modifier.
+	Type     string
+	Sequence string
+	// Counts means that the column gets the sequence's own values, and that these rise by one and never begin again.
+	Counts bool
+	Cached bool
+}
+
+var transactionStarts = []string{"now()", "CURRENT_TIMESTAMP", "transaction_timestamp()", "statement_timestamp()"}
+
+func (d columnDefault) filler() Filler {
+	exactTime := d.Type == "timestamp with time zone" || d.Type == "timestamp(6) with time zone"
+	switch {
+	case d.Counts && d.Cached:
+		return ByCachedSequence
+	case d.Counts:
+		return BySequence
+	case exactTime && d.Expression == "clock_timestamp()":
+		return ByClock
+	case exactTime && slices.Contains(transactionStarts, d.Expression):
+		return ByTransactionStart
+	}
+	return ByApplication
+}
+
+// ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table.
+func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth, error) {
+	const query = `SELECT a.attname::text, NOT a.attnotnull, coalesce(given, ''), format_type(a.atttypid, a.atttypmod),
+		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
+		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
+		coalesce(s.seqcache > 1, false)
+		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+		CROSS JOIN pg_get_expr(d.adbin, d.adrelid) AS given
+		LEFT JOIN LATERAL (SELECT s.* FROM pg_sequence s WHERE s.seqrelid IN (
+			SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = a.attrelid AND refobjsubid = a.attnum
+				AND classid = 'pg_class'::regclass AND deptype = 'i'
+			UNION ALL SELECT refobjid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = d.oid
+				AND refclassid = 'pg_class'::regclass) LIMIT 1) AS s ON true
+		WHERE a.attrelid = (` + oidOfName + `) AND a.attnum > 0 AND NOT a.attisdropped`
+	rows, _ := q.Query(ctx, query, table) // CollectRows returns its error
+	defaults, err := pgx.CollectRows(rows, pgx.RowToStructByPos[columnDefault])
+	if err != nil {
+		return nil, fmt.Errorf("read defaults of %s: %w", table, err)
+	}
+	growth := make(map[string]Growth, len(defaults))
+	for _, d := range defaults {
+		growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable}
+	}
+	return growth, nil
+}
