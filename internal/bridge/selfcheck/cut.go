@@ -1,6 +1,7 @@
 package selfcheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -136,7 +137,9 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 	if err != nil {
 		return err
 	}
-	o.scope.Column, o.obstacle, err = chooseColumn(ctx, tx, o.table)
+	var finder outboxsql.Finder
+	finder, o.obstacle, err = chooseColumn(ctx, tx, o.table)
+	o.scope.Column, o.scope.Where = finder.Column, finder.Where
 	if err != nil || o.obstacle != "" {
 		return err
 	}
@@ -158,28 +161,29 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 }
 
 // chooseColumn returns the column by which new rows are found, or the reason why there is none.
-func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (column, obstacle string, err error) {
+func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (none outboxsql.Finder, obstacle string, err error) {
 	may, err := t.MayRead(ctx, tx)
 	if err != nil || !may {
-		return "", records.VerifyNoSelect, err
+		return none, records.VerifyNoSelect, err
 	}
 	finders, err := t.Finders(ctx, tx)
 	if err != nil || len(finders) == 0 {
-		return "", records.VerifyNoColumn, err
-	}
-	if finders[0].Indexed {
-		return finders[0].Column, "", nil
+		return none, records.VerifyNoColumn, err
 	}
 	size, err := t.Activity(ctx, tx)
 	if err != nil {
-		return "", "", err
+		return none, "", err
 	}
 	for _, f := range finders {
-		if f.Indexed || size.Bytes <= outboxsql.SmallTable {
-			return f.Column, "", nil
+		if size.Bytes <= outboxsql.SmallTable {
+			f.Where = ""
+			return f, "", nil
+		}
+		if f.Indexed {
+			return f, "", nil
 		}
 	}
-	return "", records.VerifyNoIndex, nil
+	return none, records.VerifyNoIndex, nil
 }
 
 // readHighest reads the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
@@ -194,7 +198,7 @@ func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
 		}
 		where = t.Created("<=", o.cut.At.Add(ahead))
 	}
-	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+where+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
+	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+outboxsql.And(where, cmp.Or(o.scope.Where, "true"))+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
 		o.highest = string(row[0].Data)
 		return nil
 	})

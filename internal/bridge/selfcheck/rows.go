@@ -1,6 +1,7 @@
 package selfcheck
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -61,7 +62,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	}
 	t := o.table
 	query := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(), ", CASE WHEN ", accounted, " THEN 0 ELSE ", outboxsql.RowXID, " END",
-		t.From(), " WHERE ", t.InRange(o.rows.within), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
+		t.From(), " WHERE ", outboxsql.And(t.InRange(o.rows.within), cmp.Or(o.scope.Where, "true")), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
 	var key []byte
 	read := 0
 	take := func(row decoder.Tuple) (err error) {

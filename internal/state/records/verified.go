@@ -49,6 +49,8 @@ type VerifiedScope struct {
 	Column string            `json:"column"`
 	Type   uint32            `json:"type"`
 	Stream string            `json:"stream"`
+	// Where is the condition of the partial index by which rows are found, or "". Other rows are not compared.
+	Where string `json:"where,omitempty"`
 	// Accepted names the history of both servers: it is when a restore or a loss was last accepted, in Unix microseconds.
 	Accepted int64 `json:"accepted"`
 }
