@@ -40,6 +40,7 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	})
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows
+	delete(missing, "tidegate_unverified_rows_total")
 
 	// These depend on the role and on the version of PostgreSQL.
 	delete(missing, "tidegate_slot_spill_files_bytes")

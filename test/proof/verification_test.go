@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -25,7 +26,7 @@ import (
 // round runs a round of verification, which calls waiting whenever it has to wait.
 func (s *scene) round(waiting func() error) (records.Verified, error) {
 	s.Helper()
-	round := selfcheck.Round{Source: s.source(), NATS: s.conn, Waiting: func(string) error { return waiting() }}
+	round := selfcheck.Round{Source: s.source(), NATS: s.conn, Tally: &tally.Tally{}, Waiting: func(string) error { return waiting() }}
 	var err error
 	round.SQL, err = slot.ConnectSQL(s.Context(), round.Source.Slot, "selfcheck")
 	s.must(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -37,6 +38,8 @@ type Resources struct {
 	Parked  atomic.Pointer[ParkedStats]
 	// Copying is true until the active bridge has stored all rows that are older than the slot.
 	Copying atomic.Bool
+	// Tally counts the stored rows for verification.
+	Tally *tally.Tally
 	// Began is called when a session begins to publish.
 	Began func()
 
@@ -59,6 +62,7 @@ func NewResources(src *source.Source) *Resources {
 		Link:    liveness.NewLink(),
 		Stall:   liveness.NewStallDetector(),
 		Stats:   metrics.NewStats(),
+		Tally:   &tally.Tally{},
 		Began:   func() {},
 		Guard:   src.NewGuard(),
 		contest: &contest{},
@@ -83,7 +87,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	}
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
-		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
+		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Tally: r.Tally, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
 	}, nil
 }
 

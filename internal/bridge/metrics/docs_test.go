@@ -103,7 +103,7 @@ func sampled() *Metrics {
 		v.WithLabelValues("x")
 	}
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
-	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now()}})
+	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now(), NotCompared: 1}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
 	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true}}})
 	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))

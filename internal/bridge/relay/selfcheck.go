@@ -52,7 +52,7 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 		return // the first round takes them
 	}
 	defer source.CloseSQL(ctx, sql)
-	round := selfcheck.Round{Source: b.source, SQL: sql, NATS: b.conn()}
+	round := selfcheck.Round{Source: b.source, SQL: sql, NATS: b.conn(), Tally: b.Resources.Tally}
 	round.Begin(ctx, cp)
 }
 
@@ -67,7 +67,7 @@ func (b *Relay) watchOwnWork(ctx context.Context) {
 		if !b.isPublishing() {
 			continue
 		}
-		round := selfcheck.Round{Source: src, NATS: b.unsent.conn.Load()}
+		round := selfcheck.Round{Source: src, NATS: b.unsent.conn.Load(), Tally: b.Resources.Tally}
 		err := b.runRound(ctx, &round)
 		if ctx.Err() != nil || errors.Is(err, errSessionEnded) || errors.Is(err, selfcheck.ErrReconnected) {
 			continue

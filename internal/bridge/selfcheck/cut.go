@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -96,13 +97,20 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 }
 
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
-	return records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
+	var before records.Verified
+	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		if cp == nil {
 			stored = records.Verified{Missing: stored.Missing}
 		}
+		before = stored
 		o.record = o.resume(stored)
+		o.record.Uncompared = stored.Uncompared // the sum outlives a new beginning
 		return o.record
 	})
+	if err == nil {
+		r.logObstacle(o, before)
+	}
+	return err
 }
 
 // resume returns the record from which the round goes on. If the stored one does not fit, verification begins at the cut. Rows that are known
@@ -192,7 +200,7 @@ func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
 	column := outboxsql.Column(o.scope.Column)
 	where := column + " IS NOT NULL"
 	if o.scope.Column == t.CreatedName() {
-		ahead := time.Minute
+		ahead := tally.Ahead
 		if t.CreatedWithoutZone() { // the application may be in another time zone
 			ahead = 24 * time.Hour
 		}

@@ -67,6 +67,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	v := judge(&o.rows, began.Earlier, began.Last)
 	// Once messages are removed, each further pass would read to the end of the stream in vain.
 	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
+	shortfall := r.countUncompared(o)
 	outdated := false
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		movedByAnother := stored.After != began.After || !stored.Last.At.Equal(began.Last.At)
@@ -75,8 +76,15 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 			return stored
 		}
 		o.record = o.advance(stored, v, records.MostIDs(r.NATS))
+		if shortfall > 0 {
+			o.record.Uncompared = records.Uncompared{Rows: stored.Uncompared.Rows + shortfall, At: o.cut.At}
+		}
 		return o.record
 	})
+	if err == nil && !outdated {
+		r.Tally.Saved(o.name, positionOf(o.record), o.done)
+		r.logUncompared(o, began, shortfall)
+	}
 	switch {
 	case outdated: // the next round compares these rows again
 		o.done = true
@@ -97,7 +105,7 @@ func (o *outbox) advance(record records.Verified, v verdict, mostIDs int) record
 	}
 	o.flawed = o.flawed || len(v.missing) > 0 || v.lapse != ""
 	o.lapse = cmp.Or(v.lapse, o.lapse)
-	o.found += o.rows.found
+	o.found += int64(len(o.rows.foundAt))
 	if o.flawed { // the evidence begins anew
 		record.Found = 0
 		record.Since = o.cut.At

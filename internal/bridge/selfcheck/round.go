@@ -1,5 +1,5 @@
-// Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It knows no causes of a loss, uses
-// nothing that the path of a row remembers, and repairs nothing. It writes a records.Verified for each outbox, from which package unsent
+// Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It knows no causes of a loss, finds
+// one without anything that the path of a row remembers, and repairs nothing. It writes a records.Verified for each outbox, from which package unsent
 // reports missing rows.
 //
 // A round has these steps:
@@ -8,7 +8,7 @@
 //  2. It waits until the transactions before the cut have ended, because they may have rows below that value.
 //  3. It reads the ids of the rows between the last cut and this one, and waits until the slot has confirmed their commits.
 //  4. It looks for them among the parked rows, and then in the stream. If that is no longer the one that stored them, the round fails.
-//  5. It judges the rows that are left, and saves the result.
+//  5. It judges the rows that are left, and saves the result, with the number of stored rows that it has not seen: see package tally.
 //
 // With many new rows, the last three steps are repeated in passes.
 package selfcheck
@@ -23,6 +23,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -38,6 +39,8 @@ type Round struct {
 	// SQL must be borrowed from Source.Shared if that is set. Run may then replace it, also by nil.
 	SQL  *pgx.Conn
 	NATS *publish.Conn
+	// Tally counts the rows that this process stores. It must not be nil.
+	Tally *tally.Tally
 	// Waiting is called with a reason of records.Verification while the round waits. If it returns an error, the round ends with that.
 	Waiting func(reason string) error
 	// Failed holds the errors of single outboxes after Run, by table. They do not stop the others.
@@ -52,7 +55,7 @@ type Round struct {
 // Begin lets verification begin at the present for each outbox that has no usable record. A start calls it, so that the first rows are
 // covered. cp is nil at a first start.
 func (r *Round) Begin(ctx context.Context, cp *publish.Checkpoint) {
-	r.cut(ctx, cp) // the first round tries again, and reports what fails
+	r.follow(r.cut(ctx, cp)) // the first round tries again, and reports what fails
 }
 
 // Run compares the rows that were written since the last round.
@@ -61,7 +64,9 @@ func (r *Round) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.Tally.CloseBatches()
 	outboxes := r.cut(ctx, cp)
+	r.follow(outboxes)
 	if len(outboxes) == 0 {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -43,7 +44,7 @@ func start(t *testing.T, setup string, server ...testkit.PGOption) *checked {
 	c.bridge = c.Start(t)
 	src, err := source.New(inprocess.Load(t, c.Config, nil), slog.New(slog.DiscardHandler))
 	c.must(err)
-	c.round = selfcheck.Round{Source: src, Waiting: func(string) error { return nil }}
+	c.round = selfcheck.Round{Source: src, Tally: &tally.Tally{}, Waiting: func(string) error { return nil }}
 	c.round.SQL, err = slot.ConnectSQL(t.Context(), src.Slot, "selfcheck")
 	c.must(err)
 	t.Cleanup(func() { source.CloseSQL(t.Context(), c.round.SQL) })

@@ -33,8 +33,8 @@ type rows struct {
 	// excusedUpTo is a time up to which rows may lack a message for a known reason that names no ids.
 	excusedUpTo time.Time
 
-	// found counts the rows whose messages were read.
-	found int64
+	// foundAt holds a stream sequence for each row whose message was read.
+	foundAt []uint64
 	// mostlyBy is the stream sequence up to which nine in ten were found. The messages of the next rows are likely to come after it.
 	mostlyBy uint64
 	// removed is the highest stream sequence that the search has found without a message, or 0.

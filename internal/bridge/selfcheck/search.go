@@ -2,6 +2,7 @@ package selfcheck
 
 import (
 	"context"
+	"errors"
 
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -16,6 +17,13 @@ type search struct {
 	// removed becomes rows.removed.
 	removed uint64
 }
+
+// Up to messagesPerRow for each row, and fewMessages more, a stream is read without a filter at once. That needs only one consumer for all
+// of its outboxes.
+const (
+	messagesPerRow = 4
+	fewMessages    = 200
+)
 
 // search reads the messages after the last cut, until every row is found. If some are not, it also reads those after the cut before, because
 // a message can be stored before its row is visible. It fails if the stream was replaced.
@@ -32,6 +40,11 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		likely = min(likely, o.record.ReadFrom)
 		earliest = min(earliest, o.record.Earlier.Seq)
 	}
+	if last-earliest > uint64(messagesPerRow*s.left+fewMessages) { //nolint:gosec // a count
+		if err := s.readOwnSubjects(ctx, outboxes, earliest, likely, last); err != nil {
+			r.Source.Log.Debug("cannot read the subjects of an outbox; reading all subjects", "stream", stream.Name, "error", err)
+		}
+	}
 	if err := s.read(ctx, likely, last); err != nil {
 		return err
 	}
@@ -45,6 +58,42 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		return nil
 	}
 	return outboxes[0].checkSameStream(ctx, r.confirmed)
+}
+
+// readOwnSubjects looks for the rows of each outbox under its subjects, which spares the messages of others. It concludes nothing from what
+// it does not get: the subjects may have changed or be mapped, and nats-server 2.9 refuses a filter that is wider than the stream's subjects.
+func (s *search) readOwnSubjects(ctx context.Context, outboxes []*outbox, earliest, likely, last uint64) error {
+	filtered, err := s.stream.Reopen(ctx)
+	if err != nil {
+		return err
+	}
+	var failed error
+	for _, o := range outboxes {
+		filtered.ReadOnly(o.source.Filters())
+		err := s.readUntilFound(ctx, filtered, &o.rows, likely, last)
+		if err == nil {
+			err = s.readUntilFound(ctx, filtered, &o.rows, earliest, likely)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// readUntilFound matches the messages in (after, last], until the wanted rows are all found.
+func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, wanted *rows, after, last uint64) error {
+	if len(wanted.unmatched) == 0 || after >= last {
+		return nil
+	}
+	for m, err := range filtered.Read(ctx, after, last) {
+		if err != nil {
+			return err
+		}
+		s.match(m)
+		if len(wanted.unmatched) == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 // read matches the messages in (after, last]. It reads those of all subjects, so that each sequence that it does not get was removed.
@@ -83,8 +132,8 @@ func (s *search) match(m *publish.Message) {
 	}
 	delete(rows.unmatched, id)
 	s.left--
-	rows.found++
-	if rows.found <= 9*int64(len(rows.unmatched)) {
+	rows.foundAt = append(rows.foundAt, m.Seq)
+	if len(rows.foundAt) <= 9*len(rows.unmatched) {
 		rows.mostlyBy = m.Seq
 	}
 }

@@ -15,6 +15,7 @@ func (c *Counter) verification(o *source.Outbox, record records.Verified, err er
 	case o.Replayable() != nil:
 		return shown.Because(records.VerifyRowsDeleted)
 	}
+	shown.NotCompared, shown.NotComparedAt = record.Uncompared.Rows, record.Uncompared.At
 	coversFilter := outboxsql.Selection{Only: o.Table.Only}.Within(outboxsql.Selection{Only: record.Only})
 	switch {
 	case err != nil:
@@ -22,6 +23,7 @@ func (c *Counter) verification(o *source.Outbox, record records.Verified, err er
 		shown.Why = "the result cannot be read: " + err.Error()
 		return shown
 	case record.Obstacle != "":
+		shown.UpTo = record.UpTo // an alert needs to know that verification has worked
 		return shown.Because(record.Obstacle)
 	case record.Since.IsZero() || !coversFilter:
 		return shown.Because(records.VerifyNotBegun)

@@ -9,10 +9,14 @@ import (
 // Verification is what continuous verification has shown about an outbox.
 type Verification struct {
 	Table string `json:"table"`
-	// Rows counts the rows that were found in the stream since Since. UpTo is the time up to which they were written.
+	// Rows counts the rows that were found in the stream since Since. UpTo is the time up to which they were written. Other rows
+	// of that time may not have been compared.
 	Rows  int64     `json:"rows"`
 	Since time.Time `json:"since,omitzero"`
 	UpTo  time.Time `json:"up_to,omitzero"`
+	// NotCompared is a lower bound for the rows that the bridge has stored and not compared, also before Since. It last grew at NotComparedAt.
+	NotCompared   int64     `json:"not_compared,omitempty"`
+	NotComparedAt time.Time `json:"not_compared_at,omitzero"`
 	// Reason is set if rows are not verified, and Why explains it.
 	Reason string `json:"reason,omitempty"`
 	Why    string `json:"why,omitempty"`
@@ -69,10 +73,22 @@ func (v Verification) String() string {
 	case v.Rows > 1:
 		parts = append(parts, fmt.Sprintf("%d new rows were found in the stream, up to %s", v.Rows, upTo))
 	case v.Why == "":
-		return "no new row was compared since " + v.Since.UTC().Format(time.RFC3339)
+		parts = append(parts, "no new row was compared since "+v.Since.UTC().Format(time.RFC3339))
 	}
 	if v.Why != "" {
 		parts = append(parts, v.Why)
 	}
+	if v.NotCompared > 0 {
+		parts = append(parts, v.shortfall())
+	}
 	return strings.Join(parts, "; ")
+}
+
+func (v Verification) shortfall() string {
+	verb := "were"
+	if v.NotCompared == 1 {
+		verb = "was"
+	}
+	return fmt.Sprintf("at least %d %s not compared, last noticed at %s (tidegate doctor checks the table)",
+		v.NotCompared, verb, v.NotComparedAt.UTC().Format(time.RFC3339))
 }

@@ -38,9 +38,19 @@ type Verified struct {
 	Lapse    string `json:"lapse,omitempty"`
 	Obstacle string `json:"obstacle,omitempty"`
 
+	Uncompared Uncompared `json:"uncompared,omitzero"`
+
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
 	// Forgotten is when the youngest row was committed that an operator has discarded and forgotten.
 	Forgotten time.Time `json:"forgotten,omitzero"`
+}
+
+// Uncompared counts the rows that the bridge has stored, and that no round has compared.
+type Uncompared struct {
+	// Rows is a lower bound.
+	Rows int64 `json:"rows"`
+	// At is the time of the last round that has added to Rows.
+	At time.Time `json:"at"`
 }
 
 // VerifiedScope holds what the positions in a record refer to. When it changes, verification begins anew.

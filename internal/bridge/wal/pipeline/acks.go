@@ -66,12 +66,20 @@ func (s *Session) stored(p *ordered.Row, now time.Time) {
 	m.EventType(r.Event.EventType).Inc()
 	if p.Duplicate {
 		m.Duplicates.Inc()
+	} else if isNewOutboxRow(r) {
+		s.Resources.Tally.Stored(r.Outbox.Table.Name, &r.Event, p.Seq)
 	}
 	if p.OutOfOrder {
 		s.parker.Stored(r, now)
 	} else {
 		s.FinishRow(r)
 	}
+}
+
+// isNewOutboxRow reports whether a row comes from an outbox through the slot, and is published in its turn.
+func isNewOutboxRow(r *inflight.Row) bool {
+	inTurn := !r.Pub.OutOfOrder && !r.Pub.Position.IsZero()
+	return inTurn && r.Outbox != nil && r.Outbox.Changes == nil
 }
 
 // refused handles an answer other than "stored". If the stream reports a duplicate, the message that it holds is compared with

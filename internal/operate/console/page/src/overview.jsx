@@ -25,9 +25,10 @@ export function Overview() {
   );
 }
 
-// withLocalTime shows the time of a verification like all other times on the page. It is the first time in the text, unless that is
-// only a reason. A time in a reason's command stays as it is.
-const withLocalTime = ({ text, rows, why }) => (why && !rows ? text : text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at)));
+const localTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (at) => time(at));
+
+// withLocalTime shows the times of a verification like all other times on the page. A time in a reason's command stays as it is.
+const withLocalTime = ({ text, why }) => (why ? text.split(why).map(localTimes).join(why) : localTimes(text));
 
 function Verified({ outboxes }) {
   return (
