@@ -1133,3 +1133,67 @@ tests:
       - eval_time: 370m
         alertname: TidegateInboxMissedEvents
         exp_alerts: []
+
+  - name: verification stops after ten minutes, or the outbox is only idle
+    interval: 1m
+    input_series:
+      - series: 'outbox_rows_relayed_total{instance="a",job="tidegate"}'
+        values: '0+10x120'
+      - series: 'outbox_rows_relayed_total{instance="a",job="quiet"}'
+        values: '10x120'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="large"}'
+        values: '0+60x10 600x89 6060+60x19'
+      - series: 'tidegate_unverified{instance="a",job="tidegate",table="large",reason="no_index"}'
+        values: '_x11 1x89 stale'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="lower_ids"}'
+        values: '0+60x10 600x29 stale'
+      - series: 'tidegate_unverified_rows_total{instance="a",job="tidegate",table="lower_ids"}'
+        values: '_x11 10+10x29 stale'
+      - series: 'tidegate_unverified_rows_total{instance="b",job="tidegate",table="lower_ids"}'
+        values: '_x42 320+10x78'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="idle"}'
+        values: '0+60x10 600x109'
+      - series: 'tidegate_unverified_rows_total{instance="a",job="tidegate",table="idle"}'
+        values: '5x120'
+      - series: 'tidegate_unverified{instance="a",job="tidegate",table="idle",reason="removed"}'
+        values: '1x120'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="one_job"}'
+        values: '0+60x10 600x109'
+      - series: 'tidegate_unverified_rows_total{instance="a",job="tidegate",table="one_job"}'
+        values: '5x20 305x99'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="pool"}'
+        values: '0+60x120'
+      - series: 'tidegate_unverified_rows_total{instance="a",job="tidegate",table="pool"}'
+        values: '1+5x120'
+      - series: 'tidegate_unverified{instance="a",job="tidegate",table="never",reason="no_index"}'
+        values: '1x120'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="tidegate",table="switched_off"}'
+        values: '0+60x10 stale'
+      - series: 'tidegate_unverified{instance="a",job="tidegate",table="switched_off",reason="off"}'
+        values: '_x11 1x109'
+      - series: 'tidegate_verified_timestamp_seconds{instance="a",job="quiet",table="large"}'
+        values: '0+60x10 600x109'
+      - series: 'tidegate_unverified{instance="a",job="quiet",table="large",reason="no_index"}'
+        values: '_x11 1x109'
+    alert_rule_test:
+      - eval_time: 69m
+        alertname: TidegateVerificationStopped
+        exp_alerts: []
+      - eval_time: 75m
+        alertname: TidegateVerificationStopped
+        exp_alerts:
+          - exp_labels: {job: tidegate, table: large, severity: warning}
+            exp_annotations:
+              summary: 'New rows of outbox large of tidegate have not been verified for an hour, although events flow'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+          - exp_labels: {job: tidegate, table: lower_ids, severity: warning}
+            exp_annotations:
+              summary: 'New rows of outbox lower_ids of tidegate have not been verified for an hour, although events flow'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+      - eval_time: 110m
+        alertname: TidegateVerificationStopped
+        exp_alerts:
+          - exp_labels: {job: tidegate, table: lower_ids, severity: warning}
+            exp_annotations:
+              summary: 'New rows of outbox lower_ids of tidegate have not been verified for an hour, although events flow'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped

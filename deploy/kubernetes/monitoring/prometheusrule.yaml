@@ -199,6 +199,24 @@ spec:
             summary: 'An instance of {{ $labels.job }} publishes with a restriction: {{ $labels.name }}'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted
   
+        # The time also stands still for an idle outbox, so either its rows must be left out, or it must have a reason while events flow.
+        # The reasons that are left out are a choice, or describe earlier rows.
+        - alert: TidegateVerificationStopped
+          expr: |
+            time() - max by (namespace, job, table) (max_over_time(tidegate_verified_timestamp_seconds[14d])) > 120
+              and (
+                max by (namespace, job, table) (changes(tidegate_unverified_rows_total[30m])) > 0
+                  or (
+                    max by (namespace, job, table) (last_over_time(tidegate_unverified{reason!~"off|rows_deleted|removed|in_doubt|missing"}[5m]))
+                      and on (namespace, job) sum by (namespace, job) (increase(outbox_rows_relayed_total[30m])) > 0
+                  )
+              )
+          for: 1h
+          labels: {severity: warning}
+          annotations:
+            summary: 'New rows of outbox {{ $labels.table }} of {{ $labels.job }} have not been verified for an hour, although events flow'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+  
     - name: tidegate-maintain
       rules:
         - alert: TidegateMaintainFails

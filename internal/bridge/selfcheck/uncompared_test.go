@@ -3,6 +3,7 @@ package selfcheck_test
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 
 // The bridge runs its own rounds here, because only it knows what it has stored.
 func TestTheBridgeSaysHowManyRowsItHasNotCompared(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	config := strings.Replace(env.Config, "stream: OUTBOX}]", "stream: OUTBOX, only: {aggregate_type: [order]}}]\nslot: {verify_interval: 1s, snapshot: publish}", 1)
 	const setup = "ALTER TABLE outbox DROP seq"
@@ -65,5 +67,19 @@ func TestTheBridgeSaysHowManyRowsItHasNotCompared(t *testing.T) {
 	awaitRounds(2)
 	if out := command(t, c.System, nil, "status"); !strings.Contains(out, "at least 7 were not compared") {
 		t.Errorf("status says:\n%s", out)
+	}
+}
+
+func TestTheLogSaysOnceWhyVerificationHasStopped(t *testing.T) {
+	t.Parallel()
+	c := start(t, "")
+	var log strings.Builder
+	c.round.Source.Log = slog.New(slog.NewTextHandler(&log, nil))
+	c.verify()
+	c.exec("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
+	c.verify()
+	c.verify()
+	if strings.Count(log.String(), "no longer verified") != 1 || !strings.Contains(log.String(), "reason="+records.VerifyNoSelect) {
+		t.Errorf("the log is:\n%s", &log)
 	}
 }
