@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
@@ -36,16 +37,17 @@ type initReport struct {
 }
 
 type foundOutbox struct {
-	Table     string            `json:"table"`
-	Kind      string            `json:"kind"`
-	Framework string            `json:"framework,omitempty"`
-	Guessed   map[string]any    `json:"guessed"`
-	Existing  string            `json:"existing_rows"`
-	Notes     []string          `json:"notes"`
-	Plan      *firststart.Plan  `json:"plan,omitempty"`
-	Questions []config.Question `json:"questions,omitempty"` // those that are open
-	Message   *render.Message   `json:"message"`             // of the newest row that would be published, or else of the newest row
-	Problem   string            `json:"problem,omitempty"`   // why it has none
+	Table     string             `json:"table"`
+	Kind      string             `json:"kind"`
+	Framework string             `json:"framework,omitempty"`
+	Guessed   map[string]any     `json:"guessed"`
+	Existing  string             `json:"existing_rows"`
+	Notes     []string           `json:"notes"`
+	Plan      *firststart.Plan   `json:"plan,omitempty"`
+	Allows    *capability.Report `json:"allows,omitempty"`
+	Questions []config.Question  `json:"questions,omitempty"` // those that are open
+	Message   *render.Message    `json:"message"`             // of the newest row that would be published, or else of the newest row
+	Problem   string             `json:"problem,omitempty"`   // why it has none
 
 	empty   bool     // it has no row, which is its only Problem
 	own     bool     // tidegate migrate has created it, so nothing was guessed
@@ -109,7 +111,7 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 	}
 }
 
-// plan counts the rows of the outboxes. One that cannot be counted gets a note.
+// plan reads what the outboxes allow, and counts their rows. One that cannot be counted gets a note.
 func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
 	conn, failed := connectToRead(ctx, url)
 	if failed == nil {
@@ -123,6 +125,9 @@ func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
 		var t *outboxsql.Table
 		if err == nil {
 			t, err = outboxsql.Open(ctx, conn, src.Outbox(o.Table).Spec())
+		}
+		if err == nil {
+			o.Allows, err = capability.Read(ctx, conn, src.Outbox(o.Table), t)
 		}
 		if err == nil {
 			o.Plan, err = firststart.Read(ctx, conn, t, !src.Config.Polls() && src.Config.Slot.Snapshot == "skip")
@@ -202,6 +207,7 @@ func (o *foundOutbox) print(out *screen.Screen) {
 		facts.AddAll("polling then", p.Writes)
 		facts.AddAll("not published", columnsText(p.Unused))
 	}
+	addAllowed(&facts, o.Allows)
 	for _, note := range o.Notes {
 		facts.AddAll("note", note)
 	}

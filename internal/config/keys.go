@@ -98,7 +98,7 @@ func Keys() []Key {
 		{Path: "outboxes[].stream", Doc: "The stream that the rows are published to. Default: the only stream, if there is just one."},
 		{Path: "outboxes[].subject", Doc: "The subject template. Default: `" + eventSubject + "`, for kind feature `" + featureSubject + "`."},
 		{Path: orderBy, Doc: "" +
-			"The column, or list of columns, by which the table is read in order. With a time, the order is approximate. Default: `seq`, or an integer `id`."},
+			"The column, or list of columns, by which the table is read in order. `tidegate doctor` says whether that order is exact. Default: `seq`, or an integer `id`."},
 		{Path: "outboxes[].due", Doc: "" +
 			"Polling only: the column with the time before which a row is not published. NULL means at once. " +
 			"It must be the first column of `order_by`, whose default then begins with it."},

@@ -34,14 +34,11 @@ func (s Spec) Rights(role string) []string {
 type Access struct {
 	Role                                string
 	Reads, Writes, RowSecurity, Indexed bool
-	// Cached names the sequence of the column Sequenced if sessions cache its values. Otherwise it is empty.
-	Cached string
 	// CreateIndex holds the statements that create the index.
 	CreateIndex []string
+	// AddIndex does the same at any later time: it lets PostgreSQL choose the name, and does not wait long for a lock.
+	AddIndex []string
 }
-
-// Sequenced returns the first of the order columns that a sequence may fill.
-func (t *Table) Sequenced(order []string) string { return append(t.lasting(order), t.Due)[0] }
 
 // Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added.
 func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
@@ -64,12 +61,9 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
  `+indexed("c.oid")+`, ARRAY(SELECT (pg_identify_object('pg_class'::regclass, child.oid, 0)).identity FROM pg_class child
    WHERE c.relkind = 'r' AND child.relkind = 'r' AND child.oid <> c.oid AND child.oid IN (`+pgcatalog.Parts("c.oid")+`) AND NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
-   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`),
- coalesce((SELECT format('%I.%I', sn.nspname, sc.relname) FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
-   JOIN pg_class sc ON sc.oid = s.seqrelid JOIN pg_namespace sn ON sn.oid = sc.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
-   WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $6 AND s.seqcache > 1 LIMIT 1), '')
- FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName(), t.Sequenced(order)).
-		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &a.Cached)
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`)
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).
+		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large)
 	if err != nil {
 		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
@@ -77,8 +71,14 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	for _, leaf := range slices.Concat(children, large) { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
 		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
 	}
+	a.AddIndex = slices.Clone(a.CreateIndex)
 	if !a.Indexed || len(children) == 0 {
 		a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+		add := t.createIndex(keys, !partitioned, false)
+		if partitioned {
+			add = briefly(add)
+		}
+		a.AddIndex = append(a.AddIndex, add)
 	}
 	a.Indexed = a.Indexed && len(children) == 0
 	return a, nil

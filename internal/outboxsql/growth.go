@@ -84,14 +84,15 @@ func (d columnDefault) filler() Filler {
 	return ByApplication
 }
 
-// ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table.
+// ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table, and no lock: pg_get_expr would take
+// one if it were given the table.
 func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth, error) {
 	const query = `SELECT a.attname::text, NOT a.attnotnull, coalesce(given, ''), format_type(a.atttypid, a.atttypmod),
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
 		coalesce(s.seqcache > 1, false)
-		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
-		CROSS JOIN pg_get_expr(d.adbin, d.adrelid) AS given
+		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
+		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
 		LEFT JOIN LATERAL (SELECT s.* FROM pg_sequence s WHERE s.seqrelid IN (
 			SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = a.attrelid AND refobjsubid = a.attnum
 				AND classid = 'pg_class'::regclass AND deptype = 'i'

@@ -6,15 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // Seq is the order column of tidegate's own tables.
 const Seq = "seq"
-
-// OrderHint is what to do about a Doubt.
-const OrderHint = "set outboxes[].order_by to a NOT NULL column that a sequence fills"
 
 // bytewise sorts text by its bytes. Ids that grow, such as KSUIDs, do not grow in the collation of a language.
 const bytewise = ` COLLATE "C"`
@@ -26,7 +21,7 @@ type Order struct {
 	Nullable bool
 	// Integer means that there is one column, which has an integer type and is no time.
 	Integer bool
-	// ByTime means that the first column is a time, so the order is approximate.
+	// ByTime means that the first column is a time.
 	ByTime bool
 	// ByVersion means that the first column numbers the events of each aggregate, so it does not grow from one aggregate to the next.
 	ByVersion bool
@@ -36,8 +31,6 @@ type Order struct {
 	guessed bool
 	// nullable holds those of Columns that allow NULL.
 	nullable []string
-	// exact means that no two events of an aggregate have the same values.
-	exact bool
 	// unique means that some unique index has no other columns than these.
 	unique bool
 	// counted means that a sequence fills one of the columns.
@@ -82,6 +75,9 @@ func (t *Table) Numbered() bool {
 	return len(own) == 1 && isInteger(t.TypeOf(own[0])) && own[0] != t.CreatedName()
 }
 
+// Pollable reports whether polling has an order for the rows.
+func (t *Table) Pollable() bool { return len(t.OrderBy) > 0 || t.Numbered() }
+
 // Counters returns those of seq and the id that are integer columns.
 func (t *Table) Counters() []string {
 	return slices.DeleteFunc([]string{Seq, t.IDName()}, func(name string) bool { return !isInteger(t.TypeOf(name)) })
@@ -118,12 +114,7 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 	if o.counted { // a version from a sequence grows across aggregates
 		o.ByVersion = false
 	}
-	if !o.ByVersion {
-		return nil
-	}
-	typ, id := o.table.aggregateFields()
-	o.exact, err = IsUnique(ctx, q, o.table.Name, []string{typ.Column, id.Column, o.Columns[0]})
-	return err
+	return nil
 }
 
 // IsUnique reports whether a unique index of a table has only columns of a list.
@@ -137,18 +128,28 @@ func IsUnique(ctx context.Context, q Querier, table string, columns []string) (u
 // String returns the names of the columns.
 func (o Order) String() string { return strings.Join(o.Columns, ", ") }
 
-// Doubt returns why the columns may not order all rows, or "". That the due column comes first is what the user has asked for.
+// Lead returns the first order column other than the due column, or "" if there is none.
+func (o Order) Lead() string { return cmp.Or(o.table.leading()...) }
+
+// Doubt returns why the events of an aggregate may be in another order than they were written in, or "". It assumes that their writers
+// lock the aggregate. That the due column comes first is what the user has asked for.
 func (o Order) Doubt() string {
-	switch nullable := o.table.lasting(o.nullable); {
-	case o.ByTime && o.table.Due == "":
-		return "column " + o.Columns[0] + " is a time, so the order is approximate: rows of overlapping transactions, or with equal values, may be out of order"
-	case o.exact && !o.Nullable:
-	case len(nullable) > 0:
-		return "column " + nullable[0] + " allows NULL: such rows are read first, and may be out of order"
-	case !o.unique && !o.counted:
-		return "column " + o.String() + " allows equal values: such rows may be out of order"
+	lead := o.Lead()
+	switch g := o.table.GrowthOf(lead); {
+	case lead == "":
+		return "rows with the same time in " + o.table.Due + " have no order"
+	case g.Nullable:
+		return "column " + lead + " allows NULL"
+	case g.Grows(), o.ByVersion:
+		return ""
+	case g.Filler == ByCachedSequence:
+		return "sessions take several values of " + lead + " at once"
+	case g.Filler == ByTransactionStart:
+		return "column " + lead + " has the time at which the transaction began"
+	case g.Sequence != "":
+		return "the sequence of " + lead + " does not number the rows one by one"
 	}
-	return ""
+	return "no sequence fills column " + lead
 }
 
 // Keys returns the columns as they are sorted and compared.
@@ -186,10 +187,14 @@ func (o Order) TieBreakers() (sql string) {
 	if o.unique && len(o.nullable) == 0 {
 		return sql
 	}
+	created := o.table.CreatedName()
 	if others := slices.DeleteFunc(o.table.Counters(), func(name string) bool { return slices.Contains(o.Columns, name) }); len(others) > 0 {
+		// A sequence gives equal values only to rows that are older than its column. It was added because the id does not grow.
+		if o.counted && created != "" && !o.table.GrowthOf(others[0]).Grows() {
+			sql += ", " + Column(created)
+		}
 		sql += ", " + Column(others[0])
 	}
-	created := o.table.CreatedName()
 	if created == "" && o.ByTime {
 		created = o.Columns[0]
 	}
@@ -242,18 +247,5 @@ func (e *OrderError) Hint() string {
 
 // SQL returns the statement that adds the column.
 func (e *OrderError) SQL() string {
-	return AddColumn(e.Table, Seq, e.Created)
-}
-
-// AddColumn returns one statement that adds an identity column, and numbers the existing rows by the column created, which may be "".
-// ADD COLUMN … IDENTITY alone would number them by their place on disk. name must not need quotes.
-func AddColumn(table, name, created string) string {
-	table = Quote(table)
-	body := fmt.Sprintf("BEGIN SET LOCAL lock_timeout = '5s'; ALTER TABLE %[1]s ADD COLUMN %[2]s bigint; "+
-		"UPDATE %[1]s AS o SET %[2]s = r.n FROM (SELECT t.tableoid AS rel, t.ctid AS tid, row_number() OVER (ORDER BY %[3]s) AS n FROM %[1]s AS t) AS r "+
-		"WHERE o.tableoid = r.rel AND o.ctid = r.tid; "+
-		"ALTER TABLE %[1]s ALTER %[2]s SET NOT NULL, ALTER %[2]s ADD GENERATED ALWAYS AS IDENTITY; "+
-		"PERFORM setval(pg_get_serial_sequence(%[4]s, '%[2]s'), max(%[2]s)) FROM %[1]s; END",
-		table, name, written(created), Literal(table))
-	return "DO " + pgquote.Dollar("", " "+body+" ")
+	return AddColumn(e.Table, Seq)
 }

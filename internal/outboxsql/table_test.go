@@ -157,8 +157,8 @@ func TestTimesAndListsOfColumnsAreCompared(t *testing.T) {
 			s.want(s.CreatedAt()+" = to_timestamp(2)", "B")
 			order, _ := s.Order()
 			s.want(order.Compare("<=", []string{"10", "A"}), "aA")
-			if doubt := order.Doubt(); doubt != "" {
-				t.Error(doubt)
+			if order.Doubt() == "" {
+				t.Error("the order counts as exact, although the application fills its columns")
 			}
 		}))
 	}

@@ -77,9 +77,6 @@ func (s *Source) CheckColumnsOf(ctx context.Context, sql *pgx.Conn, o *Outbox) e
 	}
 	t.Binding.Pin()
 	s.LogUnnamed(o, t.Binding)
-	if order, err := t.Order(); err == nil && order.Doubt() != "" {
-		s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", outboxsql.OrderHint)
-	}
 	return nil
 }
 

@@ -37,7 +37,7 @@ func (s *system) checkPage(sh shape) {
 	} else if sh.finished != "" {
 		polling = "sets `" + o.Published.Column + "`"
 	}
-	if row := fmt.Sprintf("| %s | `%s` | %s | %s |\n", sh.name, o.Subject, aggregate, polling); !strings.Contains(read(s.T, page), row) {
+	if row := fmt.Sprintf("| %s | `%s` | %s | %s |", sh.name, o.Subject, aggregate, polling); !strings.Contains(read(s.T, page), row) {
 		s.Errorf("%s lacks the row %s", page, row)
 	}
 }

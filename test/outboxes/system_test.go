@@ -32,12 +32,18 @@ type system struct {
 	env    map[string]string
 }
 
-func newSystem(t *testing.T, file string) *system {
+func newEmptySystem(t *testing.T) *system {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
 	s := &system{T: t, url: pg.PlainDatabase(t), nats: testkit.NATS(t), file: filepath.Join(t.TempDir(), "tidegate.yaml")}
 	s.role = leastprivilege.New(t, pg, s.url)
 	s.env = map[string]string{"TIDEGATE_SLOT_NAME": s.role.Name} // the tests share a cluster
+	return s
+}
+
+func newSystem(t *testing.T, file string) *system {
+	t.Helper()
+	s := newEmptySystem(t)
 	sql := read(t, filepath.Join("testdata", file+".sql"))
 	_, s.insert, _ = strings.Cut(sql, "\n-- Rows\n")
 	testkit.Exec(t, s.url, sql)
@@ -86,6 +92,9 @@ func (s *system) start() *testkit.Process {
 	s.grant()
 	const optional = `fix: ALTER TABLE "public"."feature_outbox" ADD previous_place float8[];` // publishing does not need it
 	out := strings.Replace(s.command("doctor"), optional, "", 1)
+	for _, step := range s.allows().Fix { // nor this
+		out = strings.Replace(out, "fix: "+step.Text, "", 1)
+	}
 	for _, unwanted := range []string{"fix: ALTER TABLE", "fix: CREATE INDEX", "would be parked", "could not check its rows"} {
 		if strings.Contains(out, unwanted) {
 			s.Errorf("doctor prints %q:\n%s", unwanted, out)

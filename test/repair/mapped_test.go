@@ -29,7 +29,9 @@ func takeOver(t *testing.T, mode env.Mode, outboxes string) (*env.System, *testk
 		INSERT INTO "Out" VALUES ('foreign', 'NEW', 5, 'other', 'no JSON')`,
 	})
 	p := s.Start(t)
-	p.WaitLog(t, time.Minute, "the order is approximate")
+	if mode.Polls() {
+		p.WaitLog(t, time.Minute, "events may be published out of order")
+	}
 	wantIDs(t, s, 1, "a c")
 	return s, p
 }

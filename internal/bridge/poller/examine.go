@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -17,7 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// Problem is a reason why an outbox cannot be polled, or, if Mild is set, only slowly or out of order.
+// Problem is a reason why an outbox cannot be polled, or, if Mild is set, only slowly.
 type Problem struct {
 	Seen string
 	// SQL fixes the problem. The table's owner runs it, or a superuser if it is ALTER ROLE.
@@ -27,8 +26,8 @@ type Problem struct {
 	// OrderBy is what outboxes[].order_by must be set to after the SQL, as YAML. It is "" if the setting stays.
 	OrderBy string
 	Mild    bool
-	// AddsColumn is set if SQL adds a column to the table, and Disorder if the order of the rows is in doubt.
-	AddsColumn, Disorder bool
+	// AddsColumn is set if SQL adds a column to the table.
+	AddsColumn bool
 	// denied is set if a grant fixes the problem.
 	denied bool
 }
@@ -62,9 +61,9 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	if err != nil {
 		return nil, a, nil, err
 	}
-	var altered *Problem // the last one that adds a column. The index is created after it.
-	order, unordered := t.Order()
-	if unordered != nil || (len(t.OrderBy) == 0 && !t.Numbered()) {
+	var altered *Problem  // the last one that adds a column. The index is created after it.
+	order, _ := t.Order() // without one, the table is not Pollable
+	if !t.Pollable() {
 		var added string
 		altered, added = unnumbered(t)
 		order.Columns = []string{added}
@@ -72,8 +71,6 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 			order.Columns = []string{t.Due, added}
 		}
 		found = append(found, altered)
-	} else if doubt := order.Doubt(); doubt != "" {
-		found = append(found, &Problem{Seen: doubt, Or: outboxsql.OrderHint, Mild: true, Disorder: true})
 	}
 	if t.Marks && !t.Has(t.MarkColumn()) {
 		altered = &Problem{
@@ -92,12 +89,6 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	}
 	if a.RowSecurity {
 		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}, denied: true})
-	}
-	if a.Cached != "" {
-		found = append(found, &Problem{
-			Seen: "sessions take several values of " + t.Sequenced(order.Columns) + " at once, so rows are published out of order", Mild: true,
-			SQL: []string{"ALTER SEQUENCE " + a.Cached + " CACHE 1"},
-		})
 	}
 	switch {
 	case a.Indexed:
@@ -119,12 +110,9 @@ func finishes(marks bool) string {
 
 // unnumbered returns the problem of a table without an order column, and the column that its fix adds.
 func unnumbered(t *outboxsql.Table) (p *Problem, added string) {
-	added = outboxsql.Seq
-	for n := 2; t.Has(added); n++ {
-		added = outboxsql.Seq + strconv.Itoa(n)
-	}
+	added = t.FreeSeq()
 	p = &Problem{
-		Seen: "no integer column orders its rows", SQL: []string{outboxsql.AddColumn(t.Name, added, t.CreatedName())},
+		Seen: "no integer column orders its rows", SQL: []string{outboxsql.AddColumn(t.Name, added)},
 		Or:         "set outboxes[].order_by to a column that increases with every insert, such as its time",
 		AddsColumn: true,
 	}

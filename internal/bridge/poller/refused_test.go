@@ -30,7 +30,7 @@ func TestUnsuitableTableIsReportedWithAFix(t *testing.T) {
 	role := `"` + e.role.Name + `"`
 	grants := `GRANT SELECT, UPDATE (published_at) ON "public"."outbox" TO ` + role
 	for _, c := range []struct{ name, broken, wantText, fix string }{
-		{"no order", "ALTER TABLE outbox DROP COLUMN seq", "no integer column orders its rows", outboxsql.AddColumn("public.outbox", "seq", "created_at")},
+		{"no order", "ALTER TABLE outbox DROP COLUMN seq", "no integer column orders its rows", outboxsql.AddColumn("public.outbox", "seq")},
 		{"no published_at", "ALTER TABLE outbox DROP COLUMN published_at", "poll outbox public.outbox: it has no column published_at", `ALTER TABLE "public"."outbox" ADD COLUMN published_at timestamptz`},
 		{"no UPDATE", "SELECT", "may not read and mark its rows", grants}, // on the new column
 		{"no SELECT", "REVOKE SELECT ON outbox FROM " + role, "may not read and mark its rows", grants},

@@ -62,18 +62,27 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 			return nil, problem.refusal(o.Table.Name)
 		}
 		if p.first {
-			p.res.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.hint()))
+			p.res.Log.Warn("outbox polling is slow", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.hint()))
 		}
 	}
 	if p.first {
 		described.Binding.Pin()
 		p.res.Source.LogUnnamed(o, described.Binding)
+		p.logDoubt(described)
 	}
 	sql := described.Polling(access.Indexed)
 	return &table{
 		Outbox: o, described: described, sql: sql, indexAt: time.Now(), mapping: sql.Mapping(),
 		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(),
 	}, nil
+}
+
+// logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
+func (p *Poller) logDoubt(t *outboxsql.Table) {
+	order, _ := t.Order() // Examine has required one
+	if doubt := order.Doubt(); doubt != "" {
+		p.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
+	}
 }
 
 // checkIndex chooses the statements of a locked table again, if that is due.

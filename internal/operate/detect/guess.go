@@ -138,9 +138,14 @@ func (g *guess) isStore() bool {
 func (g *guess) order() {
 	t := g.t
 	counter := cmp.Or(t.find((*column).isCounter), t.named(sequenceNames, func(c *column) bool { return c.isInteger() && c.Unique }))
+	// An id that the application assigns may come from a block or a range for each instance. A time is the better guess.
+	idOrders := g.id.isInteger() && (g.id.Counted || g.created == nil)
+	if counter == g.id && !idOrders {
+		counter = nil
+	}
 	switch seq := t.column("seq"); {
 	case g.Keys["order_by"] != nil, seq != nil && (seq.Counted || counter == nil || counter == seq):
-	case seq == nil && g.id.isInteger() && (counter == nil || counter == g.id):
+	case seq == nil && idOrders && (counter == nil || counter == g.id):
 	case counter != nil:
 		g.Keys["order_by"] = counter.Name
 	case g.created != nil && g.numbersEvents():
@@ -150,13 +155,9 @@ func (g *guess) order() {
 		if g.version != nil {
 			g.Keys["order_by"] = []string{g.created.Name, g.version.Name}
 		}
-		g.note("No sequence orders its rows, so polling and the first start go by " + g.created.Name +
-			": that order is approximate. A slot publishes new rows in commit order. An identity column makes the order exact.")
 	default:
-		g.Numbering = outboxsql.AddColumn(g.Table, outboxsql.Seq, "")
+		g.Numbering = outboxsql.AddColumn(g.Table, outboxsql.Seq)
 		g.NotPolled = cmp.Or(g.NotPolled, "no column orders its rows: "+g.Numbering)
-		g.note("No column orders its rows: new rows are published in commit order, but rows older than the slot cannot be published. To add one: " +
-			g.Numbering + ";")
 	}
 }
 

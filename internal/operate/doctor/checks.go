@@ -223,9 +223,10 @@ func tableChecks() []check {
 			checkPolling,
 		},
 		{
-			"order", "whether a column orders the table's rows, exactly or approximately", "rows read from the table (first start, repair, replay) are published in this order",
-			"add a column `seq`, or set `outboxes[].order_by`",
-			[]need{withSlot(), sql, server},
+			"order", "[what the table allows](your-outbox.md#what-your-table-allows): an exact order, verification and recovery",
+			"exact order, verification and recovery all need a column that grows with each insert",
+			"the SQL in the finding, and `outboxes[].order_by` if it says so",
+			[]need{sql, server},
 			checkOrder,
 		},
 		{

@@ -42,7 +42,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 		// key is what the fix names if all rows would be parked.
 		key string
 	}{
-		{check: "order", seen: "approximate"},
+		{check: "order", seen: "may be out of order"},
 		{keys: `"order_by": ""`, check: "order", seen: "no column orders"},
 		{sql: "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey", check: "key", seen: "no primary key"},
 		{keys: `"order_by": ["Added", "No"]`, check: "columns", seen: "set as order_by"},
@@ -92,7 +92,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 			for _, kind := range kinds {
 				s.set("source.kind", kind)
 				all := s.runDoctor()
-				if kind == "wal" || c.check != "order" { // with polling, the check "polling" reports the order
+				if kind == "wal" || c.seen != "no column orders" { // the check "polling" refuses such a table
 					s.find(all, want)
 				}
 				if c.key != "" && !strings.Contains(s.find(all, want).Fix[0].Text, c.key) {
@@ -104,30 +104,15 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 	}
 }
 
+// wantTableUnaltered allows only the optional change of the check order.
 func (s *setup) wantTableUnaltered(all []doctor.Finding) {
 	s.Helper()
 	for _, f := range all {
 		for _, step := range f.Fix {
-			if step.Kind == doctor.SQL && strings.Contains(step.Text, "ALTER TABLE") {
+			if f.Check != "order" && step.Kind == doctor.SQL && strings.Contains(step.Text, "ALTER TABLE") {
 				s.Errorf("%s proposes %s", f.Check, step.Text)
 			}
 		}
-	}
-}
-
-func TestPollingInADoubtfulOrderHasItsOwnExplanation(t *testing.T) {
-	pg := testkit.SharedPostgres(t)
-	s := newSetup(t, pg, testkit.NATS(t), "doubt", pg.PlainDatabase(t))
-	s.set("source.kind", "poll")
-	s.set("outboxes[0].order_by", "event_type")
-	var reasons []string
-	for _, f := range s.runDoctor() {
-		if f.Check == "polling" && f.Level == doctor.Warn {
-			reasons = append(reasons, f.Why)
-		}
-	}
-	if len(reasons) != 1 || !strings.Contains(reasons[0], "order of commits") {
-		t.Errorf("the order is explained by %q", reasons)
 	}
 }
 

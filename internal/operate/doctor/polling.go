@@ -58,11 +58,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		if p.AddsColumn && f.tables[name].mapped() {
 			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
 		}
-		finding := found(level, p.Seen, fix...)
-		if p.Disorder {
-			finding.Why = "polling publishes the rows of an aggregate in this order; only a slot knows the order of commits"
-		}
-		all = append(all, finding)
+		all = append(all, found(level, p.Seen, fix...))
 	}
 	all = append(all, f.publishedToo(ctx, name)...)
 	if len(all) == 0 && o.Spec().Deletes {

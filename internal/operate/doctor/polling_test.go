@@ -66,7 +66,14 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 		{name: "sequence with a cache", do: func(s *setup) {
 			s.usePolling()
 			s.exec("ALTER TABLE outbox ALTER COLUMN id SET CACHE 50")
-		}, want: expected{check: "polling", object: "outbox", level: doctor.Warn, seen: "take several values of id at once"}},
+		}, want: expected{check: "order", object: "outbox", level: doctor.Warn, seen: "take several values of id at once"}},
+		{name: "partitioned, no column grows", do: func(s *setup) {
+			s.usePolling()
+			s.partition()
+			s.insert()
+			s.exec("ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id SET DEFAULT random() * 1e9")
+			s.set("outboxes[0].order_by", "event_type")
+		}, want: expected{check: "order", object: "outbox", level: doctor.Warn, seen: "no sequence fills column event_type"}},
 		{name: "no privileges", do: func(s *setup) {
 			s.usePolling()
 			s.useRole("")

@@ -289,6 +289,11 @@ func tableCases() []fixCase {
 			},
 			want: expected{check: "order", level: doctor.Warn, seen: "no column orders"},
 		},
+		{name: "partitioned, only a partition has the index", do: func(s *setup) {
+			s.partition()
+			s.insert()
+			s.exec("CREATE INDEX ON rest (id)")
+		}, want: expected{check: "order", level: doctor.Warn, seen: "no index begins with id"}},
 		{name: "too many subjects", do: func(s *setup) {
 			s.exec("INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n::text, 'made' FROM generate_series(1, 3000) n; ANALYZE outbox")
 			s.set("slot.snapshot", "publish")

@@ -148,29 +148,6 @@ func (t *tableFacts) mapped() bool {
 	return o != nil && (o.Published.Column != "" || len(o.Fields)+len(o.Headers)+len(o.Only)+len(o.Carried) > 0)
 }
 
-// checkOrder checks that each outbox has a column that orders its rows. First starts and repairs read rows from the table.
-func checkOrder(_ context.Context, f *Facts) []Finding {
-	var all []Finding
-	for i, o := range f.outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil { // the checks of table and columns report it
-			continue
-		}
-		order, err := t.outbox.Order()
-		finding := ok("column %s orders its rows", order)
-		switch {
-		case err != nil:
-			finding = found(Warn, "no column orders its rows", t.defineOrder(i)...)
-		case order.ByTime:
-			finding = found(Warn, order.Doubt(), step(Do, "none is needed for new rows, which the slot sends in commit order; for the others, %s", outboxsql.OrderHint))
-		case order.Doubt() != "":
-			finding = found(Warn, order.Doubt(), step(Do, "%s", outboxsql.OrderHint))
-		}
-		all = append(all, finding.of(o.Table.Name))
-	}
-	return all
-}
-
 // defineOrder returns the fix for outbox i if no column orders its rows, else nil.
 func (t *tableFacts) defineOrder(i int) []Step {
 	if t == nil || t.outbox == nil {

@@ -14,13 +14,14 @@ var effects = []struct {
 	effect    string
 }{
 	{
-		regexp.MustCompile(`ALTER TABLE [^;]*(SET LOGGED|AS IDENTITY| TYPE |ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL)`),
+		regexp.MustCompile(`ALTER TABLE [^;]*(SET LOGGED|bigint GENERATED ALWAYS AS IDENTITY| TYPE |ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL)`),
 		"it blocks reads and writes while it goes through the whole table",
 	},
 	{regexp.MustCompile(`CREATE INDEX (ON|"")`), "it blocks writes while it builds the index"},
 	{regexp.MustCompile(`ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL(;|$)`), "writes that break the new constraint will fail"},
 	{regexp.MustCompile(`ALTER TABLE [^;]* ADD (COLUMN |[a-z"])`), "SELECT * and COPY get one more column"},
 	{regexp.MustCompile(`ADD GENERATED ALWAYS`), "an INSERT directly into a partition or child table can then fail"},
+	{regexp.MustCompile(`ADD GENERATED ALWAYS`), "a migration tool may drop a column that its schema does not have"},
 	{regexp.MustCompile(`ALTER COLUMN \S+ TYPE `), "the application gets the column in another type"},
 	{regexp.MustCompile(`\bREVOKE [A-Z]`), "an application that relies on this privilege loses it"},
 	{regexp.MustCompile(`ALTER ROLE .* BYPASSRLS`), "whoever uses this role then sees all rows, so the application must use another"},

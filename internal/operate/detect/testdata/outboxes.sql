@@ -21,7 +21,7 @@ CREATE TABLE laravel_outbox (id bigserial PRIMARY KEY, uuid uuid NOT NULL UNIQUE
 CREATE TABLE stored_events (id bigserial PRIMARY KEY, aggregate_uuid uuid, aggregate_version bigint, event_class varchar NOT NULL,
   event_properties jsonb NOT NULL, meta_data jsonb NOT NULL, created_at timestamp NOT NULL, UNIQUE (aggregate_uuid, aggregate_version));
 
--- shop_outboxmessage: subject: outbox.{column:routing_key...} | order_by: created | approximate | rows published.pending: [NEW] | rows published.done: DELIVERED
+-- shop_outboxmessage: subject: outbox.{column:routing_key...} | order_by: created | rows published.pending: [NEW] | rows published.done: DELIVERED
 CREATE TABLE shop_outboxmessage (id uuid PRIMARY KEY, exchange varchar NOT NULL, routing_key varchar NOT NULL, body jsonb NOT NULL,
   state varchar(16) NOT NULL, modified timestamptz NOT NULL, created timestamptz NOT NULL);
 

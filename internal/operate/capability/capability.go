@@ -1,0 +1,118 @@
+// Package capability says what an outbox's table allows: an exact order, verification and recovery. All three need a column that grows.
+// If one is missing, it proposes the change that gives all three. It reads only the catalog.
+package capability
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Aspect is one thing that a table may allow.
+type Aspect struct {
+	// Lacking is set if a change of the table or of its order would improve it.
+	Lacking bool   `json:"lacking"`
+	Text    string `json:"text"`
+}
+
+// Report is what a table allows.
+type Report struct {
+	Order        Aspect `json:"order"`
+	Verification Aspect `json:"verification"`
+	Recovery     Aspect `json:"recovery"`
+	// Cure is nil if nothing is lacking.
+	Cure *Cure `json:"cure,omitempty"`
+}
+
+func (r *Report) String() string {
+	return "order: " + r.Order.Text + "; verification: " + r.Verification.Text + "; recovery: " + r.Recovery.Text
+}
+
+// outbox is an outbox with what the catalog says about its table.
+type outbox struct {
+	table *outboxsql.Table
+	order outboxsql.Order
+	// unordered is set if no column defines the order, so that order is a guess.
+	unordered bool
+	finders   []outboxsql.Finder
+	polled    bool
+	// kept is set if published rows stay in the table.
+	kept bool
+}
+
+// Read returns what the table t of an outbox allows. It needs no privilege on the table.
+func Read(ctx context.Context, q outboxsql.Querier, of *source.Outbox, t *outboxsql.Table) (*Report, error) {
+	finders, err := t.Finders(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	order, unordered := t.Order()
+	o := &outbox{table: t, order: order, unordered: unordered != nil, finders: finders, polled: t.Marks || t.Deletes, kept: of.Replayable() == nil}
+	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery()}
+	if r.Order.Lacking || r.Verification.Lacking || r.Recovery.Lacking {
+		r.Cure, err = o.cure(ctx, q)
+	}
+	return r, err
+}
+
+func allowed(text string) Aspect { return Aspect{Text: text} }
+
+func lacking(text string) Aspect { return Aspect{Lacking: true, Text: text} }
+
+func (o *outbox) ordering() Aspect {
+	doubt := o.order.Doubt()
+	switch {
+	case !o.polled && !o.kept:
+		return allowed("exact, by commit")
+	case o.unordered:
+		return lacking("new rows are in commit order, but no column orders its rows for a first start or a repair")
+	case doubt == "":
+		return allowed("exact, by " + o.order.String())
+	case o.polled:
+		return lacking("events may be out of order, because " + doubt)
+	}
+	return lacking("new rows are in commit order, but a first start or a repair may be out of order, because " + doubt)
+}
+
+func (o *outbox) verification() Aspect {
+	switch {
+	case o.polled:
+		return allowed("not needed with polling")
+	case !o.kept:
+		return allowed("none, because its rows are deleted")
+	case len(o.finders) == 0:
+		return lacking("none, because no column shows which rows are new")
+	}
+	best := o.finders[0]
+	grows := o.table.GrowthOf(best.Column).Grows()
+	indexed := slices.IndexFunc(o.finders, func(f outboxsql.Finder) bool { return f.Indexed })
+	switch {
+	case indexed < 0:
+		return lacking("stops when the table exceeds 16 MiB, because no index begins with " + best.Column)
+	case !grows:
+		return lacking("can miss rows, because it finds new ones by " + best.Column)
+	case !best.Indexed:
+		return lacking("can miss rows when the table exceeds 16 MiB, because no index begins with " + best.Column)
+	}
+	return allowed("of all new rows, by " + best.Column)
+}
+
+func (o *outbox) recovery() Aspect {
+	switch created := o.table.CreatedName(); {
+	case !o.kept:
+		return allowed("none, because its rows are deleted")
+	case !o.unordered && o.isReliable(o.order.Lead()):
+		return allowed("tells lost events from expired ones")
+	case created != "":
+		return lacking("has only the time in " + created + " to tell lost events from expired ones")
+	}
+	return lacking("cannot tell lost events from expired ones")
+}
+
+// isReliable reports whether a column has a higher value in each new row.
+func (o *outbox) isReliable(column string) bool {
+	g := o.table.GrowthOf(column)
+	return g.Grows() && !g.Nullable
+}

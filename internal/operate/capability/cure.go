@@ -1,0 +1,131 @@
+package capability
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// Cure is the change after which a table allows everything. None of its statements blocks the application for long.
+type Cure struct {
+	// SQL is run by the table's owner, one statement after the other, and not inside a transaction.
+	SQL []string `json:"sql,omitempty"`
+	// OrderBy is what outboxes[].order_by must be after the SQL, as YAML. It is empty if the key stays as it is.
+	OrderBy string `json:"order_by,omitempty"`
+	// Notes are further steps, conditions and alternatives.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// cure prefers a column that grows, then one that a small change makes grow, and adds one only if there is neither.
+func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
+	t, c := o.table, &Cure{}
+	column := o.curableColumn()
+	switch {
+	case column == "":
+		column = t.FreeSeq()
+		c.SQL = []string{outboxsql.AddColumn(t.Name, column)}
+	case !o.isReliable(column):
+		c.SQL = []string{t.MakeGrow(column)}
+	}
+	order := o.orderBy(column)
+	index, err := o.index(ctx, q, column, order)
+	if err != nil {
+		return nil, err
+	}
+	c.SQL = append(c.SQL, index...)
+
+	if o.unordered || !slices.Equal(order, o.order.Columns) {
+		if !o.isDefault(column) {
+			c.OrderBy = yamlOf(order)
+		}
+		c.Notes = append(c.Notes, "restart the bridge afterwards, if it runs")
+	}
+	if t.GrowthOf(column).Filler == outboxsql.ByTransactionStart {
+		c.Notes = append(c.Notes, "the application must leave "+column+" to its default; if it sets the column, drop the default and run tidegate doctor again")
+	}
+	if byVersion := o.versionOrder(); byVersion != nil {
+		c.Notes = append(c.Notes, "for the exact order alone, the aggregate's version suffices: set order_by to "+yamlOf(byVersion))
+	}
+	return c, nil
+}
+
+// curableColumn returns the existing column that needs the least change, or "".
+func (o *outbox) curableColumn() string {
+	t, lead := o.table, o.order.Lead()
+	for _, name := range append([]string{lead}, t.GrowingColumns()...) {
+		if o.isReliable(name) {
+			return name
+		}
+	}
+	for _, name := range append([]string{lead}, t.Counters()...) {
+		if t.MakeGrow(name) != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// orderBy returns the order that begins with a column. The rows that are older than an added column all have 0 in it, so they keep
+// their former order behind it, unless equal values are ordered that way in any case.
+func (o *outbox) orderBy(column string) (order []string) {
+	t := o.table
+	if column == o.order.Lead() {
+		return o.order.Columns
+	}
+	if t.Due != "" {
+		order = []string{t.Due}
+	}
+	order = append(order, column)
+	former := slices.DeleteFunc(slices.Clone(t.OrderBy), func(name string) bool { return name == t.Due })
+	if t.Has(column) || slices.Equal(former, []string{t.CreatedName()}) {
+		return order
+	}
+	return append(order, former...)
+}
+
+// isDefault reports whether a column orders the rows without a change of the file.
+func (o *outbox) isDefault(column string) bool {
+	return column == outboxsql.Seq && len(o.table.OrderBy) == 0
+}
+
+// index returns the statements for the index that polling or verification needs after the change, if it is missing.
+func (o *outbox) index(ctx context.Context, q outboxsql.Querier, column string, order []string) ([]string, error) {
+	if !o.polled {
+		indexed := slices.ContainsFunc(o.finders, func(f outboxsql.Finder) bool { return f.Column == column && f.Indexed })
+		if indexed {
+			return nil, nil
+		}
+		return o.table.IndexOn(ctx, q, column)
+	}
+	if slices.Equal(order, o.order.Columns) { // a missing index is then a problem of its own
+		return nil, nil
+	}
+	a, err := o.table.Access(ctx, q, order...)
+	if err != nil {
+		return nil, err
+	}
+	if a.Indexed && o.table.Due == "" { // with a due column, Indexed does not look at the column after it
+		return nil, nil
+	}
+	return a.AddIndex, nil
+}
+
+// versionOrder returns the order by the aggregate's version if that would be exact and the present order is not, or else nil.
+func (o *outbox) versionOrder() []string {
+	t := o.table
+	version := t.Binding.Field("version").Column
+	usable := t.Has(version) && !t.GrowthOf(version).Nullable && t.CreatedName() != ""
+	if !usable || t.Due != "" || !o.ordering().Lacking {
+		return nil
+	}
+	return []string{version, t.CreatedName()}
+}
+
+func yamlOf(order []string) string {
+	if len(order) == 1 {
+		return config.InlineYAML(order[0])
+	}
+	return config.InlineYAML(order)
+}

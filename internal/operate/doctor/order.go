@@ -1,0 +1,45 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
+)
+
+// checkOrder says for each outbox what its table allows, and prints the change that gives the rest.
+func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil { // the checks of table and columns report it
+			continue
+		}
+		if f.polls() && !t.outbox.Pollable() {
+			all = append(all, notChecked("the table cannot be polled (polling)").of(o.Table.Name))
+			continue
+		}
+		r, err := capability.Read(ctx, f.sql, o, t.outbox)
+		if err != nil {
+			all = append(all, unseen("what its table allows", err).of(o.Table.Name))
+			continue
+		}
+		all = append(all, orderFinding(r, i).of(o.Table.Name))
+	}
+	return all
+}
+
+func orderFinding(r *capability.Report, outbox int) Finding {
+	if r.Cure == nil {
+		return ok("%s", r)
+	}
+	var fix []Step
+	for _, sql := range r.Cure.SQL {
+		fix = append(fix, step(SQL, "%s", sql))
+	}
+	if r.Cure.OrderBy != "" {
+		fix = append(fix, step(Config, "outboxes[%d].order_by: %s", outbox, r.Cure.OrderBy))
+	}
+	for _, note := range r.Cure.Notes {
+		fix = append(fix, step(Do, "%s", note))
+	}
+	return found(Warn, r.String(), fix...)
+}
