@@ -38,7 +38,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	s.addFlags(cmd)
 	var o recovery.Options
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan")
-	cmd.Flags().BoolVar(&o.Dismiss, "dismiss", false, "leave out rows that may have been published before")
+	cmd.Flags().BoolVar(&o.Dismiss, "dismiss", false, "leave out rows that may have been published before, and end the report of deleted ones")
 	cmd.Flags().BoolVar(&o.All, "all", false, "publish every row that the streams lack, also those whose messages have expired or were consumed")
 	cmd.Flags().Float64Var(&o.Rate, "rate", 0, "maximum rows per second; 0 is unlimited")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", time.Hour, "how long to wait until the bridge has confirmed all rows committed so far")
@@ -98,6 +98,8 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 	return cmp.Or(err, s.conclude(left))
 }
 
+const dismissDeleted = "tidegate recover --yes --dismiss ends the report of the deleted rows"
+
 // incompleteError says why a recovery is not complete.
 type incompleteError string
 
@@ -108,9 +110,12 @@ func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 	found := func(why, hint string) error {
 		return &exitcode.Error{Code: exitcode.Found, Err: incompleteError(why), Hint: hint}
 	}
+	stillDeleted := found("deleted rows cannot be published", dismissDeleted)
 	switch {
 	case p.Blocked(), p.Has(incident.FixTable):
 		return found("a step needs you", `do the steps marked "you", and run tidegate recover --yes`)
+	case p.KeepsDeleted() && len(p.Steps) == 0:
+		return stillDeleted
 	case !done.Done && len(p.Happened) > 0:
 		return found("nothing was changed", "tidegate recover --yes carries out these steps")
 	}
@@ -122,6 +127,9 @@ func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 	}
 	if done.GapOpen {
 		return found("the gap stays open, because not all of its rows could be published", "fix the cause of each refused row, and run tidegate recover --yes again")
+	}
+	if p.KeepsDeleted() {
+		return stillDeleted
 	}
 	return nil
 }

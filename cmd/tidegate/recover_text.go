@@ -81,6 +81,8 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 		out.Done("Created slot %s again", r.State.SlotName)
 	case incident.Verify:
 		printVerified(out, r, done)
+	case incident.DismissDeleted:
+		out.Done("Ended the report of the deleted rows")
 	case incident.Wait, incident.Grant, incident.AddStream, incident.Start, incident.Repair, incident.FixTable:
 	}
 }

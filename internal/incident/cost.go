@@ -51,7 +51,7 @@ func (p *Plan) concerns(s *State, stream string) bool {
 		if i.Kind == StreamLost {
 			return !s.isIntact(stream)
 		}
-		return !slices.Contains([]Kind{RowsUnsent, RowsUnproven, TableUnpublished}, i.Kind)
+		return !slices.Contains([]Kind{RowsUnsent, RowsUnproven, RowsDeleted, TableUnpublished}, i.Kind)
 	})
 }
 

@@ -24,6 +24,7 @@ const (
 	RowsMissing        Kind = "rows_missing"
 	RowsUnsent         Kind = "rows_unsent"
 	RowsUnproven       Kind = "rows_unproven"
+	RowsDeleted        Kind = "rows_deleted"
 )
 
 // Command is the command that shows the plan.
@@ -45,6 +46,7 @@ var headlines = map[Kind]string{
 	RowsMissing:        "the streams lack rows",
 	RowsUnsent:         "the slot has not sent some rows",
 	RowsUnproven:       "no record shows that some old rows were published",
+	RowsDeleted:        "events are lost",
 }
 
 // Headline says in a few words what has happened. It begins the incident's line in a plan.

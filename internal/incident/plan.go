@@ -33,6 +33,7 @@ const (
 	Replay         Action = "replay"
 	Repair         Action = "repair"
 	Verify         Action = "verify"
+	DismissDeleted Action = "dismiss_deleted"
 	FixTable       Action = "fix_table"
 )
 
@@ -66,6 +67,7 @@ func Make(s *State) *Plan {
 		p.restore(s)
 	}
 	p.count(s)
+	p.reportDeleted(s)
 	p.fixTables(s)
 	return p
 }
@@ -184,6 +186,26 @@ func (p *Plan) restore(s *State) {
 		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
 	}
 	p.add(Verify, "compare the outboxes with their streams, to check that no row is missing")
+}
+
+// reportDeleted adds the rows that were deleted before they were published. No step can restore them.
+func (p *Plan) reportDeleted(s *State) {
+	for i := range s.Outboxes {
+		o := &s.Outboxes[i]
+		if o.Deleted == 0 {
+			continue
+		}
+		p.Happened = append(p.Happened, RowsDeleted.Incident(o.DeletedText))
+		p.lose("deleted_unpublished", o.Table, int64(o.Deleted), "the events of the deleted rows of %s; write them again if consumers need them", o.Table)
+		if s.Dismiss && !p.Has(DismissDeleted) {
+			p.add(DismissDeleted, "end the report of the deleted rows")
+		}
+	}
+}
+
+// KeepsDeleted reports whether deleted rows are still reported after the plan is carried out.
+func (p *Plan) KeepsDeleted() bool {
+	return !p.Has(DismissDeleted) && slices.ContainsFunc(p.Happened, func(i Incident) bool { return i.Kind == RowsDeleted })
 }
 
 // fixTables adds the tables that stay suspended until a person acts.

@@ -130,6 +130,9 @@ type Outbox struct {
 	Unsent int64
 	// Unproven counts the rows without a message that are older than the record of what was published.
 	Unproven int64
+	// Deleted counts the rows that were deleted before they were published, and DeletedText describes them.
+	Deleted     int
+	DeletedText string
 	// Extra counts the messages without a row.
 	Extra int64
 	// DoneBefore counts the rows that were marked as done before the first start, which was at TakenOver.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -64,12 +63,15 @@ type leadingColumn struct {
 	MarkType      string
 	// MarkIsNull means that an insert which omits the mark leaves it NULL.
 	MarkIsNull bool
+	// Excludes means that the condition names values which the mark must not have.
+	Excludes bool
 }
 
 // readLeadingColumns returns those without a condition first.
 func (t *Table) readLeadingColumns(ctx context.Context, q Querier) ([]leadingColumn, error) {
 	const query = `SELECT a.attname::text, coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', ''),
-		coalesce(format_type(mark.atttypid, mark.atttypmod), ''), coalesce(NOT mark.attnotnull AND NOT mark.atthasdef, false)
+		coalesce(format_type(mark.atttypid, mark.atttypmod), ''), coalesce(NOT mark.attnotnull AND NOT mark.atthasdef, false),
+		coalesce(pg_get_expr(i.indpred, i.indrelid) ~ ' <> | IS DISTINCT FROM ', false)
 		FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
 		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 		LEFT JOIN pg_attribute mark ON mark.attrelid = i.indrelid AND mark.attname::text = $2
@@ -98,7 +100,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 		values = []string{"true", "false"}
 	case mark.Done == "":
 		values = []string{event.Null}
-	case strings.Contains(index.Where, " <> ") || strings.Contains(index.Where, " IS DISTINCT FROM "):
+	case index.Excludes:
 		// Every value but one is pending, so the condition has to exclude that one.
 		values = []string{mark.Done}
 		test, only = index.Where+" IS FALSE", "true"

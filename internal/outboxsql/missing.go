@@ -12,6 +12,8 @@ type Range struct {
 	Column string `json:"column,omitempty"`
 	After  string `json:"after,omitempty"`
 	UpTo   string `json:"up_to,omitempty"`
+	// Pending limits the missing rows of a range to the pending ones, because no others were compared.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // InRange returns the condition for the rows of a range. If the table lacks its column, any row may be among them.
@@ -44,16 +46,22 @@ const mostRanges = 100
 // IsZero reports whether no row is missing.
 func (m MissingRows) IsZero() bool { return len(m.IDs) == 0 && len(m.Ranges) == 0 }
 
+// IsListable reports whether a record may list an id.
+func IsListable(id string) bool { return len(id) <= longestID && !stray.In([]byte(id)) }
+
 // With returns m with some rows of a range. It adds the range itself if the list would have more than most ids.
 func (m MissingRows) With(ids []string, within Range, seenAt time.Time, most int) MissingRows {
 	m.SeenAt = seenAt
-	unfit := func(id string) bool { return len(id) > longestID || stray.In([]byte(id)) }
+	unfit := func(id string) bool { return !IsListable(id) }
 	if len(m.IDs)+len(ids) <= most && !slices.ContainsFunc(ids, unfit) {
-		m.IDs = slices.Concat(m.IDs, ids)
+		listed := func(id string) bool { return slices.Contains(m.IDs, id) }
+		m.IDs = slices.Concat(m.IDs, slices.DeleteFunc(slices.Clone(ids), listed))
 		return m
 	}
 	m.Ranges = slices.Clone(m.Ranges)
-	continued := slices.IndexFunc(m.Ranges, func(r Range) bool { return r.Column == within.Column && r.UpTo == within.After })
+	continued := slices.IndexFunc(m.Ranges, func(r Range) bool {
+		return r.Column == within.Column && r.Pending == within.Pending && r.UpTo == within.After
+	})
 	switch {
 	case continued >= 0:
 		m.Ranges[continued].UpTo = within.UpTo
@@ -76,7 +84,11 @@ func (m MissingRows) Without(other MissingRows) MissingRows {
 func (t *Table) Missing(m MissingRows) (whole string, indexed []string) {
 	var terms []string
 	for _, r := range m.Ranges {
-		terms = append(terms, And(t.Ours(), t.InRange(r)))
+		among := t.Ours()
+		if r.Pending {
+			among = t.Unpublished()
+		}
+		terms = append(terms, And(among, t.InRange(r)))
 	}
 	indexed = slices.Clone(terms)
 	if len(m.IDs) > 0 {

@@ -50,10 +50,20 @@ func (t *Table) requireSameFiles(ctx context.Context, tx pgx.Tx, matters string)
 	if err := tx.QueryRow(ctx, query, t.Name, t.Quoted()).Scan(&stale); err != nil {
 		return fmt.Errorf("read the files of %s: %w", t.Name, err)
 	}
-	if stale { // as a serialization failure, which is retried
-		return &pgconn.PgError{Severity: "ERROR", Code: "40001", Message: "table " + t.Name + " was rewritten while it was read"}
+	if stale {
+		return &RewrittenError{t.Name}
 	}
 	return nil
+}
+
+// RewrittenError means that a table was truncated, rewritten or replaced after a snapshot was taken.
+type RewrittenError struct{ Table string }
+
+func (e *RewrittenError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns a serialization failure, which is retried.
+func (e *RewrittenError) Unwrap() error {
+	return &pgconn.PgError{Severity: "ERROR", Code: "40001", Message: "table " + e.Table + " was rewritten while it was read"}
 }
 
 // withRewrite sets b.RewrittenBefore.

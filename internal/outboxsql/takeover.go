@@ -26,10 +26,18 @@ type Takeover struct {
 	Pending []string `json:"pending,omitempty"`
 	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
 	Others []string `json:"others,omitempty"`
+	// Absence is set if the outbox has left the source, and has returned.
+	Absence *Absence `json:"absence,omitempty"`
 	// Recorded is false if NATS has no such record.
 	Recorded bool `json:"-"`
 	// At is when it was recorded.
 	At time.Time `json:"-"`
+}
+
+// Absence describes the rows that were written after an outbox had first left its source, and that were not pending at its last return.
+type Absence struct {
+	Left Moment   `json:"left"`
+	Done Takeover `json:"done"`
 }
 
 const maxPending, maxOthers = 500, 2000
@@ -149,6 +157,12 @@ func (t *Table) upToRenamed(k Takeover) string {
 
 // Before returns the condition for the rows that k describes.
 func (t *Table) Before(k Takeover) string {
+	if a := k.Absence; a != nil {
+		k.Absence = nil
+		done := a.Done
+		done.At = k.At
+		return Or(t.Before(k), And(t.Before(done), t.after(a.Left)))
+	}
 	if !k.Rows {
 		return "false"
 	}

@@ -29,6 +29,11 @@ type outbox struct {
 	scope  records.VerifiedScope
 	// obstacle is the reason why it cannot be verified, or "".
 	obstacle string
+	// usable holds the columns that can find new rows, the best first, and columns what the next round needs to know about them.
+	usable  []outboxsql.Finder
+	columns records.VerifiedColumns
+	// handover is set if the record had another column, or none.
+	handover *handover
 
 	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
 	cut     records.Cut
@@ -85,7 +90,10 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	} else if err != nil {
 		return err
 	}
-	err := r.fitRecord(ctx, o, cp)
+	err := r.prepareHandover(ctx, o)
+	if err == nil {
+		err = r.fitRecord(ctx, o, cp)
+	}
 	if kvrecord.Damage(err) == nil {
 		return err
 	}
@@ -96,15 +104,27 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	return r.fitRecord(ctx, o, cp)
 }
 
+// prepareHandover reads where the record goes on if it has another column than the cut.
+func (r *Round) prepareHandover(ctx context.Context, o *outbox) error {
+	if o.obstacle != "" {
+		return nil
+	}
+	v, err := records.Of(r.Source, r.NATS).ReadVerified(ctx, o.name)
+	if err != nil || v.Scope == o.scope || !sameHistory(v.Scope, o.scope) {
+		return err
+	}
+	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error { return o.readHandover(ctx, tx, v) })
+}
+
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	var before records.Verified
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		if cp == nil {
-			stored = records.Verified{Missing: stored.Missing}
+			stored = stored.Findings()
+			stored.Uncompared = records.Uncompared{}
 		}
 		before = stored
 		o.record = o.resume(stored)
-		o.record.Uncompared = stored.Uncompared // the sum outlives a new beginning
 		return o.record
 	})
 	if err == nil {
@@ -118,7 +138,10 @@ func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint
 func (o *outbox) resume(v records.Verified) records.Verified {
 	v.Obstacle = o.obstacle
 	if o.obstacle != "" {
-		return v
+		return o.awaitColumn(v)
+	}
+	if o.columns.Zeros {
+		o.columns.NumberedSince = cmp.Or(v.Columns.NumberedSince, v.Last.At, o.cut.At)
 	}
 	only := o.source.Table.Only
 	widened := !outboxsql.Selection{Only: only}.Within(outboxsql.Selection{Only: v.Only})
@@ -126,8 +149,16 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	if o.scope.Keys.RetypesID(v.Scope.Keys) { // no row can have these ids any more
 		v.Missing.IDs = nil
 	}
+	if h := o.handover; h != nil && v.Last.At.Equal(h.from.At) {
+		v.Scope, v.After = o.scope, h.after
+		v.ReadFrom = v.Last.Seq
+	}
 	if v.Scope != o.scope || widened || restored {
-		v = records.Verified{Scope: o.scope, After: o.highest, ReadFrom: o.cut.Seq, Last: o.cut, Earlier: o.cut, Since: o.cut.At, Missing: v.Missing}
+		v = o.beginAtCut(v)
+		o.handover = nil
+	}
+	if o.byClock() {
+		v.After = notAhead(v)
 	}
 	// The earlier cuts may be those of another stream, and then prove nothing. The rows are still looked for, because the servers of a
 	// cluster can report different times for one stream.
@@ -139,19 +170,39 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	return v
 }
 
-// cutTable reads the database's part of the cut, or sets the obstacle.
+// beginAtCut returns a record that compares no row before the cut, and has the findings of v.
+func (o *outbox) beginAtCut(v records.Verified) records.Verified {
+	next := v.Findings()
+	next.Scope, next.Columns = o.scope, o.columns
+	next.After, next.ReadFrom = o.highest, o.cut.Seq
+	next.Last, next.Earlier = o.cut, o.cut
+	next.Since = o.cut.At
+	return next
+}
+
+// awaitColumn returns the record of an outbox with an obstacle. While no column finds new rows, it has the last cut, so that the rows
+// after that are compared once one does. A column that only lacks its index stays in the record.
+func (o *outbox) awaitColumn(v records.Verified) records.Verified {
+	hasCut := o.cut.XID != 0
+	keepsColumn := v.Scope.Column != "" && o.obstacle != records.VerifyNulls
+	if !hasCut || keepsColumn {
+		return v
+	}
+	next := o.beginAtCut(v)
+	next.Obstacle, next.UpTo = o.obstacle, v.UpTo
+	next.Only, next.StreamCreated = o.source.Table.Only, o.streamCreated
+	return next
+}
+
+// cutTable reads the database's part of the cut, and may set the obstacle.
 func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 	o.table, err = outboxsql.Open(ctx, tx, o.source.Spec())
 	if err != nil {
 		return err
 	}
-	var finder outboxsql.Finder
-	finder, o.obstacle, err = chooseColumn(ctx, tx, o.table)
-	o.scope.Column, o.scope.Where = finder.Column, finder.Where
-	if err != nil || o.obstacle != "" {
+	if err := o.chooseColumn(ctx, tx); err != nil || o.obstacle == records.VerifyNoSelect {
 		return err
 	}
-	o.scope.Type = o.table.TypeOf(o.scope.Column)
 	o.scope.Keys, err = o.table.KeyForm(ctx, tx)
 	if err != nil {
 		return err
@@ -160,38 +211,14 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 	if err := tx.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&o.cut.At); err != nil {
 		return err
 	}
-	if err := o.readHighest(ctx, tx); err != nil {
-		return err
+	if o.obstacle == "" {
+		if err := o.readHighest(ctx, tx); err != nil {
+			return err
+		}
 	}
 	// An open transaction may have an id above the snapshot's xmax. age counts from the next id, and does not use it up.
 	const nextXID = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
 	return tx.QueryRow(ctx, nextXID).Scan(&o.cut.XID)
-}
-
-// chooseColumn returns the column by which new rows are found, or the reason why there is none.
-func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (none outboxsql.Finder, obstacle string, err error) {
-	may, err := t.MayRead(ctx, tx)
-	if err != nil || !may {
-		return none, records.VerifyNoSelect, err
-	}
-	finders, err := t.Finders(ctx, tx)
-	if err != nil || len(finders) == 0 {
-		return none, records.VerifyNoColumn, err
-	}
-	size, err := t.Activity(ctx, tx)
-	if err != nil {
-		return none, "", err
-	}
-	for _, f := range finders {
-		if size.Bytes <= outboxsql.SmallTable {
-			f.Where = ""
-			return f, "", nil
-		}
-		if f.Indexed {
-			return f, "", nil
-		}
-	}
-	return none, records.VerifyNoIndex, nil
 }
 
 // readHighest reads the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
@@ -199,15 +226,22 @@ func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)
 	where := column + " IS NOT NULL"
-	if o.scope.Column == t.CreatedName() {
-		ahead := tally.Ahead
-		if t.CreatedWithoutZone() { // the application may be in another time zone
-			ahead = 24 * time.Hour
-		}
-		where = t.Created("<=", o.cut.At.Add(ahead))
+	switch {
+	case o.byClock():
+		where = column + " <= " + outboxsql.Literal(o.cut.At.UTC().Format(time.RFC3339Nano))
+	case o.scope.Column == t.CreatedName():
+		where = t.Created("<=", o.cut.At.Add(o.clockError()))
 	}
-	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+outboxsql.And(where, cmp.Or(o.scope.Where, "true"))+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
+	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+inScope(o.scope, where)+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
 		o.highest = string(row[0].Data)
 		return nil
 	})
+}
+
+// clockError returns by how much created_at may differ from the server's clock.
+func (o *outbox) clockError() time.Duration {
+	if o.table.CreatedWithoutZone() { // the application may be in another time zone
+		return 24 * time.Hour
+	}
+	return tally.Ahead
 }

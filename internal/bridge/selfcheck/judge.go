@@ -117,6 +117,7 @@ func (o *outbox) advance(record records.Verified, v verdict, mostIDs int) record
 		return record
 	}
 	record.After = o.highest
+	record.Columns = o.columns
 	record.ReadFrom = o.cut.Seq
 	record.Earlier, record.Last = record.Last, o.cut
 	if o.found > 0 && !o.flawed {

@@ -1,7 +1,6 @@
 package selfcheck
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -50,10 +49,16 @@ func idOf(key string) string {
 // readRows reads about the next most rows below the cut.
 func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	o.rows = rows{
-		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest},
+		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest, Pending: o.scope.Where != ""},
 		unmatched: map[string]uint64{}, excusedUpTo: o.record.Forgotten, mostlyBy: o.record.ReadFrom,
 	}
-	if o.highest == "" || o.highest == o.record.After {
+	rest := ""
+	if o.handover != nil {
+		rest = o.handover.rest
+		o.handover = nil // only the first pass reads it
+	}
+	hasRange := o.highest != "" && o.highest != o.record.After
+	if !hasRange && rest == "" {
 		return nil
 	}
 	accounted, err := r.accountedFor(ctx, o)
@@ -61,15 +66,11 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 		return err
 	}
 	t := o.table
-	query := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(), ", CASE WHEN ", accounted, " THEN 0 ELSE ", outboxsql.RowXID, " END",
-		t.From(), " WHERE ", outboxsql.And(t.InRange(o.rows.within), cmp.Or(o.scope.Where, "true")), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
+	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
+		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
+	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
 	var key []byte
-	read := 0
 	take := func(row decoder.Tuple) (err error) {
-		read++
-		if read == most {
-			o.rows.within.UpTo = string(row[0].Data)
-		}
 		switch id := row[1]; {
 		case id.Kind == decoder.ValueNull || !outboxsql.IsTrue(row[2]):
 		case len(o.rows.unmatched) >= most+missing.MostKeys:
@@ -80,9 +81,22 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 		}
 		return err
 	}
+	read := 0
+	takeInOrder := func(row decoder.Tuple) error {
+		read++
+		if read == most {
+			o.rows.within.UpTo = string(row[0].Data)
+		}
+		return take(row)
+	}
 	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error {
-		if err := outboxsql.Rows(ctx, tx, query, nil, take); err != nil {
+		if err := outboxsql.Rows(ctx, tx, query, nil, takeInOrder); err != nil {
 			return err
+		}
+		if rest != "" {
+			if err := outboxsql.Rows(ctx, tx, fmt.Sprint(columns, " WHERE ", rest, " LIMIT ", most), nil, take); err != nil {
+				return err
+			}
 		}
 		return tx.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&o.rows.seenAt)
 	})

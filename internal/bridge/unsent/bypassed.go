@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -49,13 +50,14 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return err
 	}
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
+	losses := Losses{Source: c.Source, SQL: sql, NATS: conn, Outbox: o}
 	unproven := t.Unproven(b)
 	// The stream is searched only once for the same unproven rows.
 	hasUnproven := unproven != "false" // it is an SQL condition
 	proves := c.MayRecord && hasUnproven && unproven != last.searched
 	if len(notSent(t, b)) == 0 && !proves {
 		last.found = nil
-		return nil
+		return c.noteLost(ctx, losses, verified, &missing.Keys{}, last)
 	}
 	if may, err := t.MayRead(ctx, sql); err != nil || !may {
 		last.found = uncounted(t, b)
@@ -98,12 +100,12 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return nil
 	}
 	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b, access: way}
-	return x.recount(ctx, last, activity, proves)
+	return x.recount(ctx, last, activity, verified, proves)
 }
 
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
 // With proves, it looks for the unproven rows too.
-func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, proves bool) error {
+func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, proves bool) error {
 	t := x.table
 	b := x.boundary
 	defer last.timed()()
@@ -113,6 +115,9 @@ func (x *examination) recount(ctx context.Context, last *counted, activity outbo
 	if lacking != nil {
 		last.found = bypassed(t, b, lacking)
 		last.updates = activity.Updates
+	}
+	if err == nil {
+		err = x.noteLost(ctx, Losses{Source: x.Source, SQL: x.sql, NATS: x.conn, Outbox: x.outbox}, verified, lacking, last)
 	}
 	listsUnsent := read > 0 || !b.Joined.IsZero() || hasUnsentPart(b)
 	outdated := listsUnsent || b.RewrittenBefore > 0

@@ -53,6 +53,8 @@ type counted struct {
 	updates int64
 	// seen holds the ctids of the rows that polling passes over.
 	seen []string
+	// lost holds the rows that were deleted before they were published.
+	lost records.Lost
 	// searched is the condition for the unproven rows that were last looked for in the stream.
 	searched string
 }
@@ -107,6 +109,9 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 			if o.Replayable() == nil {
 				verified, unread = records.Of(c.Source, conn).ReadVerified(ctx, o.Table.Name)
 			}
+			if unread == nil {
+				last.lost = verified.Lost
+			}
 			c.Verified = append(c.Verified, c.verification(o, verified, unread))
 		}
 		t, failed := o.Fitting(ctx, sql)
@@ -120,7 +125,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		case o.Replayable() == nil:
 			failed = c.countBypassed(ctx, sql, conn, o, t, verified, last)
 		}
-		all = append(all, last.found...)
+		all = slices.Concat(all, last.found, deleted(o.Table.Name, last.lost))
 		if failed != nil {
 			if conn.Connected() { // an outage is reported as such
 				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(failed))

@@ -17,6 +17,10 @@ func (s *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 		if err := s.doubt(ctx, o); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
 			return err
 		}
+		// A restore may have undone a watched row, which is no loss.
+		if err := records.Of(s.Source, s.NATS).Watch(ctx, o.Table.Name, records.Watched{}); err != nil {
+			return err
+		}
 	}
 	return nil
 }

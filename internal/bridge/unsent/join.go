@@ -93,6 +93,9 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if err == nil && s.Checkpoint != nil {
 		err = s.rejoin(ctx, o, &b)
 	}
+	if err == nil && s.Checkpoint != nil { // another relay may have had the rows since the last round
+		err = records.Of(s.Source, s.NATS).BeginVerifiedAnew(ctx, t.Name)
+	}
 	if err == nil && s.Checkpoint == nil && s.Source.Config.Slot.Snapshot == "skip" {
 		b.Skipped, err = s.countSkipped(ctx, t)
 	}

@@ -42,6 +42,9 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if stored.Of != b.Of { // after a restore from a dump, transaction ids say nothing
 		left.XID = 0
 	}
+	if err := records.Of(s.Source, s.NATS).RecordReturn(ctx, o, left); err != nil {
+		return err
+	}
 	var facts earlier.Facts
 	switch {
 	case !stored.Joined.IsZero(): // the rows of an earlier absence are still unsent

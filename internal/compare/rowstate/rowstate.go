@@ -35,6 +35,7 @@ const (
 	Requeued      = "requeued"
 	Added         = "added_outbox"
 	Missing       = "missing"
+	Deleted       = "deleted"
 	InGap         = "gap"
 	Doubtful      = "doubtful"
 	Unproven      = "unproven"

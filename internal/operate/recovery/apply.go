@@ -78,6 +78,8 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			if r.Has(incident.Replay) { // a repair has compared already
 				err = r.restore(ctx, done, true)
 			}
+		case incident.DismissDeleted:
+			err = r.dismissDeleted(ctx)
 		case incident.Wait, incident.Grant, incident.AddStream, incident.Start: // not for this process
 		}
 		if err != nil {
@@ -88,6 +90,20 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		}
 	}
 	return false, nil
+}
+
+// dismissDeleted ends the report of the deleted rows that the plan has shown.
+func (r *Recovery) dismissDeleted(ctx context.Context) error {
+	for i := range r.State.Outboxes {
+		o := &r.State.Outboxes[i]
+		if o.Deleted == 0 {
+			continue
+		}
+		if err := r.verifier.DismissLost(ctx, o.Table, o.Deleted); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // requestCopies has the tables copied if rows are missing for an unknown reason, as after a restore that a bridge has passed. After other

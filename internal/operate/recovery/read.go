@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -113,6 +114,9 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if err := r.readOutboxes(ctx); err != nil {
 		return err
 	}
+	if err := r.readLost(ctx); err != nil {
+		return err
+	}
 	// Without any trace of the source, rows are the only sign that it may have lost both its slot and its NATS.
 	if s.Unused && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 }) {
 		s.Unused = r.verifier.Source.Config.Slot.Snapshot == "skip" && !s.All
@@ -189,6 +193,21 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 		r.State.Outboxes = append(r.State.Outboxes, out)
 	}
 	return nil
+}
+
+// readLost adds the rows that were deleted before they were published.
+func (r *Recovery) readLost(ctx context.Context) error {
+	if r.State.Unused {
+		return nil
+	}
+	all, err := r.verifier.Lost(ctx, false)
+	for i := range r.State.Outboxes {
+		o := &r.State.Outboxes[i]
+		if lost := all[o.Table]; !lost.IsZero() {
+			o.Deleted, o.DeletedText = lost.Rows, unsent.DescribeLost(o.Table, lost)
+		}
+	}
+	return err
 }
 
 func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, error) {

@@ -99,6 +99,9 @@ func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, pu
 // settle removes from the boundaries the rows that are stored now. unsent and unproven say that such rows are accounted for even without a
 // message. After an error, r is closed.
 func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven bool) error {
+	if _, err := v.Lost(ctx, true); err != nil { // a settlement forgets the rows that are deleted
+		return errors.Join(errorpolicy.ToExit(err), r.Close())
+	}
 	for i, s := range r.settlements {
 		after := &r.After.Tables[i]
 		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0

@@ -77,6 +77,11 @@ func (r Store) Settle(ctx context.Context, o *source.Outbox, s outboxsql.Settlem
 	if err := r.ChangeBoundary(ctx, o, s.Apply); err != nil {
 		return err
 	}
+	if s.Unsent { // the next count watches those that are left
+		if err := r.Watch(ctx, o.Table.Name, Watched{}); err != nil {
+			return err
+		}
+	}
 	return r.DropMissing(ctx, o, s.NoLongerMissing())
 }
 

@@ -100,6 +100,27 @@ func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 	return r.putTakeover(ctx, o, *k, version)
 }
 
+// RecordReturn adds the rows to the takeover of an outbox that another relay has dealt with since it left the source. Without that
+// moment, or without a takeover, it records nothing.
+func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
+	if !o.TakesOver() || left == (outboxsql.Moment{}) {
+		return nil
+	}
+	k, version, err := r.takeover(o).Read(ctx, r.conn)
+	if err != nil || version.Revision == 0 {
+		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
+	}
+	done, err := readTakeover(ctx, r.source, o, outboxsql.Beginning{})
+	if done == nil || !done.Rows {
+		return err
+	}
+	if k.Absence != nil {
+		left = k.Absence.Left
+	}
+	k.Absence = &outboxsql.Absence{Left: left, Done: *done}
+	return r.putTakeover(ctx, o, k, version)
+}
+
 // readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
 func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) (*outboxsql.Takeover, error) {
 	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")

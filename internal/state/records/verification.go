@@ -32,6 +32,7 @@ const (
 	VerifyNoSelect    = "no_select"
 	VerifyNoColumn    = "no_column"
 	VerifyNoIndex     = "no_index"
+	VerifyNulls       = "nulls"
 	VerifyRemoved     = "removed"
 	VerifyInDoubt     = "in_doubt"
 	VerifyMissing     = "missing"
@@ -49,6 +50,7 @@ var whyUnverified = map[string]string{
 	VerifyNoSelect:    "cannot be verified, because the bridge's role lacks SELECT on it, or row security hides rows",
 	VerifyNoColumn:    "cannot be verified, because it has neither an order column nor created_at",
 	VerifyNoIndex:     "cannot be verified, because it is large, and no index begins with its order column or created_at",
+	VerifyNulls:       "cannot be verified, because some rows have NULL in the column by which new rows are found",
 	VerifyRemoved:     "some new rows could not be verified, because the stream had already removed messages",
 	VerifyInDoubt:     "some new rows could not be verified; tidegate verify compares them",
 	VerifyMissing:     "some rows were not found in the stream",

@@ -26,6 +26,8 @@ type Verified struct {
 	// Last and Earlier are the cuts of the last two complete rounds.
 	Last    Cut `json:"last,omitzero"`
 	Earlier Cut `json:"earlier,omitzero"`
+	// Columns describes the table at the cut Last.
+	Columns VerifiedColumns `json:"columns,omitzero"`
 	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. Release 0.6.0 leaves it out.
 	StreamCreated time.Time `json:"stream_created,omitzero"`
 
@@ -41,6 +43,9 @@ type Verified struct {
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
+	// Watched and Lost are written by package unsent.
+	Watched Watched `json:"watched,omitzero"`
+	Lost    Lost    `json:"lost,omitzero"`
 	// Forgotten is when the youngest row was committed that an operator has discarded and forgotten.
 	Forgotten time.Time `json:"forgotten,omitzero"`
 }
@@ -63,6 +68,16 @@ type VerifiedScope struct {
 	Where string `json:"where,omitempty"`
 	// Accepted names the history of both servers: it is when a restore or a loss was last accepted, in Unix microseconds.
 	Accepted int64 `json:"accepted"`
+}
+
+// VerifiedColumns says in which columns an update can make an old row look new.
+type VerifiedColumns struct {
+	// Filled names the columns that were known to have no NULL.
+	Filled []string `json:"filled,omitempty"`
+	// Zeros means that a sequence fills VerifiedScope.Column, and that rows from before the column had the value 0.
+	Zeros bool `json:"zeros,omitempty"`
+	// NumberedSince is set with Zeros. It is about when verification began to use the column, so these rows are older.
+	NumberedSince time.Time `json:"numbered_since,omitzero"`
 }
 
 // Cut is a moment in a stream and in the database. A row of the transaction XID, or of a later one, is stored after the stream sequence Seq.

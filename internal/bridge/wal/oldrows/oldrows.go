@@ -6,6 +6,7 @@ package oldrows
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -23,19 +24,37 @@ import (
 // CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.OldRows.
 func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+		samples := map[*source.Outbox]sample{}
+		for _, o := range s.Resources.Source.Kept() {
+			taken, err := takeSample(ctx, s, tx, o)
+			if err != nil {
+				return err
+			}
+			samples[o] = taken
+		}
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
-			err := readAndUnlock(ctx, tx, o, func(b *event.Binding, row decoder.Tuple) error {
+			err := readAndUnlock(ctx, s, tx, o, func(b *event.Binding, row decoder.Tuple) error {
 				count++
 				if count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
+				samples[o].drop(b, row)
 				return c.publish(ctx, o, b, row)
 			})
+			if warnIfRewritten(s.Log, err) { // the copy begins again, in a snapshot that lacks the deleted rows of every outbox
+				for other, left := range samples {
+					err = errors.Join(err, left.recordLost(ctx, s, other))
+				}
+			}
 			if err != nil {
 				return err
 			}
+			if err := samples[o].recordLost(ctx, s, o); err != nil {
+				return err
+			}
+			delete(samples, o)
 		}
 		s.Log.Info("initial copy: all rows read", "rows", count)
 		return nil
@@ -44,12 +63,16 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 
 // readAndUnlock reads an outbox within a savepoint, whose rollback releases the table's locks. Otherwise a migration of this table, and
 // every statement behind it, would wait until all other outboxes are copied.
-func readAndUnlock(ctx context.Context, tx pgx.Tx, o *source.Outbox, each func(*event.Binding, decoder.Tuple) error) error {
+func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox, each func(*event.Binding, decoder.Tuple) error) error {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	if err := outboxsql.Read(ctx, savepoint, o.Spec(), each); err != nil {
+		return err
+	}
+	t := outboxsql.Table{Spec: o.Spec()}
+	if err := t.RequireCurrent(ctx, savepoint); err != nil && !warnIfRewritten(s.Log, err) { // Read allows a table that was emptied
 		return err
 	}
 	return savepoint.Rollback(ctx)

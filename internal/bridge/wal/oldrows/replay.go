@@ -161,6 +161,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		Gap:         gap,
 	})
 	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
+		warnIfRewritten(s.Log, err)
 		return nil, err
 	}
 	return found, errorpolicy.FromNATS(err)

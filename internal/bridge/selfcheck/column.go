@@ -1,0 +1,184 @@
+package selfcheck
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+)
+
+// chooseColumn sets the column by which new rows are found, or the obstacle. An update cannot be told from an insert, so a column with
+// NULLs is not used: filling them would make old rows look new.
+func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
+	t := o.table
+	if may, err := t.MayRead(ctx, tx); err != nil || !may {
+		o.obstacle = records.VerifyNoSelect
+		return err
+	}
+	finders, err := t.Finders(ctx, tx)
+	if err != nil || len(finders) == 0 {
+		o.obstacle = records.VerifyNoColumn
+		return err
+	}
+	size, err := t.Activity(ctx, tx)
+	if err != nil {
+		return err
+	}
+	for _, c := range t.Binding.Columns() {
+		if !t.GrowthOf(c.Name).Nullable {
+			o.columns.Filled = append(o.columns.Filled, c.Name)
+		}
+	}
+	small := size.Bytes <= outboxsql.SmallTable
+	obstacle := records.VerifyNoIndex
+	for _, f := range finders {
+		if small {
+			f.Where = ""
+		}
+		readable := small || f.Indexed
+		mayHaveNulls := t.GrowthOf(f.Column).Nullable
+		if mayHaveNulls && readable {
+			if mayHaveNulls, err = o.hasRow(ctx, tx, f, " IS NULL"); err != nil {
+				return err
+			}
+			if !mayHaveNulls {
+				o.columns.Filled = append(o.columns.Filled, f.Column)
+			}
+		}
+		switch {
+		case !readable:
+		case mayHaveNulls:
+			obstacle = records.VerifyNulls
+		default:
+			o.usable = append(o.usable, f)
+		}
+	}
+	if len(o.usable) == 0 {
+		o.obstacle = obstacle
+		return nil
+	}
+	best := o.usable[0]
+	o.scope.Column, o.scope.Where = best.Column, best.Where
+	o.scope.Type = t.TypeOf(best.Column)
+	if t.GrowthOf(best.Column).Sequence != "" {
+		o.columns.Zeros, err = o.hasRow(ctx, tx, best, " = '0'")
+	}
+	return err
+}
+
+// hasRow reports whether a row's value in a column passes a test. The order makes the server use the column's index.
+func (o *outbox) hasRow(ctx context.Context, tx pgx.Tx, f outboxsql.Finder, test string) (has bool, err error) {
+	column := outboxsql.Column(f.Column)
+	query := "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1 LIMIT 1"
+	err = outboxsql.Rows(ctx, tx, query, nil, func(decoder.Tuple) error {
+		has = true
+		return nil
+	})
+	return has, err
+}
+
+// inScope adds the condition of the partial index, if one is used.
+func inScope(scope records.VerifiedScope, where string) string {
+	return outboxsql.And(where, cmp.Or(scope.Where, "true"))
+}
+
+// handover describes how a record goes on by another column, or after it had none.
+type handover struct {
+	// from is the last cut of that record.
+	from records.Cut
+	// after is the value of the new column above which rows are yet to be compared.
+	after string
+	// rest is the condition for the rows below that value which the former column shows to be new, or "".
+	rest string
+}
+
+// sameHistory reports whether the cuts of two scopes mean the same, whichever column finds the rows.
+func sameHistory(a, b records.VerifiedScope) bool {
+	return a.Keys == b.Keys && a.Stream == b.Stream && a.Accepted == b.Accepted
+}
+
+// readHandover sets o.handover if a record has another column than the cut.
+func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified) (err error) {
+	t := o.table
+	h := handover{from: v.Last, after: o.highest}
+	retyped := v.Scope.Column == o.scope.Column && v.Scope.Type != o.scope.Type
+	wasFilled := slices.Contains(v.Columns.Filled, o.scope.Column) && !retyped
+	if wasFilled || o.columns.Zeros { // otherwise an update may have given each row its value
+		if h.after, err = o.readNewestOld(ctx, tx, v.Last); err != nil {
+			return err
+		}
+	}
+	former := outboxsql.Finder{Column: v.Scope.Column, Where: v.Scope.Where}
+	isFormer := func(f outboxsql.Finder) bool { return f.Column == former.Column && f.Where == former.Where }
+	stillUsable := slices.ContainsFunc(o.usable, isFormer) && t.TypeOf(former.Column) == v.Scope.Type
+	if stillUsable && h.after != "" {
+		h.rest = inScope(v.Scope, outboxsql.And(
+			t.InRange(outboxsql.Range{Column: former.Column, After: v.After}),
+			fmt.Sprint(outboxsql.RowXID, " >= ", v.Earlier.XID),
+			"("+t.InRange(outboxsql.Range{Column: o.scope.Column, After: h.after})+") IS NOT TRUE",
+		))
+	}
+	o.handover = &h
+	return nil
+}
+
+// mostWalked limits the rows that readNewestOld reads.
+const mostWalked = 100_000
+
+// readNewestOld returns the highest value of the column in a row that is older than a cut, or "" if all rows are newer.
+func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) (value string, err error) {
+	t := o.table
+	column := outboxsql.Column(o.scope.Column)
+	old := []string{fmt.Sprint(outboxsql.RowXID, " < ", cut.XID)}
+	if o.columns.Zeros {
+		old = append(old, column+" = '0'")
+	}
+	if t.CreatedName() != "" { // an update gives an old row a new transaction id
+		old = append(old, t.Created("<", cut.At.Add(-o.clockError())))
+	}
+	if t.CreatedName() == "" || t.CreatedWithoutZone() { // every row may have been updated
+		value = o.highest
+	}
+	newest := "SELECT " + column + " AS value, " + outboxsql.Or(old...) + " AS is_old, row_number() OVER (ORDER BY " + column + " DESC ROWS CURRENT ROW) AS n" +
+		t.From() + " WHERE " + inScope(o.scope, t.InRange(outboxsql.Range{Column: o.scope.Column, UpTo: o.highest})) + " ORDER BY 1 DESC"
+	query := fmt.Sprint("SELECT value FROM (", newest, " LIMIT ", mostWalked, ") AS newest WHERE is_old OR n = ", mostWalked, " ORDER BY 1 DESC LIMIT 1")
+	err = outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
+		value = string(row[0].Data)
+		return nil
+	})
+	return value, err
+}
+
+// mayBeRenumbered returns the condition for rows that may be old ones whose 0 an update has replaced.
+func (o *outbox) mayBeRenumbered() string {
+	switch {
+	case o.record.Columns.Zeros && !o.columns.Zeros: // the last ones were replaced or deleted
+		return "true"
+	case o.columns.Zeros && o.table.CreatedName() != "":
+		return o.table.Created("<", o.columns.NumberedSince.Add(-o.clockError()))
+	}
+	return "false"
+}
+
+// byClock reports whether the server's clock fills the column.
+func (o *outbox) byClock() bool {
+	return o.table != nil && o.table.GrowthOf(o.scope.Column).Filler == outboxsql.ByClock
+}
+
+// notAhead returns v.After, but no time after the last cut. Such a time is from before the clock filled the column, and would hide new rows.
+func notAhead(v records.Verified) string {
+	const layout = "2006-01-02 15:04:05.999999-07"
+	after, err := time.Parse(layout, v.After)
+	betweenPasses := v.ReadFrom > v.Last.Seq
+	if err != nil || betweenPasses || !after.After(v.Last.At) {
+		return v.After
+	}
+	return v.Last.At.UTC().Format(layout)
+}

@@ -1,0 +1,68 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+)
+
+// SamplePending returns the ids of about most pending rows, with some of each partition. more means that it may have left rows out.
+// After an error, it returns those that it has read.
+func (t *Table) SamplePending(ctx context.Context, tx pgx.Tx, most int) (ids []string, more bool, err error) {
+	rows, _ := tx.Query(ctx, "SELECT oid FROM pg_class WHERE relkind = 'r' AND oid IN ("+pgcatalog.Parts("("+oidOfName+")")+")", t.Name) // CollectRows returns its error
+	parts, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
+	if err != nil {
+		return nil, true, err
+	}
+	for _, oid := range parts {
+		within, err := InPartition(ctx, tx, oid)
+		if err != nil {
+			return ids, true, err
+		}
+		share := max(1, most/len(parts))
+		read := 0
+		query := fmt.Sprint("SELECT ", t.ID(), t.From(), " WHERE ", And(within, t.Unpublished(), t.ID()+" IS NOT NULL"), " LIMIT ", share)
+		err = Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
+			read++
+			ids = append(ids, string(row[0].Data))
+			return nil
+		})
+		if err != nil {
+			return ids, true, err
+		}
+		more = more || read == share
+	}
+	return ids, more, nil
+}
+
+// IDIn returns the id in a row that has all columns of a binding. It is nil for NULL.
+func IDIn(b *event.Binding, row decoder.Tuple) []byte {
+	return row[slices.IndexFunc(b.Columns(), func(c event.Column) bool { return c.Name == b.IDColumn() })].Data
+}
+
+// AbsentIDs returns those of some ids that no row has now.
+func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string) (map[string]bool, error) {
+	absent := map[string]bool{}
+	for _, id := range ids {
+		absent[id] = true
+	}
+	dropPresent := func(where string) error {
+		return Reading(ctx, conn, func(tx pgx.Tx) error {
+			return Rows(ctx, tx, "SELECT "+t.ID()+t.From()+" WHERE "+where, nil, func(row decoder.Tuple) error {
+				delete(absent, string(row[0].Data))
+				return nil
+			})
+		})
+	}
+	err := dropPresent(t.ID() + " IN (" + List(ids, Literal) + ")") // this can use an index
+	if NotOfType(err) {
+		err = dropPresent(t.HasID(ids))
+	}
+	return absent, err
+}
