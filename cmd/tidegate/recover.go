@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
@@ -86,8 +87,9 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 		err = printJSON(cmd.OutOrStdout(), struct {
 			Source string `json:"source"`
 			*incident.Plan
+			Compared []missing.Counts `json:"compared,omitempty"`
 			recovery.Result
-		}{cfg.Source.Name, r.Plan, done})
+		}{cfg.Source.Name, r.Plan, r.Compared, done})
 	case r.State.Unused:
 		s.out.Next("tidegate run")
 	case yes && !r.Blocked() && len(r.Steps) > 0:

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -18,7 +20,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 		out.Verdict(screen.Good, "", "There is nothing to recover: no bridge has run for this source yet.")
 	case len(r.Happened) > 0:
 	case r.State.Counted:
-		out.Verdict(screen.Good, "", "No incident was found, and no row that was examined is missing.")
+		printNoIncident(out, r.Compared)
 	default:
 		out.Verdict(screen.Plain, "", "No incident was found, but the rows are not compared yet.")
 	}
@@ -41,6 +43,44 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 	default:
 		printSteps(out, "Nothing was changed. These steps lead back:", r.Steps)
 	}
+}
+
+// printNoIncident says how much a comparison has seen that has found nothing.
+func printNoIncident(out *screen.Screen, tables []missing.Counts) {
+	tone := screen.Good
+	for i := range tables {
+		c := &tables[i]
+		sawNothing := c.Rows == 0 && c.Older > 0
+		if sawNothing || c.UnknownAge > 0 {
+			tone = screen.Doubtful
+		}
+	}
+	out.Verdict(tone, "", "No incident was found, and no row that was examined is missing.")
+	for i := range tables {
+		c := &tables[i]
+		out.Say("Examined %d of %s of %s%s.", c.Rows, rows(c.Rows+c.NotCompared()), c.Table, whyNotCompared(c))
+	}
+}
+
+// whyNotCompared returns the numbers of the rows that were not compared, in parentheses after a space, or "".
+func whyNotCompared(c *missing.Counts) string {
+	var reasons []string
+	add := func(n int64, why string) {
+		if n > 0 {
+			reasons = append(reasons, fmt.Sprint(n, " ", why))
+		}
+	}
+	add(c.Older-c.UnknownAge, "older than the stream")
+	add(c.UnknownAge, "of unknown age")
+	add(c.Unpublished, "not published yet")
+	add(c.NotDue, "not due")
+	add(c.DoneBefore, "not taken over")
+	add(c.Excluded, "excluded")
+	add(c.WithoutID, "without id")
+	if len(reasons) == 0 {
+		return ""
+	}
+	return " (left out: " + strings.Join(reasons, ", ") + ")"
 }
 
 func printCosts(out *screen.Screen, heading string, costs []incident.Cost) {
@@ -99,7 +139,7 @@ func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Resu
 		for _, other := range []struct {
 			n    int64
 			what string
-		}{{c.Duplicated, "stored twice"}, {c.Parked, "parked"}, {c.NotExamined, "older ones not examined"}} {
+		}{{c.Duplicated, "stored twice"}, {c.Parked, "parked"}, {c.NotExamined - c.UnknownAge, "older ones not examined"}, {c.UnknownAge, "of unknown age not examined"}} {
 			if other.n > 0 {
 				text += fmt.Sprintf(", %d %s", other.n, other.what)
 			}

@@ -133,6 +133,9 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	if replay.Parked > 0 {
 		out.Say("Parked %s: tidegate parked lists them.", rows(replay.Parked))
 	}
+	if window.Bounded() && replay.Missing > replay.Parked {
+		out.Say("Consumers may get them after newer events.")
+	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
 	if *f.json {

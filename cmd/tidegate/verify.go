@@ -50,7 +50,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			"It first waits until the bridge has confirmed all rows committed so far. Rows older than the stream's first message are checked only\n" +
 			"if --all, --since or --from-id selects them, or if they belong to an open gap. It changes nothing, and reads only ids and headers.\n" +
 			"With source.kind: poll it does not wait, and counts rows that are not published yet separately.\n" +
-			"Exit code 3 if something is found.\n" +
+			"It says how many rows it has not compared, and why. Exit code 3 if something is found, or if such rows seem to be lost.\n" +
 			"\n" +
 			"With --repair it publishes the missing rows in table order, marked Tidegate-Late: repair, and compares again. The running bridge\n" +
 			"publishes them. If there is none, one runs in this process until the repair is done. If you stop the repair, rows that it has already\n" +
@@ -135,7 +135,20 @@ func (f *verifyFlags) judge(r *verify.Repaired) error {
 	if err := judgeFound(r.After, f.repair, f.window != (missing.Window{}) || *f.since+*f.until != ""); err != nil || r.ClosedGap {
 		return err
 	}
-	return judgeLeftOut(r.After.LeftOut())
+	return cmp.Or(judgeLeftOut(r.After.LeftOut()), judgeUnknownAge(r.After))
+}
+
+// judgeUnknownAge returns an error if rows that were not compared seem to be lost.
+func judgeUnknownAge(found *missing.Found) error {
+	all := sum(found)
+	if all.Suspect == "" {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Found,
+		Err:  fmt.Errorf("verify: the streams lack %s of unknown age, and %s", rows(all.UnknownAge), all.Suspect),
+		Hint: "tidegate verify --all --list lists them; tidegate recover --all --yes publishes them, also those that were skipped or have expired",
+	}
 }
 
 // judgeLeftOut returns an error if rows of a gap need a decision.
@@ -227,7 +240,9 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 	if f.repair {
 		out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
 	}
-	if !r.ClosedGap && r.After.LeftOut() > 0 {
+	all := sum(r.After)
+	out["not_compared"] = all.NotCompared()
+	if doubted := all.LeftOut > 0 || all.Suspect != ""; doubted && !r.ClosedGap {
 		out["clean"] = false
 	}
 	return printJSON(w, out)

@@ -43,38 +43,62 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 }
 
 func (f *verifyFlags) printVerdict(r *verify.Repaired) {
-	out := f.settings.out
+	out, all := f.settings.out, sum(r.After)
 	if !r.After.Clean() {
 		out.Verdict(screen.Bad, "", faultsOf(r.After))
-		return
 	}
-	if n := r.After.LeftOut(); n > 0 && !r.ClosedGap {
-		out.Verdict(screen.Bad, "", "The streams lack "+rows(n)+" that may never have been published, or whose messages have expired.")
+	if all.LeftOut > 0 && !r.ClosedGap && r.After.Clean() {
+		out.Verdict(screen.Bad, "", "The streams lack "+rows(all.LeftOut)+" that may never have been published, or whose messages have expired.")
 	}
-	which, how := "Every row", "stored once, in order"
-	unchecked := func(c missing.Counts) bool {
-		return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.NotDue+c.DoneBefore+c.Excluded > 0
+	printUnknownAge(out, r.After.Tables)
+	if r.After.Clean() && all.Suspect == "" {
+		f.printClean(&all)
 	}
-	if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
-		which += " that was checked"
-	}
-	if f.polls {
-		how = "stored once"
-	}
-	out.Verdict(screen.Good, "", which+" is "+how+".")
-	if n := sum(r.After).Parked; n > 0 {
-		out.Say("But %s not published. The bridge has parked them, and does not retry them by itself; or you have discarded them.", count(n, "row is", "rows are"))
+	if n := all.NotCompared(); n > all.UnknownAge && all.Rows > 0 {
+		out.Say("%s not compared; the counts below say why.", count(n, "row was", "rows were"))
 	}
 }
 
-// sum returns the faults and the parked rows of all tables.
+// printUnknownAge says of which tables rows were not compared although they may be recent.
+func printUnknownAge(out *screen.Screen, tables []missing.Counts) {
+	for i := range tables {
+		c := &tables[i]
+		text := fmt.Sprintf("Not compared: %s of %s without a message, whose age nothing shows.", rows(c.UnknownAge), c.Table)
+		if c.Suspect != "" {
+			out.Verdict(screen.Bad, "", text+" Some seem to be lost, because "+c.Suspect+".")
+		} else if c.UnknownAge > 0 {
+			out.Verdict(screen.Doubtful, "", text+" They may be skipped, expired or lost.")
+		}
+	}
+}
+
+// printClean says what a comparison without a fault has shown.
+func (f *verifyFlags) printClean(all *missing.Counts) {
+	out := f.settings.out
+	which, how := "Every row", "stored once, in order"
+	if len(f.leftOut) > 0 || all.NotCompared()+all.LeftOut+all.Parked > 0 {
+		which += " that was checked"
+	}
+	if f.polls || all.Republished > 0 {
+		how = "stored once"
+	}
+	if all.Rows == 0 && all.NotCompared() > 0 {
+		out.Verdict(screen.Doubtful, "", "No row was compared.")
+	} else {
+		out.Verdict(screen.Good, "", which+" is "+how+".")
+	}
+	if all.Republished > 0 {
+		out.Say("A repair or a replay has published %s late, so consumers may get them after newer events.", count(all.Republished, "message", "messages"))
+	}
+	if all.Parked > 0 {
+		out.Say("But %s not published. The bridge has parked them, and does not retry them by itself; or you have discarded them.", count(all.Parked, "row is", "rows are"))
+	}
+}
+
+// sum returns the counts of all tables.
 func sum(found *missing.Found) (all missing.Counts) {
-	for _, t := range found.Tables {
-		all.Missing += t.Missing
-		all.Extra += t.Extra
-		all.Parked += t.Parked
-		all.Duplicated += t.Duplicated
-		all.OutOfOrder += t.OutOfOrder
+	for i := range found.Tables {
+		all.Add(&found.Tables[i])
 	}
 	return all
 }
@@ -146,7 +170,8 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 	add("late", c.Late, "published after newer events, and marked Tidegate-Late")
 	add("redelivered", c.Redelivered, "published again on request, by replay --redeliver")
 	add("superseded", c.Superseded, "the stream keeps only the newest messages of a subject")
-	add("older", c.Older, "older than the stream's first message, so not checked; --all checks them")
+	add("older", c.Older-c.UnknownAge, "older than the stream's first message, so not checked; --all checks them")
+	add("unknown age", c.UnknownAge, "without a message, and not checked; --all checks them. tidegate doctor says which column the table lacks")
 	add("left out", c.LeftOut, "outside the selection and not in the stream; they may never have been published")
 	add("not taken over", c.DoneBefore, "further rows, which were already marked as sent or failed when tidegate first started. It never publishes them; tidegate explain ID shows one")
 	add("excluded", c.Excluded, "outside outboxes[].only, or neither pending nor done, so not checked")

@@ -100,6 +100,12 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 		if s.lostRecords() {
 			risk = "Some may never have been published, because the records of that are lost"
 		}
+		if o.Suspect != "" {
+			risk = "Some seem to be lost, because " + o.Suspect
+		}
+		if o.UnknownAge {
+			risk = "Nothing shows their age. " + risk
+		}
 		if !st.Trimmed && !st.Consumed && !st.FirstAt.IsZero() {
 			risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, they are missing"
 		}

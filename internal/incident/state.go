@@ -124,6 +124,9 @@ type Outbox struct {
 	Doubtful int64
 	// Older counts the rows that were not examined, because the stream cannot show whether they were published.
 	Older int64
+	// UnknownAge means that nothing shows the age of those rows. Suspect says why some of them seem to be lost, if there is evidence.
+	UnknownAge bool
+	Suspect    string
 	// Pending counts the rows that polling has not marked.
 	Pending int64
 	// Unsent counts the rows without a message that the slot has not sent. They are among the missing and the doubtful ones.

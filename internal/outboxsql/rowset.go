@@ -181,8 +181,13 @@ func (t *Table) ReadNarrowSet(ctx context.Context, tx pgx.Tx, where string, most
 	return narrow, err
 }
 
-// sequenced reports whether the rows are ordered by one integer column that a sequence fills.
-func (t *Table) sequenced() bool { return t.order.Integer && t.order.counted }
+// sequenced reports whether one integer order column is the best bound for a set of rows. A sequence whose values do not grow gives later rows
+// values below the bound, so it serves only if there is no time.
+func (t *Table) sequenced() bool {
+	growth := t.GrowthOf(t.order.Columns[0])
+	lastResort := growth.Sequence != "" && t.CreatedName() == ""
+	return t.order.Integer && (growth.Grows() || lastResort)
+}
 
 // KnownDone is Done, without the rows that count as done only because no value is configured as published.done.
 func (t *Table) KnownDone() string {

@@ -61,20 +61,25 @@ func (t *Table) precedes(b Beginning) string {
 	if b.At.IsZero() {
 		return "true"
 	}
-	column := t.CreatedName()
+	var keys []string
 	byTime := "false"
-	if column != "" {
+	if t.CreatedName() != "" {
+		keys = []string{Column(t.CreatedName())}
 		byTime = t.Created("<", b.At)
 	}
 	if !t.order.guessed && !t.order.ByVersion && len(t.leading()) > 0 {
-		column = t.leading()[0]
+		column := t.leading()[0]
+		keys = append(keys, "t."+t.sortKey(column))
+		if t.GrowthOf(column).Grows() { // otherwise it only orders rows of the same time
+			slices.Reverse(keys)
+		}
 	}
-	if column == "" {
+	if len(keys) == 0 {
 		return "false"
 	}
-	key := "t." + t.sortKey(column)
-	first := "SELECT " + key + t.From() + " WHERE " + t.HasID(b.IDs) + " ORDER BY 1 LIMIT 1"
-	return "coalesce(" + key + " < (" + first + "), " + byTime + ")"
+	list := strings.Join(keys, ", ")
+	first := "SELECT " + list + t.From() + " WHERE " + t.HasID(b.IDs) + " ORDER BY " + list + " LIMIT 1"
+	return "coalesce((" + list + ") < (" + first + "), " + byTime + ")"
 }
 
 // ReadTakeover describes the rows before a beginning that are not pending now. tx must have the settings AsReplicated.

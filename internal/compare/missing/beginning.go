@@ -2,12 +2,8 @@ package missing
 
 import (
 	"context"
-	"errors"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -48,10 +44,10 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	}
 	expected := r.expectedRows(i, state)
 	begun := expected
-	byOrder := false
+	var first *start
 	if r.Window.Recovery || expected != "true" {
 		var err error
-		if begun, byOrder, err = r.beginning(ctx, i, state); err != nil {
+		if begun, first, err = r.beginning(ctx, i, state); err != nil {
 			return err
 		}
 	}
@@ -65,14 +61,16 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	rows := scope{expected: expected, begun: begun, certain: s.certain, recovery: r.Window.Recovery}
 	if !r.NotBefore.IsZero() && !r.Window.Recovery && s.t.CreatedName() != "" {
 		rows.recent = s.t.Ready(">=", r.NotBefore)
-		if s.exact && byOrder { // the stream would have such a row if it had been published, however it is dated
+		if s.exact && first != nil { // the stream would have such a row if it had been published, however it is dated
 			rows.recent += " OR " + s.candidate
 		}
 	}
-	if byOrder && !r.Recent {
-		s.openEdge(state, r.Memory.sides[i].firsts[0].at)
+	if first != nil && !r.Recent {
+		s.openEdge(state, r.Memory.sides[i].firsts[0].at, first.since)
 	}
-	s.terms = append(s.terms, rows.selects())
+	counted := first != nil && first.isCounted()
+	s.ageless = s.t.CreatedName() == "" && !counted && !s.RemovesConsumed()
+	s.recent = rows.selects()
 	return nil
 }
 
@@ -98,31 +96,30 @@ func (r *run) expectedRows(i int, state publish.State) string {
 	return s.t.Ready(">=", latest(since, s.As.Redated.Add(time.Microsecond)))
 }
 
-// beginning returns the condition for the rows whose messages the stream has not removed. byOrder means that it names the order values of the
-// first such row.
-func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
+// beginning returns the condition for the rows whose messages the stream has not removed. first is nil unless the rows of the table's first
+// messages have shown that.
+func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, first *start, err error) {
 	s := r.found.sides[i]
 	mayBeConsumed := r.Window.Recovery && s.RemovesConsumed()
 	neverStored := len(r.Memory.sides[i].firsts) == 0 && state.First <= 1
 	if mayBeConsumed || neverStored {
-		return "false", false, nil
+		return "false", nil, nil
 	}
-	if s.ordered {
-		for _, m := range r.Memory.sides[i].firsts {
-			orderValues, err := s.readOrderValues(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
-				return m.isOf(string(key), hashID(aggregateID), &s.As)
-			})
-			if errors.Is(err, pgx.ErrNoRows) {
-				continue
-			}
-			if err != nil {
-				return "", false, err
-			}
-			return "(" + s.order.Compare(">=", orderValues) + ")", true, nil
+	rows, err := s.readFirstRows(ctx, r.Tx, r.Memory.sides[i].firsts)
+	if err != nil {
+		return "", nil, err
+	}
+	began := latest(state.FirstAt, s.As.Moved)
+	if len(rows) > 0 {
+		complete := latest(began, r.Dismissed)
+		if r.Begun || s.limited { // messages of others may be older than rows that were skipped or superseded
+			complete = time.Time{}
 		}
+		first = s.startAt(rows, complete, r.found.At)
+		return first.newer(), first, nil
 	}
-	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins
-		return "false", false, nil
+	if state.Messages == 0 { // nothing shows where the stream begins
+		return "false", nil, nil
 	}
-	return s.t.Ready(">=", latest(state.FirstAt, s.As.Moved)), false, nil
+	return s.dated(">", s.datedAfter(began)), nil, nil
 }

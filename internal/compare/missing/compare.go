@@ -116,58 +116,6 @@ type Finding struct {
 	First uint64 `json:"first,omitempty"`
 }
 
-// Counts is the result for one table.
-type Counts struct {
-	Table  string `json:"table"`
-	Stream string `json:"stream"`
-
-	// Rows counts the selected rows.
-	Rows int64 `json:"rows"`
-	// Messages counts all messages of the table.
-	Messages int64 `json:"messages"`
-
-	Missing    int64 `json:"missing"`
-	Extra      int64 `json:"extra"`
-	Duplicated int64 `json:"duplicated"`
-	OutOfOrder int64 `json:"out_of_order"`
-
-	// Parked counts the rows that are not stored, but are in the bucket of parked rows.
-	Parked int64 `json:"parked"`
-	// Unpublished counts the rows that polling has yet to publish.
-	Unpublished int64 `json:"unpublished"`
-	// NotDue counts the rows whose time in outboxes[].due has not come. They are not judged.
-	NotDue int64 `json:"not_due"`
-	// Late counts the messages that are flagged as late, except those of the initial copy.
-	Late int64 `json:"late"`
-	// Redelivered counts the messages of deliberate redeliveries.
-	Redelivered int64 `json:"redelivered"`
-	// Superseded counts the rows that a later row of their aggregate has replaced, in a stream that keeps only the newest.
-	Superseded int64 `json:"superseded"`
-	// Older counts the rows that are older than the stream's first message. They are not judged.
-	Older int64 `json:"older"`
-	// LeftOut counts the rows outside the window that a gap may concern, and that have no message.
-	LeftOut int64 `json:"left_out"`
-	// BeforeTable counts the messages without a row that are older than the table's oldest row, or than DeletedBefore. They are not judged.
-	BeforeTable int64 `json:"before_table"`
-	// WithoutID counts the selected rows that cannot be published because they have no id. They are not judged.
-	WithoutID int64 `json:"without_id"`
-	// DoneBefore counts the rows that were not pending at the first start. They are not judged.
-	DoneBefore int64 `json:"done_before"`
-	// Excluded counts the rows that are outside outboxes[].only or, with polling, neither pending nor done. They are not judged.
-	Excluded int64 `json:"excluded"`
-	// NotExamined counts those of Older that have no message, and that no gap concerns.
-	NotExamined int64 `json:"-"`
-	// Unsent counts the rows without a message that the slot has not sent, in or outside the window.
-	Unsent int64 `json:"-"`
-	// Unproven counts the other rows without a message that no record shows to be published.
-	Unproven int64 `json:"-"`
-}
-
-// Clean reports whether nothing is wrong with the table.
-func (c *Counts) Clean() bool {
-	return c.Missing == 0 && c.Extra == 0 && c.Duplicated == 0 && c.OutOfOrder == 0
-}
-
 // Found is the result of a comparison. Close removes its temporary files.
 type Found struct {
 	Tables []Counts
@@ -247,6 +195,9 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		if err == nil {
 			err = opened.openPublishedAs(ctx, c.Now, c.Window)
 		}
+		if err == nil {
+			err = opened.readAhead(ctx, c.Tx, r.found.At)
+		}
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
 			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
 		}
@@ -264,6 +215,7 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 			return nil, err
 		}
 	}
+	r.suspectLosses()
 	c.Memory.complete = true
 	c.Memory.floor = r.floor
 	return r.found, nil
@@ -281,6 +233,8 @@ type run struct {
 	key []byte
 	// floor becomes Memory.floor, and nextXID is the lowest transaction id above all that Tx sees.
 	floor, nextXID uint64
+	// overtaken holds the messages that are out of order, by rowKey, until their rows show whether the window has them.
+	overtaken map[string]Finding
 	// skipped is set if StoredSince has left messages out.
 	skipped bool
 }

@@ -164,7 +164,7 @@ func TestEveryPlantedFaultIsReportedWithItsID(t *testing.T) {
 	}
 	want := missing.Counts{
 		Table: "public.outbox", Stream: "OUT", Rows: 1000, Messages: 997 + 6,
-		Missing: 2, Extra: 2, Duplicated: 2, OutOfOrder: 1, Parked: 1, Late: 2, Redelivered: 1, Unproven: 2,
+		Missing: 2, Extra: 2, Duplicated: 2, OutOfOrder: 1, Parked: 1, Late: 2, Redelivered: 1, Republished: 2, Unproven: 2,
 	}
 	if counts != want {
 		t.Errorf("counted %+v\nwant    %+v", counts, want)
@@ -368,5 +368,30 @@ func TestMissingRowsAreReadDespiteRowsWithoutAnID(t *testing.T) {
 	defer found.Close()
 	if ids, err := s.readMissing(found, tx); err != nil || !slices.Equal(ids, []string{"7", "8", "9"}) || found.Tables[0].WithoutID != 3 {
 		t.Fatalf("%v, %v, %+v", ids, err, found.Tables[0])
+	}
+}
+
+func TestEveryCountIsRestrictedToTheWindow(t *testing.T) {
+	s := newSetup(t, 40, jetstream.StreamConfig{})
+	s.putRows(1, 40, 2, 4, 12)
+	again := late(message(6), event.LateReplay)
+	again.Header.Set(event.HeaderMsgID, again.Header.Get(event.HeaderMsgID)+";replay=run1")
+	s.put(message(12), message(3), message(45), again) // out of order, duplicated, extra and redelivered
+	for name, tc := range map[string]struct {
+		window missing.Window
+		rows   int64
+	}{
+		"aggregate": {missing.Window{Aggregate: "order/1"}, 4},
+		"time":      {missing.Window{Since: createdAt(20), Until: createdAt(30)}, 10},
+		"table":     {missing.Window{Table: "public.other"}, 0},
+	} {
+		counts, findings := s.compare(func(c *missing.Comparison) { c.Window = tc.window })
+		want := missing.Counts{Table: "public.outbox", Stream: "OUT", Rows: tc.rows, Messages: tc.rows, Unproven: 2}
+		if counts != want || len(findings) > 0 {
+			t.Errorf("%s: found %v and %+v", name, findings, counts)
+		}
+	}
+	if _, findings := s.compare(func(c *missing.Comparison) { c.Window.Aggregate = "order/2" }); strings.Join(findings, ", ") != "out of order 12, missing 2" {
+		t.Errorf("found %v", findings)
 	}
 }

@@ -25,10 +25,10 @@ type edge struct {
 	began time.Time
 	// start is the number of that message's row. With outboxes[].due, lower numbers can be of later rows.
 	start int64
-	// end is the number of the first row that was stored more than edgeSpan later, and firsts that of each aggregate's first stored row.
+	// end is the number of the first row that was stored more than edgeSpan later, and firsts has each aggregate's first stored row.
 	// firsts is nil until findEdge has run.
 	end    int64
-	firsts map[uint64]int64
+	firsts map[uint64]rank
 	// lastPeer is the highest row number of a peer.
 	lastPeer int64
 	// peerAge is the age of the newest transaction that has written a peer. With polling, that transaction has marked it.
@@ -39,16 +39,20 @@ type edge struct {
 	disproved bool
 }
 
+// rank is the number of a row, and the age of its transaction.
+type rank struct {
+	rowNumber int64
+	age       uint64
+}
+
 // openEdge gives a table an edge if its earlier messages have expired, or are in another stream. If single messages were deleted, any row may have lost its own.
-func (s *side) openEdge(state publish.State, began time.Time) {
+// Rows that are dated after since are not at the edge.
+func (s *side) openEdge(state publish.State, began, since time.Time) {
 	beginsLater := state.First > 1 || !s.As.Moved.IsZero()
 	if !beginsLater || state.Deleted > 0 {
 		return
 	}
-	expected := s.candidate
-	if s.t.CreatedName() != "" {
-		expected = outboxsql.Or(expected, s.t.Ready(">", latest(began, s.As.Redated)))
-	}
+	expected := outboxsql.Or(s.candidate, s.dated(">", since))
 	s.edge = &edge{rows: "(" + expected + ") IS NOT TRUE", began: began, removed: max(state.First, 1) - 1}
 }
 
@@ -69,7 +73,7 @@ func (r *run) mayHaveExpired(p *pair) (bool, error) {
 // isAtEdge reports whether a row may have been stored before the table's first message.
 func (s *side) isAtEdge(p *pair) bool {
 	e := s.edge
-	if first, ok := e.firsts[p.aggregateID]; ok && first <= p.rowNumber {
+	if first, ok := e.firsts[p.aggregateID]; ok && s.follows(p, first) {
 		return false
 	}
 	// A slot sends a row as soon as it exists, which edge.rows has checked. With polling, the mark shows when it was sent.
@@ -79,14 +83,28 @@ func (s *side) isAtEdge(p *pair) bool {
 		return oldEnough
 	}
 	within := p.rowNumber < e.end && (p.rowNumber > e.start || s.t.Due == "")
-	return within && (oldEnough || p.rowNumber < e.lastPeer)
+	return (within || !s.sentInOrder()) && (oldEnough || p.rowNumber < e.lastPeer)
+}
+
+// sentInOrder reports whether rows of different aggregates are sent roughly in the table's order.
+func (s *side) sentInOrder() bool { return s.grows() || s.t.Due != "" }
+
+// follows reports whether a row was published after another one of its aggregate.
+func (s *side) follows(p *pair, other rank) bool {
+	switch {
+	case !s.ordered:
+		return p.age < other.age
+	case s.sentInOrder() || s.order.ByVersion:
+		return p.rowNumber >= other.rowNumber
+	}
+	return p.rowNumber >= other.rowNumber && p.age <= other.age
 }
 
 // findEdge completes an edge. That takes two passes over all rows, which most comparisons do not need.
 func (r *run) findEdge(side int, e *edge) error {
 	e.end = math.MaxInt64
 	e.peerAge = math.MaxUint64
-	e.firsts = map[uint64]int64{}
+	e.firsts = map[uint64]rank{}
 	lowest := uint64(math.MaxUint64) // stream sequence
 	err := r.eachPair(func(p *pair, _ string) {
 		if p.side != side || p.inOrderAt == 0 {
@@ -124,7 +142,9 @@ func (e *edge) addStored(p *pair) {
 		e.lastPeer = max(e.lastPeer, p.rowNumber)
 		e.peerAge = min(e.peerAge, p.age)
 	}
-	if first, ok := e.firsts[p.storedAggregate]; !ok || p.rowNumber < first {
-		e.firsts[p.storedAggregate] = p.rowNumber
+	first, known := e.firsts[p.storedAggregate]
+	olderTwin := p.rowNumber == first.rowNumber && p.age > first.age // without an order, all rows have the same number
+	if !known || p.rowNumber < first.rowNumber || olderTwin {
+		e.firsts[p.storedAggregate] = rank{p.rowNumber, p.age}
 	}
 }

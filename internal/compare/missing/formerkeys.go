@@ -88,6 +88,7 @@ func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 	}
 	joins := func(m extra) bool {
 		var first uint64
+		outside := false
 		for _, at := range byID[string(r.rowKey(m.side, undated(m.key)))] {
 			switch p := &b.pairs[at]; {
 			case !m.isOf(b.keys[at], p.aggregateID, &r.found.sides[m.side].As):
@@ -95,10 +96,10 @@ func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 				p.take(m.Seq, m.storedKey, m.flags)
 				return true
 			case m.key == undated(m.key) && createdBy(b.keys[at], m.at): // otherwise the row may have reused the id
-				first = p.seq
+				first, outside = p.seq, p.outside
 			}
 		}
-		if first != 0 {
+		if first != 0 && !outside {
 			twice(m.side, Finding{Duplicated, m.Table, m.ID, m.Stream, max(m.Seq, first), min(m.Seq, first)})
 		}
 		return first != 0

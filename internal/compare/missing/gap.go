@@ -119,7 +119,7 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 	if s.exact {
 		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))
 		if dated { // after a restore that has left no trace, transaction ids are used again
-			from += " OR " + s.t.Ready(">", g.Since)
+			from += " OR " + s.createdSince(g.Since)
 		}
 	} else if !g.Since.IsZero() {
 		add(g.Since, "")
@@ -142,4 +142,15 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 		s.certain = s.candidate
 	}
 	return nil
+}
+
+// createdSince returns the condition for the rows that may have been created after a time. A row that is still dated in the future comes from
+// a time zone that is ahead, so its offset is taken off.
+func (s *side) createdSince(at time.Time) string {
+	if s.ahead == 0 {
+		return s.t.Ready(">", at)
+	}
+	offset := s.ahead.Truncate(zoneStep)
+	notAhead := s.t.ReadyAt() + " <= now() + interval '1 minute'"
+	return outboxsql.Or(s.t.Ready(">", at.Add(offset)), outboxsql.And(s.t.Ready(">", at), notAhead))
 }

@@ -31,6 +31,8 @@ type pair struct {
 	origin uint64
 	// age is how far its transaction id is behind the snapshot.
 	age uint64
+	// outside means that the flags of the command leave the row out. It and its messages are not counted.
+	outside bool
 	// inOrderAt is when its message was stored, in microseconds, and storedAggregate that message's aggregateID. Both are 0 for one out of turn.
 	inOrderAt       int64
 	storedAggregate uint64
@@ -48,6 +50,7 @@ func pairOf(n []uint64) pair {
 		doubt:       n[7],
 		origin:      n[8],
 		age:         n[9],
+		outside:     n[10] != 0,
 	}
 }
 
@@ -68,6 +71,23 @@ type joined struct {
 	keys    []string
 	extra   []extra
 	missing []record
+	// counts holds the numbers of the messages in the window, for each side.
+	counts []Counts
+}
+
+// count counts a message with some flags.
+func (b *joined) count(side int, flags uint64) {
+	counts := &b.counts[side]
+	counts.Messages++
+	if flags&outOfTurn != 0 {
+		counts.Late++
+	}
+	if flags&redelivered != 0 {
+		counts.Redelivered++
+	}
+	if flags&republished != 0 {
+		counts.Republished++
+	}
 }
 
 // extra is a message whose row is not in the snapshot.
@@ -149,6 +169,7 @@ func (b *joined) writeMissing(to *spool, bucket int) error {
 func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joined, error) {
 	size := rows.spool.records[rows.bucket]
 	b := &joined{index: make(map[string]int32, size), pairs: make([]pair, 0, size), keys: make([]string, 0, size)}
+	b.counts = make([]Counts, len(r.found.sides))
 	err := rows.read(func(n []uint64, key []byte) error {
 		p := pairOf(n)
 		index := r.rowKey(p.side, string(key))
@@ -171,6 +192,13 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 		flags := n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
+		inside := flags&unchosen == 0
+		if known {
+			inside = !b.pairs[at].outside
+		}
+		if inside {
+			b.count(i, flags)
+		}
 		switch {
 		case flags&redelivered != 0: // it was asked for, so it is no duplicate
 		case !known && r.Recent && !recent[undated(string(key))]: // its row was not read
@@ -179,6 +207,7 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 		case !known:
 			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
 			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags})
+		case b.pairs[at].seq != 0 && !inside:
 		case b.pairs[at].seq != 0:
 			twice(i, Finding{Duplicated, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, b.pairs[at].seq})
 		default:
@@ -207,8 +236,12 @@ func (r *run) isParked(side int, key string) bool {
 
 // settle counts the findings of a part.
 func (r *run) settle(ctx context.Context, b *joined, newest map[uint64]int64) error {
+	for i := range b.counts {
+		r.found.Tables[i].Add(&b.counts[i])
+	}
 	for i, p := range b.pairs {
 		r.found.sides[p.side].listed[p.origin] = true
+		r.countUnselected(&p)
 		if p.seq != 0 {
 			continue
 		}
@@ -220,6 +253,19 @@ func (r *run) settle(ctx context.Context, b *joined, newest map[uint64]int64) er
 		return nil
 	}
 	return r.settleExtra(ctx, b.extra)
+}
+
+// countUnselected counts a row that seems to be older than the stream. If it has a message, it was compared after all.
+func (r *run) countUnselected(p *pair) {
+	unselected := p.doubt == tooOld || p.doubt == inGap
+	if !unselected || p.outside || r.Window.Bounded() {
+		return
+	}
+	if counts := &r.found.Tables[p.side]; p.seq != 0 {
+		counts.Rows++
+	} else {
+		counts.Older++
+	}
 }
 
 // countAbsent gathers what is known about the i-th row of a part, which has no message, and counts the row.
@@ -257,6 +303,9 @@ func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
 		counts.LeftOut++
 	case asNotExamined:
 		counts.NotExamined++
+		if s.ageless {
+			counts.UnknownAge++
+		}
 	case asExpired: // readTable has counted it as selected
 		counts.Rows--
 		counts.Older++
@@ -279,7 +328,7 @@ func (r *run) settleExtra(ctx context.Context, extra []extra) error {
 	for i, s := range r.found.sides {
 		var keys []string
 		for _, f := range extra {
-			if f.Table == s.Table.Name {
+			if f.Table == s.Table.Name && f.flags&unchosen == 0 {
 				keys = append(keys, f.key)
 			}
 		}
@@ -289,7 +338,7 @@ func (r *run) settleExtra(ctx context.Context, extra []extra) error {
 		}
 		for _, f := range extra {
 			switch {
-			case f.Table != s.Table.Name || there[f.key]:
+			case f.Table != s.Table.Name || there[f.key] || f.flags&unchosen != 0:
 			case f.flags&beforeTable != 0:
 				r.found.Tables[i].BeforeTable++
 			default:

@@ -29,10 +29,8 @@ type remembered struct {
 	foreignUpTo   uint64
 	// state is that of the stream when it was last read.
 	state publish.State
-	// firsts holds the table's first messages. The first whose row still exists shows where the stream begins.
-	firsts []storedKey
-
-	messages, late, redelivered int64
+	// firsts holds the table's first messages. Their rows show where the stream begins.
+	firsts []firstMessage
 }
 
 // isValidFor reports whether a comparison may go on from what was read, now that the side's stream is in some state.

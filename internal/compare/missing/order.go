@@ -19,7 +19,36 @@ func (r *run) checkOrder(context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return r.reportOvertaken()
+}
+
+// noteOvertaken reports a message that is out of order. If flags have chosen the rows, reportOvertaken does that later.
+func (r *run) noteOvertaken(side int, key string, f Finding) {
+	if len(r.found.sides[side].terms) == 0 {
+		r.found.Tables[side].OutOfOrder++
+		r.report(f)
+		return
+	}
+	if r.overtaken == nil {
+		r.overtaken = map[string]Finding{}
+	}
+	r.overtaken[string(r.rowKey(side, key))] = f
+}
+
+func (r *run) reportOvertaken() error {
+	if len(r.overtaken) == 0 {
+		return nil
+	}
+	err := r.eachPair(func(p *pair, key string) {
+		if p.outside {
+			delete(r.overtaken, string(r.rowKey(p.side, key)))
+		}
+	})
+	for _, f := range r.overtaken {
+		r.found.Tables[r.found.sideOf(f.Table)].OutOfOrder++
+		r.report(f)
+	}
+	return err
 }
 
 func (r *run) checkBucketOrder(bucket int) error {
@@ -54,8 +83,7 @@ func (r *run) checkPartOrder(positions part) error {
 	return readOrder(positions, func(n []uint64, key []byte, overtakenBy uint64) {
 		if overtakenBy != 0 && suspects[placeOf(n)] {
 			counts := &r.found.Tables[n[0]]
-			counts.OutOfOrder++
-			r.report(Finding{OutOfOrder, counts.Table, event.KeyID(string(key)), counts.Stream, n[1], overtakenBy})
+			r.noteOvertaken(int(n[0]), string(key), Finding{OutOfOrder, counts.Table, event.KeyID(string(key)), counts.Stream, n[1], overtakenBy})
 		}
 		delete(suspects, placeOf(n))
 	})

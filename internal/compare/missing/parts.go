@@ -10,7 +10,7 @@ const mostParts = 64
 
 // How many numbers a record of each spool has.
 const (
-	rowNumbers      = 10
+	rowNumbers      = 11
 	messageNumbers  = 5
 	positionNumbers = 6
 	missingNumbers  = 4

@@ -16,7 +16,7 @@ func Select(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each fu
 	s := side{TableAndStream: of}
 	err := s.open(ctx, tx, w)
 	if err == nil {
-		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + outboxsql.And(s.terms...) + " ORDER BY " + s.order.SQL()
+		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + s.selects() + " ORDER BY " + s.order.SQL()
 		var ev event.Event
 		err = outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			if !s.identify(&ev, row) {

@@ -17,6 +17,8 @@ const (
 	beforeTable             // its row may have been deleted because it is old
 	reused                  // another event had the same id shortly before
 	outOfTurn               // published again, or after it was parked
+	republished             // by a repair or a replay, so newer events of its aggregate may precede it
+	unchosen                // its own headers put it outside the window
 )
 
 const maxFirsts = 1000
@@ -59,10 +61,6 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 		known := &r.Memory.sides[i]
 		known.state = state
 		known.foreignUpTo = r.Sides[i].ForeignUpTo
-		counts := &r.found.Tables[i]
-		counts.Messages = known.messages
-		counts.Late = known.late
-		counts.Redelivered = known.redelivered
 		if err := r.begin(ctx, i, state); err != nil {
 			return err
 		}
@@ -99,17 +97,17 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		return nil
 	}
 	s, known := r.found.sides[i], &r.Memory.sides[i]
-	known.messages++
 	p := m.Position()
 	late := m.Header.Get(event.HeaderLate)
 	var flags uint64
 	if id.Run != "" {
 		flags |= redelivered
-		known.redelivered++
 	}
 	if late != "" && late != event.LateInitial {
 		flags |= outOfTurn
-		known.late++
+	}
+	if late == event.LateRepair || late == event.LateReplay {
+		flags |= republished
 	}
 	afterSnapshot := p.Commit >= r.Upto && m.Seq > s.ForeignUpTo
 	if afterSnapshot || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
@@ -121,11 +119,15 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		flags |= beforeTable
 	}
 	aggType, aggID, _ := m.Aggregate()
+	concerned := r.Window.concerns(id.Table, aggType, aggID)
+	if !concerned || !r.Window.spans(made) {
+		flags |= unchosen
+	}
 	stored := storedKey{id.Key, hashID(aggID), m.At}
 	// An old row that was published again does not show that the stream still has the messages of the rows after it.
 	showsBeginning := !trimmed || flags&outOfTurn == 0
 	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && showsBeginning {
-		known.firsts = append(known.firsts, stored)
+		known.firsts = append(known.firsts, firstMessage{stored, late != ""})
 	}
 	if id.Reused {
 		flags |= reused
@@ -133,7 +135,8 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if err := r.Memory.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, uint64(m.At.UnixMicro())); err != nil {
 		return err
 	}
-	if late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo {
+	unordered := late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo
+	if unordered || !concerned {
 		return nil
 	}
 	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))

@@ -27,7 +27,6 @@ func (r *run) readTables(ctx context.Context) error {
 
 func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	counts := &r.found.Tables[i]
-	older := r.Window.isUnrestricted() // only the beginning of the stream leaves rows out
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var rowNumber, ordinal int64
@@ -36,13 +35,15 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	if r.Recent {
 		where = fmt.Sprint(" WHERE ", outboxsql.RowXID, " >= ", r.Memory.floor)
 	}
-	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", t.xmin, " + s.identity() + s.t.From() + where + " ORDER BY " + s.order.SQL()
+	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", t.xmin, " + outboxsql.And(s.terms...) + ", " +
+		s.identity() + s.t.From() + where + " ORDER BY " + s.order.SQL()
 	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
 		rowNumber++
 		r.showProgress(doing, rowNumber, 0)
 		state := string(row[0].Data)
 		at := outboxsql.AddressOf(row[1], row[2])
-		meant := s.identify(&ev, row[5:]) && (state == selected || state == early)
+		inside := s.identify(&ev, row[6:]) && outboxsql.IsTrue(row[5])
+		meant := inside && (state == selected || state == early)
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
 				counts.WithoutID++
@@ -50,9 +51,12 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			return nil
 		}
 		var ownOrdinal int64
+		var outside uint64
 		doubt := noDoubt
 		waits := state == pending || state == notDue
 		switch {
+		case !inside:
+			outside = 1
 		case meant:
 			ordinal++
 			ownOrdinal = ordinal
@@ -67,8 +71,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			counts.Excluded++
 		case state == doneBefore:
 			counts.DoneBefore++
-		case older:
-			counts.Older++
+		case !r.Window.Bounded(): // only the beginning of the stream leaves it out
 			doubt = tooOld
 		}
 		aggregate := uint64(0)
@@ -81,15 +84,15 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		} else if state == early && meant {
 			doubt = nearEdge
 		}
-		rank := rowNumber
+		number := rowNumber
 		if !s.ordered {
-			rank = 1 // no column shows which row of an aggregate is the newest
+			number = 1 // no column shows which row of an aggregate is the newest
 		}
 		xmin, _ := strconv.ParseUint(string(row[4].Data), 10, 32)
 		age := uint64(uint32(r.nextXID - xmin)) // see outboxsql.RowXID
 		origin := uint64(row[3].Data[0] - '0')
 		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key,
-			uint64(i), uint64(ownOrdinal), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, origin, age)
+			uint64(i), uint64(ownOrdinal), uint64(number), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, origin, age, outside)
 	})
 }
 
@@ -118,7 +121,7 @@ func (s *side) state() string {
 	if s.edge != nil {
 		ifSelected = "CASE WHEN " + s.edge.rows + " THEN " + early + " ELSE " + selected + " END"
 	}
-	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + ifSelected
+	sql := "CASE WHEN " + s.selects() + " THEN " + ifSelected
 	if s.t.Due != "" {
 		sql += " WHEN " + outboxsql.And(s.t.Unpublished(), "NOT "+s.t.IsDue()) + " THEN " + notDue
 	}

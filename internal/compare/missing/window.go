@@ -44,6 +44,19 @@ func (w *Window) IsOpenEnded() bool {
 // isUnrestricted reports whether the window has neither a start, nor an end, nor a filter.
 func (w *Window) isUnrestricted() bool { return !w.Bounded() && w.IsOpenEnded() }
 
+// concerns reports whether the window can have rows of an aggregate in a table.
+func (w *Window) concerns(table, aggregateType, aggregateID string) bool {
+	if w.Table != "" && w.Table != table {
+		return false
+	}
+	return w.Aggregate == "" || w.Aggregate == aggregateType+"/"+aggregateID
+}
+
+// spans reports whether a time is between Since and Until.
+func (w *Window) spans(at time.Time) bool {
+	return !at.Before(w.Since) && (w.Until.IsZero() || at.Before(w.Until))
+}
+
 // WindowError means that rows cannot be selected as requested.
 type WindowError struct{ Table, Reason, Fix string }
 
@@ -61,8 +74,13 @@ type side struct {
 	ordered bool
 	// before is the condition for the rows of the Takeover.
 	before string
-	// terms holds the conditions that a selected row meets.
-	terms []string
+	// terms holds the conditions for the rows of the window, and recent the one for those that are not older than the stream.
+	terms  []string
+	recent string
+	// ahead is how much later than its insert a row may be dated.
+	ahead time.Duration
+	// ageless means that nothing shows whether a row is older than the stream's first message.
+	ageless bool
 	// aggregate is the type/id of the selected rows, if terms cannot tell them from others.
 	aggregate string
 	// candidate is the condition for the rows that a gap may have left unpublished, and certain for those that were not published before
@@ -104,8 +122,13 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	if w.FromID == "" {
 		s.before = s.t.Before(s.Takeover)
 	}
-	s.terms = []string{s.published(), "(" + s.before + ") IS NOT TRUE"}
+	s.recent = "true"
 	return s.choose(ctx, tx, w)
+}
+
+// selects returns the condition for the selected rows.
+func (s *side) selects() string {
+	return outboxsql.And(s.published(), "("+s.before+") IS NOT TRUE", outboxsql.And(s.terms...), s.recent)
 }
 
 // published returns the condition for rows that should have a message.
@@ -224,13 +247,7 @@ func (s *side) readOrderValues(ctx context.Context, tx pgx.Tx, id string, matche
 		if matches != nil && !matches(ev.Key, ev.AggregateID) {
 			return nil
 		}
-		orderValues = nil
-		for _, value := range row[:len(keys)] {
-			if value.Kind == decoder.ValueNull { // NULL cannot be compared, so only the columns before it count
-				break
-			}
-			orderValues = append(orderValues, string(value.Data))
-		}
+		orderValues = comparableValues(row[:len(keys)])
 		return nil
 	})
 	if err == nil && orderValues == nil {

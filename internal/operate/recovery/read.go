@@ -40,6 +40,8 @@ type Options struct {
 type Recovery struct {
 	*incident.Plan
 	State incident.State
+	// Compared is the comparison on which the plan rests. It is nil unless State.Counted is set.
+	Compared []missing.Counts
 
 	o         Options
 	verifier  *verify.Verifier
@@ -107,6 +109,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	}
 	s := &r.State
 	*s = r.accepted.State
+	r.Compared = nil
 	s.Dismiss, s.All = r.o.Dismiss, r.o.All
 	if stuck && s.Slot == incident.Free {
 		s.Slot, s.SlotWhy = incident.Stuck, "it cannot pass the time in which the publication did not exist"
@@ -138,13 +141,14 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
+		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
 		as := found.PublishedAs(i)
 		out.OtherIDs, out.UnknownIDs = as.OtherIDs, as.Unrecorded && !as.Keys.IsUUID()
 	}
 	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
 		s.Gap = gap.String()
 	}
-	s.Counted = true
+	s.Counted, r.Compared = true, found.Tables
 	r.Plan = incident.Make(s)
 	return found.Close()
 }
