@@ -292,6 +292,7 @@ func tableCases() []fixCase {
 		{name: "partitioned, only a partition has the index", do: func(s *setup) {
 			s.partition()
 			s.insert()
+			s.set("slot.snapshot", "publish")
 			s.exec("CREATE INDEX ON rest (id)")
 		}, want: expected{check: "order", level: doctor.Warn, seen: "no index begins with id"}},
 		{name: "too many subjects", do: func(s *setup) {

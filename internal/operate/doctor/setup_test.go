@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
@@ -221,7 +222,11 @@ func (s *setup) apply(step doctor.Step) {
 	case doctor.Config:
 		path, text, _ := strings.Cut(step.Text, ": ")
 		var value any
-		if json.Unmarshal([]byte(text), &value) != nil {
+		decode := json.Unmarshal
+		if strings.HasPrefix(text, "[") {
+			decode = yaml.Unmarshal
+		}
+		if decode([]byte(text), &value) != nil {
 			value = text
 		}
 		s.set(path, value)
