@@ -48,6 +48,7 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 			before = r.Memory.sides[i].state
 		}
 	}
+	afterRead := state
 	if state.Last > before.Last {
 		skipped, err := r.skipOld(ctx, st, state)
 		if err != nil {
@@ -56,16 +57,28 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 		if err := r.readMessages(ctx, st, state, max(before.Last, skipped), sides); err != nil {
 			return err
 		}
+		if afterRead.FirstAt, err = r.completeSince(ctx, st, state); err != nil {
+			return err
+		}
 	}
 	for _, i := range sides {
 		known := &r.Memory.sides[i]
 		known.state = state
 		known.foreignUpTo = r.Sides[i].ForeignUpTo
-		if err := r.begin(ctx, i, state); err != nil {
+		if err := r.begin(ctx, i, afterRead); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// completeSince returns the time since which a read of a stream has had every message. The oldest ones may have expired after state was read.
+func (r *run) completeSince(ctx context.Context, st *publish.Stream, state publish.State) (time.Time, error) {
+	now, err := st.Info(ctx)
+	if now.Messages == 0 && state.Messages > 0 {
+		return r.found.At, err
+	}
+	return latest(state.FirstAt, now.FirstAt), err
 }
 
 // readMessages takes the messages of the sides, which are given by their tables, after a stream sequence.
