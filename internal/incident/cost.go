@@ -183,7 +183,8 @@ func (o *Outbox) underID() string {
 // lost stream are among the missing rows.
 func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 	resumesAtSlot := s.Slot == Free && len(s.Divergences) > 0
-	uncountedLoss := !counted && (st.lostMessages() || s.diverges(CheckpointLost))
+	mayHaveLost := st.lostMessages() || s.diverges(CheckpointLost) || s.diverges(SlotAhead)
+	uncountedLoss := !counted && mayHaveLost
 	resends := resumesAtSlot && (st.removesMessages() || uncountedLoss)
 	replays := s.needsSlot() && counted && st.isOnlyTrimmed() // the rows after the checkpoint count as missing
 	if resends || replays {
