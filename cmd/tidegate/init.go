@@ -41,7 +41,7 @@ func newInitCmd(s *settings) *cobra.Command {
 		Use:   "init",
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
 		Long: "Writes a configuration file. With --url it searches a database for outbox tables, and guesses their mapping from their definitions\n" +
-			"and a sample of rows. It changes nothing in the database.\n" +
+			"and a sample of rows. It changes nothing in the database. If NATS is a cluster of three JetStream servers, a new stream gets three replicas.\n" +
 			"\n" +
 			"If nothing shows which rows are to be published, or what polling has to write, it asks. Without a terminal it writes the question\n" +
 			"and its answers into the file, which no command accepts until you have chosen one.\n" +
@@ -174,6 +174,9 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 		d.Values["source.name"] = f.name
 	}
 	d.Notes = append(d.Notes, given.Notes...)
+	if f.url != "" || given.Values["nats.url"] != "" {
+		addReplicas(cmd, &d)
+	}
 	newPasswordFile, err := f.addPassword(&d, r)
 	if err != nil {
 		return err

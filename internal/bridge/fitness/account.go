@@ -1,11 +1,13 @@
 package fitness
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Limit is a limit of a NATS account.
@@ -40,6 +42,24 @@ func (a *Account) Tier(replicas int) (string, jetstream.Tier) {
 		return name, tier
 	}
 	return "", a.Info.Tier
+}
+
+// DefaultMaxConsumers is what nats-server 2.15 allows a stream for which neither it nor its account has a limit. Clients cannot see whether
+// the server's default_max_consumers changes that.
+const DefaultMaxConsumers = 1000
+
+// MaxConsumers returns how many consumers a stream may have, or 0 if there is no limit. byDefault means that it is DefaultMaxConsumers.
+func (a *Account) MaxConsumers(conn *publish.Conn, stream *jetstream.StreamConfig) (limit int, byDefault bool) {
+	_, tier := a.Tier(stream.Replicas)
+	for _, set := range []int{stream.MaxConsumers, tier.Limits.MaxConsumers} {
+		if set > 0 {
+			limit = min(cmp.Or(limit, set), set)
+		}
+	}
+	if limit == 0 && !conn.OlderThan(2, 15, 0) {
+		return DefaultMaxConsumers, true
+	}
+	return limit, false
 }
 
 // Reserve adds a stream, and returns the limit that it exceeds. size is its max_bytes, or 0.

@@ -119,9 +119,8 @@ func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 
 func (f *Facts) reads(ctx context.Context, s store) Finding {
 	c := s.info.Config
-	_, tier := (&fitness.Account{Info: f.account}).Tier(c.Replicas)
-	reached := func(limit int) bool { return limit > 0 && s.info.State.Consumers >= limit }
-	crowded := reached(c.MaxConsumers) || reached(tier.Limits.MaxConsumers)
+	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)
+	crowded := limit > 0 && s.info.State.Consumers >= limit
 	direct := f.directGetFix(s)
 	if direct != nil && (crowded || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
 		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", direct...)
@@ -132,6 +131,10 @@ func (f *Facts) reads(ctx context.Context, s store) Finding {
 	switch {
 	case direct != nil:
 		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", direct...)
+	case crowded && byDefault:
+		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers, which is %d unless the server sets another default_max_consumers: "+
+			"no new consumer can be created, and after a crash it is read message by message", s.info.State.Consumers, limit),
+			step(Do, "delete unused consumers, or give the stream a higher max_consumers; -1 means the server's default"))
 	case crowded:
 		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers: after a crash it is read message by message, which is slower", s.info.State.Consumers),
 			step(Do, "delete an unused consumer, or raise max_consumers"))

@@ -393,7 +393,7 @@ func natsChecks() []check {
 			checkStorage,
 		},
 		{
-			"stream-replicas", "the number of replicas, whether all are current, and whether the server is in a cluster", "a single copy is lost with its machine; a server outside a cluster refuses more than one replica",
+			"stream-replicas", "whether the number of replicas fits the server, which should be three in a cluster, and whether all are current", "a single copy is lost with its machine; a server outside a cluster refuses more than one replica",
 			"`--replicas=3`; `streams[].replicas: 1` on a single server",
 			[]need{nats, withJetStream()},
 			checkReplicas,

@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -60,6 +62,9 @@ func checkReplicas(_ context.Context, f *Facts) []Finding {
 		if have < want {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s, "replicas", want))
 		}
+		if have < fitness.SafeReplicas && f.mayReplicate() {
+			return f.tooFewCopies(s)
+		}
 		var away []string
 		if c := s.info.Cluster; c != nil {
 			for _, peer := range c.Replicas {
@@ -74,6 +79,33 @@ func checkReplicas(_ context.Context, f *Facts) []Finding {
 		}
 		return ok("%s", copies(have))
 	})
+}
+
+// mayReplicate reports whether the streams are in a cluster, and in an account that allows replicas.
+func (f *Facts) mayReplicate() bool {
+	if f.nats.StandsAlone() || f.nats.BehindLeaf() {
+		return false
+	}
+	exceeded, _ := (&fitness.Account{Info: f.account}).Reserve(fitness.SafeReplicas, 0)
+	return exceeded != fitness.Replicas
+}
+
+// tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.
+func (f *Facts) tooFewCopies(s *stream) Finding {
+	var fix []Step
+	if seen := fitness.JetStreamServers(f.nats); seen < fitness.SafeReplicas {
+		fix = append(fix, step(Do, "first make sure that the cluster has three servers with JetStream; %d answered", seen))
+	}
+	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), fitness.SafeReplicas))
+	for _, st := range f.stores {
+		concerned := st.name == s.name || strings.HasPrefix(st.name, "KV_")
+		if concerned && st.info != nil && st.info.Config.Replicas < fitness.SafeReplicas {
+			fix = append(fix, edit(&stream{name: st.name}, "replicas", fitness.SafeReplicas))
+		}
+	}
+	finding := found(Warn, copies(s.info.Config.Replicas)+" in a cluster: nothing is stored while a server that holds it is down", fix...)
+	finding.Why = "with three replicas, events are stored during the restart or the loss of any one server"
+	return finding
 }
 
 // monitored holds settings that the monitoring port shows and clients cannot read.

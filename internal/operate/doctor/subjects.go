@@ -76,23 +76,20 @@ func (f *Facts) fewerSubjects(i int, o *source.Outbox) Step {
 	partitions := advisedPartitions
 	for _, s := range f.streams {
 		if s.name == o.StreamName && s.info != nil {
-			_, tier := (&fitness.Account{Info: f.account}).Tier(s.info.Config.Replicas)
-			partitions = partitionsWithin(s.info.State.Consumers, s.info.Config.MaxConsumers, tier.Limits.MaxConsumers)
+			limit, _ := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &s.info.Config)
+			partitions = partitionsWithin(s.info.State.Consumers, limit)
 		}
 	}
 	return step(Config, "outboxes[%d].subject: %q", i, fewer(f.config.Outboxes[i].Subject, o.Table.Collection, partitions))
 }
 
-// partitionsWithin returns how many partitions can have a consumer each, beside the existing consumers. A limit below 1 is none.
-func partitionsWithin(existing int, limits ...int) int {
+// partitionsWithin returns how many partitions can have a consumer each, beside the existing consumers. A limit of 0 is none.
+func partitionsWithin(existing, limit int) int {
 	const spare = 2 // for the reads of the bridge and of a command
-	partitions := advisedPartitions
-	for _, limit := range limits {
-		if limit > 0 {
-			partitions = min(partitions, limit-existing-spare)
-		}
+	if limit == 0 {
+		return advisedPartitions
 	}
-	return max(partitions, 1)
+	return max(min(advisedPartitions, limit-existing-spare), 1)
 }
 
 func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {

@@ -1,0 +1,72 @@
+package outboxes_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestOnlyANewStreamInAWholeClusterGetsThreeReplicas(t *testing.T) {
+	t.Parallel()
+	s, cluster := newSystem(t, "brighter"), testkit.StartNATSCluster(t)
+	replicates := func(url string) bool {
+		s.command("init", "--force", "--url", s.url, "--role", s.role.Name, "--nats-url", url, "-o", s.file)
+		return strings.Contains(read(t, s.file), "replicas: 3")
+	}
+	all := cluster.URL()
+	if replicates(s.nats.URL()) || !replicates(all) {
+		t.Fatalf("only the cluster should get replicas:\n%s", read(t, s.file))
+	}
+	s.grant()
+	if out := s.command("doctor"); strings.Contains(out, "stream-replicas") {
+		t.Errorf("doctor objects to three replicas:\n%s", out)
+	}
+
+	js := cluster.JetStream(t)
+	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}}); err != nil {
+		t.Fatal(err)
+	}
+	if replicates(all) {
+		t.Error("init writes replicas that the existing stream does not have")
+	}
+	out := s.command("doctor")
+	for _, want := range []string{"warn     stream-replicas OUTBOX  one copy in a cluster", "streams[0].replicas: 3", "nats stream edit OUTBOX --force --replicas=3"} {
+		if !strings.Contains(out, want) || strings.Contains(out, "first make sure") {
+			t.Errorf("doctor does not just print %q:\n%s", want, out)
+		}
+	}
+
+	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Servers[2].Stop(t)
+	if replicates(all) {
+		t.Error("init writes three replicas for two servers")
+	}
+}
+
+func TestDoctorKnowsTheDefaultLimitOfConsumers(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "brighter")
+	s.draft("wal")
+	s.grant()
+	s.nats.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}})
+	js := s.nats.JetStream(t)
+	create := func(n int) error {
+		_, err := js.CreateConsumer(t.Context(), "OUTBOX", jetstream.ConsumerConfig{Durable: fmt.Sprint("c", n), MemoryStorage: true})
+		return err
+	}
+	for n := range 1000 {
+		if err := create(n); err != nil {
+			t.Fatal(err)
+		}
+	}
+	full := create(1000) != nil // older servers have no limit
+	if out := s.command("doctor"); strings.Contains(out, "reach max_consumers") != full {
+		t.Errorf("the stream is full: %t, but doctor says:\n%s", full, out)
+	}
+}
