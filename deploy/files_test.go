@@ -4,6 +4,7 @@ package deploy_test
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -101,10 +102,11 @@ func TestReferencedPathsExist(t *testing.T) {
 	}
 }
 
-// TestImagesAndActionsArePinned requires a digest or a commit, because a tag can be moved to other content.
+// TestImagesAndActionsArePinned requires a digest or a commit, because a tag can be moved to other content. A local image and a
+// workflow of this repository come from the same commit.
 func TestImagesAndActionsArePinned(t *testing.T) {
-	used := regexp.MustCompile(`(?m)^\s*(?:-\s*)?(?:image:|FROM|# syntax=|uses:)\s*(\S+)`)
-	pinned := regexp.MustCompile(`^(scratch|[a-z0-9./-]+:(local|v?\d+[\w.-]*@sha256:[0-9a-f]{64})|[\w./-]+@[0-9a-f]{40})$`) // local: built from this module
+	used := regexp.MustCompile(`(?m)^\s*(?:-\s*)?(?:image:|FROM|# syntax=|uses:)[ \t]*(\S+)`)
+	pinned := regexp.MustCompile(`^(scratch|[a-z0-9./-]+:(local|v?\d+[\w.-]*@sha256:[0-9a-f]{64})|[\w./-]+@[0-9a-f]{40}|\./\.github/workflows/\w+\.yml)$`)
 	seen := 0
 	workflows := file{"workflows", read(t, ".github/workflows/ci.yml") + read(t, ".github/workflows/long.yml") + read(t, ".github/workflows/release.yml")}
 	if strings.Contains(workflows.body, "ubuntu-latest") {
@@ -119,6 +121,41 @@ func TestImagesAndActionsArePinned(t *testing.T) {
 	}
 	if seen < 14 {
 		t.Errorf("found %d images and actions", seen)
+	}
+}
+
+func TestReleaseWaitsForCI(t *testing.T) {
+	type workflow struct {
+		On   map[string]any
+		Jobs map[string]struct{ Uses, Needs, If string }
+	}
+	jobs := document[workflow](t, ".github/workflows/release.yml").Jobs
+	release := jobs["release"]
+	if jobs[release.Needs].Uses != "./.github/workflows/ci.yml" || release.If != "" {
+		t.Errorf("the release does not depend on the success of the workflow ci: %+v", jobs)
+	}
+	if _, callable := document[workflow](t, ".github/workflows/ci.yml").On["workflow_call"]; !callable {
+		t.Error("the release cannot call the workflow ci")
+	}
+}
+
+// TestSecretsStayOutOfGitAndTheImage checks the files that the documentation tells users to create, in any folder.
+func TestSecretsStayOutOfGitAndTheImage(t *testing.T) {
+	patterns := strings.Split(read(t, ".dockerignore"), "\n")
+	for _, name := range []string{".env", "tidegate.password", "postgres-url"} {
+		for _, path := range []string{name, "../" + name} {
+			if output, err := exec.CommandContext(t.Context(), "git", "check-ignore", path).CombinedOutput(); err != nil {
+				t.Errorf("git does not ignore %s: %v %s", path, err, output)
+			}
+		}
+		excluded := slices.ContainsFunc(patterns, func(pattern string) bool {
+			base, inAnyFolder := strings.CutPrefix(pattern, "**/")
+			matches, _ := filepath.Match(base, name)
+			return inAnyFolder && matches
+		})
+		if !excluded {
+			t.Errorf(".dockerignore does not exclude %s in every folder", name)
+		}
 	}
 }
 

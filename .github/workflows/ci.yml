@@ -3,6 +3,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # a release waits for it
 permissions:
   contents: read
 concurrency:
@@ -23,10 +24,10 @@ jobs:
           - make --jobs 3 --output-sync test-upgrade examples test-chart FLAGS=-short ONLY=last TESTS=Format2Or3
           - make test-compose
     steps:
-      - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           fetch-depth: 0 # test-upgrade builds the last release
-      - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26" # go.mod names only the oldest patch that works
           check-latest: true
