@@ -1,10 +1,17 @@
 # The defaults work with a single NATS server that asks for no credentials, at nats://nats:4222. Make the secret first:
 #   kubectl create secret generic tidegate --from-file=postgres-url
-#   helm install tidegate deploy/helm --set image=REGISTRY/tidegate:TAG
+#   helm install tidegate deploy/helm --set image.repository=REGISTRY/tidegate --set-string image.tag=TAG
 # postgres-url is a file with one line: postgres://tidegate:PASSWORD@HOST:5432/app?sslmode=verify-full
 
-# Built from deploy/Dockerfile.
-image: tidegate:local
+# Built from deploy/Dockerfile. In place of these keys, image can be a whole reference, such as REGISTRY/tidegate:TAG.
+image:
+  repository: tidegate
+  tag: "" # empty: the version of a released chart, or else local
+  digest: "" # sha256:..., used in place of the tag
+  pullPolicy: "" # empty: the default of Kubernetes
+
+# Replaces the release's name in the names of all objects. Set it in a parent chart whose own objects are named like the release.
+fullnameOverride: ""
 
 # With a slot one instance publishes and the others stand by. With polling all publish.
 replicas: 2
@@ -28,24 +35,69 @@ config:
 # Reports the WAL that slots retain, also while no bridge runs.
 monitor:
   enabled: true
+  resources: {} # empty: requests 10m CPU and 64Mi, and is limited to 128Mi
 
 # Deletes published rows every hour. Set config.retention.keep too. Its secret has the URL of the role that may delete.
 maintain:
   enabled: false
   secret: tidegate-maintain
+  resources: {} # empty: requests 10m CPU and 64Mi, and is limited to 128Mi
 
 # Metrics and alerts for the Prometheus operator. Some installations select them by label, such as {release: kube-prometheus-stack}.
 alerts:
   enabled: false
-  labels: {}
+  labels: {} # of the ServiceMonitor and the PrometheusRule
+
+# The HTTP ports have no authentication. The policy always admits the monitor and the pod for commands.
+networkPolicy:
+  enabled: true
+  # Who else may connect to the HTTP ports. null: pods labelled app.kubernetes.io/name: prometheus, in any namespace. For example:
+  #   from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+  from: null
+  extraIngress: [] # more rules, such as one for the port of a sidecar
+
+# Lets only one bridge be evicted at a time.
+podDisruptionBudget:
+  enabled: true
 
 # Of the bridge, and of the pod for commands. The memory is publish.max_in_flight_bytes and what the process needs in addition.
 resources:
   requests: {cpu: 100m, memory: 192Mi}
   limits: {memory: 256Mi}
 
-# More fields of every pod's spec, such as imagePullSecrets, nodeSelector or tolerations. containers and volumes are added to the chart's own.
-pod: {}
+# The values below apply to every pod: the bridges, the monitor, maintenance and the pod for commands.
 
-# More mounts of tidegate's container, such as the volume to which a sidecar writes tokens.
+imagePullSecrets: [] # such as [{name: registry}]
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+
+# Empty: different nodes if possible. A constraint without a labelSelector counts the pods of its own Deployment.
+topologySpreadConstraints: []
+
+# tidegate does not use the Kubernetes API. An account can give a sidecar its identity in the cloud.
+serviceAccount:
+  create: false
+  name: "" # empty: named like the release if it is created, or else the namespace's default account
+  annotations: {}
+
+# Each key that you set replaces that of the chart, and null removes it. On OpenShift: {runAsUser: null, runAsGroup: null, fsGroup: null}.
+# The chart's: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+podSecurityContext: null
+
+# The same for tidegate's container. The chart's: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+securityContext: null
+
+# More entries of env and envFrom in tidegate's container.
+extraEnv: []
+extraEnvFrom: []
+
+# More volumes, and their mounts in tidegate's container, such as the volume to which a sidecar writes tokens.
+volumes: []
 volumeMounts: []
+
+# Any other fields of the pod's spec. containers and volumes are added to the chart's own. Other fields replace those of the chart.
+pod: {}

@@ -11,7 +11,8 @@ spec:
     matchLabels: {app.kubernetes.io/name: tidegate-exec}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: tidegate-exec}
+      labels:
+        app.kubernetes.io/name: tidegate-exec
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -22,11 +23,12 @@ spec:
           labelSelector:
             matchLabels: {app.kubernetes.io/name: tidegate-exec}
       securityContext:
+        fsGroup: 65532
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: tidegate
           image: tidegate:local
@@ -46,8 +48,10 @@ spec:
               memory: 192Mi
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/tidegate, readOnly: true}
             - {name: secrets, mountPath: /etc/tidegate-secrets, readOnly: true}

@@ -13,7 +13,8 @@ spec:
     matchLabels: {app.kubernetes.io/name: tidegate-monitor}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: tidegate-monitor}
+      labels:
+        app.kubernetes.io/name: tidegate-monitor
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -24,11 +25,12 @@ spec:
           labelSelector:
             matchLabels: {app.kubernetes.io/name: tidegate-monitor}
       securityContext:
+        fsGroup: 65532
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: tidegate
           image: tidegate:local
@@ -59,8 +61,10 @@ spec:
               memory: 64Mi
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/tidegate, readOnly: true}
             - {name: secrets, mountPath: /etc/tidegate-secrets, readOnly: true}

@@ -16,6 +16,7 @@ import (
 	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	"helm.sh/helm/v4/pkg/chart/common"
 	"helm.sh/helm/v4/pkg/chart/common/util"
+	chartv2 "helm.sh/helm/v4/pkg/chart/v2"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
@@ -37,20 +38,31 @@ func render(t *testing.T, values string) map[string]string {
 	return manifests
 }
 
-// tryRender is render for values that the templates may refuse.
+// tryRender is render for values that the schema or the templates may refuse.
 func tryRender(t *testing.T, values string) (map[string]string, error) {
+	t.Helper()
+	return renderChart(t, load(t), values)
+}
+
+func load(t *testing.T) *chartv2.Chart {
 	t.Helper()
 	chart, err := loader.LoadDir("../../deploy/helm")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return chart
+}
+
+// renderChart is tryRender for a chart that the test has changed.
+func renderChart(t *testing.T, chart *chartv2.Chart, values string) (map[string]string, error) {
+	t.Helper()
 	given, err := common.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)
 	}
 	all, err := util.ToRenderValues(chart, given, common.ReleaseOptions{Name: "tidegate", Namespace: "default", IsInstall: true}, nil)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	rendered, err := engine.Render(chart, all)
 	if err != nil {
@@ -125,7 +137,14 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 			"{pod: {containers: [{name: token, image: a}], volumes: [{name: shared, emptyDir: {}}]}, volumeMounts: [{name: shared, mountPath: /t}]}", usual,
 			"name: shared\n        - image: a\n          name: token\n      volumes:",
 		},
-		"fields of pods": {"pod: {imagePullSecrets: [{name: registry}]}", usual, "imagePullSecrets"},
+		"no policy":                  {"networkPolicy: {enabled: false}", without("NetworkPolicy tidegate"), ""},
+		"no budget":                  {"podDisruptionBudget: {enabled: false}", without("PodDisruptionBudget tidegate"), ""},
+		"new account":                {"serviceAccount: {create: true, annotations: {role: a}}", append(without(), "ServiceAccount tidegate"), "role: a"},
+		"existing account":           {"serviceAccount: {name: a}", usual, "serviceAccountName: a"},
+		"annotations without config": {"{config: null, podAnnotations: {checksum/config: a}}", without("ConfigMap tidegate"), `"checksum/config": "a"`},
+		"small resources":            {"monitor: {resources: {limits: {memory: 77Mi}}}", usual, "memory: 77Mi"},
+		"common values":              {commonValues, usual, ""},
+		"fields of pods":             {"pod: {imagePullSecrets: [{name: registry}]}", usual, "imagePullSecrets"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var objects []string

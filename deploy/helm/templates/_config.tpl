@@ -48,7 +48,7 @@ which copies the whole Deployment into one.
 {{- $file := include "tidegate.config" . | println }}
 {{- $large := gt (len $file) (mul 192 1024) }}
 {{- if and $large (not (include "tidegate.credentials" .)) }}
-{{- $.Release.Name }}-config-{{ sha256sum $file | trunc 16 }}
+{{- include "tidegate.name" $ }}-config-{{ sha256sum $file | trunc 16 }}
 {{- end }}
 {{- end }}
 {{- end }}

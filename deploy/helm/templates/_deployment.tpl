@@ -9,7 +9,29 @@ A configuration that is too large for that is in config-versioned.yaml.
 {{- define "tidegate.deployment" -}}
 {{- $versioned := include "tidegate.versionedConfigMap" .root -}}
 {{- $inPod := and .root.Values.config (not $versioned) (not (include "tidegate.credentials" .root.Values.config)) -}}
-{{- $pod := .root.Values.pod | default dict -}}
+{{- $values := .root.Values -}}
+{{- $pod := include "tidegate.pod" .root | fromJson -}}
+{{- $selector := dict "app.kubernetes.io/name" .name -}}
+{{- if hasKey ($values.podLabels | default dict) "app.kubernetes.io/name" }}
+{{- fail "podLabels: the chart selects its pods by app.kubernetes.io/name; remove that label, or set fullnameOverride" }}
+{{- end }}
+{{- range $key, $_ := $values.podAnnotations }}
+{{- if and $values.config (has $key (list "checksum/config" "tidegate/config")) }}
+{{- fail (print "podAnnotations: the chart has its own annotation " $key "; choose another name") }}
+{{- end }}
+{{- end }}
+{{- if $values.topologySpreadConstraints }}
+{{- range $pod.topologySpreadConstraints }}
+{{- $_ := set . "labelSelector" (.labelSelector | default (dict "matchLabels" $selector)) }}
+{{- end }}
+{{- end }}
+{{- $extraNames := list }}
+{{- range $values.extraEnv }}
+{{- if has .name (list "TIDEGATE_CONFIG" "TIDEGATE_HTTP_LISTEN" "TIDEGATE_POSTGRES_URL_FILE") }}
+{{- fail (print "extraEnv: the chart sets " .name " itself; remove it") }}
+{{- end }}
+{{- $extraNames = append $extraNames .name }}
+{{- end -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -26,13 +48,21 @@ spec:
     matchLabels: {app.kubernetes.io/name: {{ .name }}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: {{ .name }}}
-      {{- with .root.Values.config }}
+      labels:
+        {{- include "tidegate.overlay" (list $selector $values.podLabels) | nindent 8 }}
+      {{- if or $values.config $values.podAnnotations }}
       annotations:
+        {{- range $key, $value := $values.podAnnotations }}
+        {{- if kindIs "string" $value }}
+        {{ toJson $key }}: {{ toJson $value }}
+        {{- end }}
+        {{- end }}
+        {{- with $values.config }}
         checksum/config: {{ include "tidegate.config" . | sha256sum | quote }}
         {{- if $inPod }}
         tidegate/config: |
           {{- include "tidegate.config" . | nindent 10 }}
+        {{- end }}
         {{- end }}
       {{- end }}
     spec:
@@ -48,31 +78,40 @@ spec:
       {{- end }}
       {{- if not (hasKey $pod "securityContext") }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+        {{- $user := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault") }}
+        {{- include "tidegate.overlay" (list $user $values.podSecurityContext) | nindent 8 }}
       {{- end }}
       {{- with omit $pod "containers" "volumes" "automountServiceAccountToken" "enableServiceLinks" }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
       containers:
         - name: tidegate
-          image: {{ .root.Values.image }}
+          image: {{ include "tidegate.image" .root }}
+          {{- if kindIs "map" $values.image }}
+          {{- with $values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
+          {{- end }}
           args: [{{ join ", " .args }}, --config, /etc/tidegate/tidegate.yaml]
           env:
             - name: TIDEGATE_HTTP_LISTEN
               value: {{ .listen | quote }}
-            {{- if .port }}
-            - name: TIDEGATE_LOG_FORMAT
-              value: json
-            {{- else }}
+            {{- if not .port }}
             - name: TIDEGATE_CONFIG
               value: /etc/tidegate/tidegate.yaml
+            {{- else if not (has "TIDEGATE_LOG_FORMAT" $extraNames) }}
+            - name: TIDEGATE_LOG_FORMAT
+              value: json
             {{- end }}
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+            {{- with $values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $values.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           {{- if .port }}
           ports:
             - {name: metrics, containerPort: {{ .port }}}
@@ -89,14 +128,13 @@ spec:
           resources:
             {{- toYaml .resources | nindent 12 }}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            {{- $limits := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+            {{- include "tidegate.overlay" (list $limits $values.securityContext) | nindent 12 }}
           volumeMounts:
             - {name: config, mountPath: /etc/tidegate, readOnly: true}
             - {name: secrets, mountPath: /etc/tidegate-secrets, readOnly: true}
             - {name: tmp, mountPath: /tmp} # tidegate verify and replay compare there
-            {{- with .root.Values.volumeMounts }}
+            {{- with $values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
         {{- range $pod.containers }}
@@ -110,15 +148,17 @@ spec:
             items:
               - {path: tidegate.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}
           {{- else }}
-          configMap: {name: {{ $versioned | default .root.Release.Name }}}
+          configMap: {name: {{ $versioned | default (include "tidegate.name" .root) }}}
           {{- end }}
         - name: secrets
           secret: {secretName: {{ .secret }}, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
-        {{- range $pod.volumes }}
-        {{- if has .name (list "config" "secrets" "tmp") }}{{ fail (print "pod.volumes: the chart has its own volume " .name "; choose another name") }}{{ end }}
+        {{- range $key, $volumes := dict "pod.volumes" $pod.volumes "volumes" $values.volumes }}
+        {{- range $volumes }}
+        {{- if has .name (list "config" "secrets" "tmp") }}{{ fail (print $key ": the chart has its own volume " .name "; choose another name") }}{{ end }}
         {{- toYaml (list .) | nindent 8 }}
+        {{- end }}
         {{- end }}
 {{- if .port }}
 ---
@@ -126,7 +166,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .name }}
-  labels: {app.kubernetes.io/name: {{ .root.Release.Name }}} # bridge, monitor and maintenance are scraped as one job
+  labels: {app.kubernetes.io/name: {{ include "tidegate.name" .root }}} # bridge, monitor and maintenance are scraped as one job
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # instances that are not ready are scraped too, and asked by tidegate status

@@ -7,7 +7,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ . }}
-  labels: {app.kubernetes.io/name: {{ $.Release.Name }}-config}
+  labels: {app.kubernetes.io/name: {{ include "tidegate.name" $ }}-config}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
 immutable: true

@@ -9,7 +9,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}
+  name: {{ include "tidegate.name" $ }}
 data:
   tidegate.yaml: |
     {{- include "tidegate.config" . | nindent 4 }}

@@ -2,8 +2,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ merge (dict "app.kubernetes.io/name" .Release.Name) .Values.alerts.labels | toJson }}
+  name: {{ include "tidegate.name" $ }}
+  labels: {{ merge (dict "app.kubernetes.io/name" (include "tidegate.name" $)) .Values.alerts.labels | toJson }}
 spec:
   {{- .Files.Get "tidegate.rules.yml" | nindent 2 }}
 {{- end }}
