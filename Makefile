@@ -1,7 +1,7 @@
 # Every target that needs PostgreSQL, PostGIS or a C compiler depends on setup. `make help` lists the targets.
 
 LINT := bin/tools/golangci-lint
-PROMTOOL := bin/tools/promtool
+PROMTOOL := bin/tools/promtool bin/tools/prometheus
 PAGE := internal/operate/console/page
 
 # The linter caches findings by content, with absolute paths. A cache that checkouts share applies the nolint
