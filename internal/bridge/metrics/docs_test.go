@@ -102,6 +102,7 @@ func sampled() *Metrics {
 	for _, v := range []*prometheus.CounterVec{m.relayed, m.retries, m.LookupRows, m.DirectChanges} {
 		v.WithLabelValues("x")
 	}
+	m.LSNs.Set(1, 1)
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now(), NotCompared: 1}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})

@@ -24,8 +24,7 @@ type Metrics struct {
 	lastType      string
 	lastCounter   prometheus.Counter
 	retryCounts   map[string]*Follower
-	Confirmed     prometheus.Gauge
-	Received      prometheus.Gauge
+	LSNs          *LSNs
 	Active        prometheus.Gauge
 	RowsInFlight  prometheus.Gauge
 	BytesInFlight prometheus.Gauge
@@ -68,8 +67,8 @@ func New(slot string) *Metrics {
 	f := factory{m.Registry, prometheus.Labels{"slot": slot}}
 
 	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows and changes of tables stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
-	m.Confirmed = f.slotGauge("tidegate_confirmed_lsn", "LSN confirmed to PostgreSQL, in bytes of WAL.")
-	m.Received = f.slotGauge("tidegate_received_lsn", "LSN received from PostgreSQL, in bytes of WAL.")
+	m.LSNs = newLSNs(f.slot)
+	m.Registry.MustRegister(m.LSNs)
 	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot or polls, 0 while it is a standby.")
 	m.RowsInFlight = f.gauge("tidegate_in_flight_events", "Rows received that are not stored yet, or that follow such a row.")
 	m.BytesInFlight = f.gauge("tidegate_in_flight_bytes", "Memory used by rows in flight.")
@@ -214,12 +213,6 @@ func (f factory) gauge(name, help string) prometheus.Gauge {
 
 func (f factory) gaugeFunc(name, help string, value func() float64) {
 	f.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
-}
-
-func (f factory) slotGauge(name, help string) prometheus.Gauge {
-	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: f.slot})
-	f.registry.MustRegister(g)
-	return g
 }
 
 func (f factory) histogram(name, help string) prometheus.Histogram {

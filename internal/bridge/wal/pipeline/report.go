@@ -23,8 +23,7 @@ func (s *Session) report(now time.Time) {
 		Stored: s.Publisher.Stats().Stored, Stage: s.stage(), Hottest: s.Publisher.Hottest,
 	}, now)
 	s.parker.Show()
-	m.Confirmed.Set(float64(p.Confirmed))
-	m.Received.Set(float64(p.Received))
+	m.LSNs.Set(p.Received, p.Confirmed)
 	m.Statuses.Set(p.Statuses)
 	m.RowsInFlight.Set(float64(s.tracker.rows))
 	m.BytesInFlight.Set(float64(s.budget.Used()))

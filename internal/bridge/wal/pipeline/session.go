@@ -385,6 +385,7 @@ func (s *Session) clearStatus() {
 	m, h := s.Resources.Metrics, s.health()
 	s.Resources.Stats.Reset()
 	m.Active.Set(0)
+	m.LSNs.Set(0, 0)
 	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
