@@ -12,11 +12,19 @@ type panel struct {
 	Targets     []struct {
 		Expr           string
 		Legend         string `yaml:"legendFormat"`
+		RefID          string `yaml:"refId"`
 		Instant, Range bool
 	}
 	FieldConfig struct {
 		Defaults struct {
+			NoValue    string `yaml:"noValue"`
 			Thresholds struct{ Steps []struct{ Color string } }
+			Mappings   []struct {
+				Options struct {
+					Match  string
+					Result struct{ Color string }
+				}
+			}
 		}
 	} `yaml:"fieldConfig"`
 }
@@ -55,6 +63,16 @@ func TestNoQueryMixesEnvironments(t *testing.T) {
 	}
 }
 
+func TestEveryPanelSaysWhyItIsEmpty(t *testing.T) {
+	for _, p := range panels(t) {
+		if p.Type != "row" && p.FieldConfig.Defaults.NoValue == "" {
+			t.Errorf("%s has no noValue", p.Title)
+		}
+	}
+}
+
+const grey = "#6e7079"
+
 // Without data, Grafana gives a tile the colour of its first threshold, which is green by default.
 func TestTilesAreNotGreenWithoutPresentData(t *testing.T) {
 	for _, p := range panels(t) {
@@ -63,6 +81,13 @@ func TestTilesAreNotGreenWithoutPresentData(t *testing.T) {
 		}
 		if steps := p.FieldConfig.Defaults.Thresholds.Steps; len(steps) == 0 || strings.Contains(steps[0].Color, "green") {
 			t.Errorf("%s is green without data", p.Title)
+		}
+		colors := map[string]string{}
+		for _, mapping := range p.FieldConfig.Defaults.Mappings {
+			colors[mapping.Options.Match] = mapping.Options.Result.Color
+		}
+		if colors["nan"] != grey {
+			t.Errorf("%s is not grey if its value is NaN", p.Title)
 		}
 		for _, target := range p.Targets {
 			if !target.Instant || target.Range {
@@ -112,10 +137,9 @@ func TestTilesShowEachEnvironment(t *testing.T) {
 		"Consumers in trouble":        {``: 0, `namespace="ill"`: 3, `namespace="late"`: 2, `namespace="blind"`: 1, `namespace="unread"`: 1},
 		"WAL status of the slot":      {`namespace="ill",slot="s"`: 3},
 	}
-	all := strings.NewReplacer("$namespace", ".*", "$job", ".*", "$slot", ".*", "$__range", "6h")
 	for _, p := range panels(t) {
 		for _, target := range p.Targets {
-			expr, samples := all.Replace(target.Expr), []object{}
+			expr, samples := everything.Replace(target.Expr), []object{}
 			for labels, value := range want[p.Title] {
 				samples = append(samples, object{"labels": "{" + labels + "}", "value": value})
 			}
@@ -130,4 +154,60 @@ func TestTilesShowEachEnvironment(t *testing.T) {
 		t.Errorf("tiles are missing: %v", want)
 	}
 	testRules(t, []object{{"interval": "1m", "input_series": input, "promql_expr_test": queries}})
+}
+
+// TestPanelsShowNoPositionAsTraffic covers histories that are too long for real processes. In each, 1,000 bytes of WAL are written a second.
+func TestPanelsShowNoPositionAsTraffic(t *testing.T) {
+	const (
+		wal  = "Received and confirmed"
+		a    = `tidegate_received_lsn{instance="a"}`
+		b    = `tidegate_received_lsn{instance="b"}`
+		rows = `outbox_rows_relayed_total{instance="a"}`
+	)
+	var tests []object
+	for name, c := range map[string]struct {
+		title     string
+		series    map[string]string
+		low, high float64
+	}{
+		"a takeover":               {wal, map[string]string{a: "1000000000+15000x39 stale", b: "_x40 1000600000+15000x20"}, 900, 1100},
+		"a takeover and back":      {wal, map[string]string{a: "1000000000+15000x33 stale _x9 1000660000+15000x20", b: "_x34 1000510000+15000x9 stale"}, 900, 1100},
+		"a standby of 0.6.0":       {wal, map[string]string{a: "1000000000+15000x39 stale", b: "0x39 1000600000+15000x20"}, 900, 1100},
+		"a session that goes back": {wal, map[string]string{a: "1000000000+15000x39 1000500000 1000615000+15000x20"}, 900, 1100},
+		"a restored database":      {wal, map[string]string{a: "1000000000+15000x39 500000000+15000x20"}, 0, 1100},
+		"the first scrape of an old process": {"Rows stored", map[string]string{
+			rows: "_x40 1000000+15x20", `tidegate_build_info{instance="a"}`: "_x40 1x20", `process_start_time_seconds{instance="a"}`: "_x40 0x20",
+		}, 0.3, 1},
+		"the first rows of an old process": {"Rows stored", map[string]string{
+			rows: "_x40 300x20", `tidegate_build_info{instance="a"}`: "1x60", `process_start_time_seconds{instance="a"}`: "0x60",
+		}, 1, 1},
+	} {
+		var input []object
+		for series, values := range c.series {
+			input = append(input, object{"series": series, "values": values})
+		}
+		expr := fmt.Sprintf("(%s) >= %v <= %v > bool -1", everything.Replace(queriesOf(t)[c.title]), c.low, c.high)
+		query := object{"expr": expr, "eval_time": "12m", "exp_samples": []object{{"labels": "{}", "value": 1}}}
+		tests = append(tests, object{"name": name, "interval": "15s", "input_series": input, "promql_expr_test": []object{query}})
+	}
+	testRules(t, tests)
+}
+
+// everything fills in the dashboard's variables as the choice All does.
+var everything = strings.NewReplacer("$namespace", ".*", "$job", ".*", "$slot", ".*", "$__range", "6h")
+
+// queriesOf returns the dashboard's queries. The first of a panel has its title, a further one also its letter, as in "Ages/B".
+func queriesOf(t *testing.T) map[string]string {
+	t.Helper()
+	queries := map[string]string{}
+	for _, p := range panels(t) {
+		for _, target := range p.Targets {
+			name := strings.TrimSuffix(p.Title+"/"+target.RefID, "/A")
+			if queries[name] != "" {
+				t.Fatalf("two queries are called %s", name)
+			}
+			queries[name] = target.Expr
+		}
+	}
+	return queries
 }
