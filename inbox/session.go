@@ -58,6 +58,8 @@ func (c *Consumer) session(ctx context.Context) error {
 // serve applies events under a lease, and saves the position at the end.
 func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (err error) {
 	c.stats.readUntil.Store(0)
+	c.stats.parkedRead.Store(false)
+	c.stats.lagRead.Store(false)
 	c.stats.active.Store(true)
 	defer c.stats.active.Store(false)
 
@@ -145,6 +147,8 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	// A statement that is cancelled would close the connection, which is still needed to give up the lease.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.expiry)
 	defer cancel()
+	read := false
+	defer func() { s.stats.parkedRead.Store(read) }()
 	if err := s.save(ctx, conn, s.queue.position(), s.seen.Load(), false); err != nil {
 		return err
 	}
@@ -160,6 +164,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 		s.stats.parked.Store(0)
 		s.stats.waiting.Store(0)
 	}
+	read = true
 	s.queue.release(slices.DeleteFunc(due, s.share.foreign)...)
 	full := all >= int64(s.cfg.MaxParked)
 	if full {

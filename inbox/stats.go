@@ -26,6 +26,10 @@ type Stats struct {
 	// Lag is the number of messages in the stream that are neither applied nor parked. While a consumer with several Subjects
 	// catches up, it can include messages of other subjects that were stored meanwhile.
 	Lag uint64
+	// ParkedUnknown means that Parked and Waiting could not be read from PostgreSQL. They are then 0 or out of date.
+	ParkedUnknown bool
+	// LagUnknown means that Lag could not be read from NATS. It is then 0 or out of date.
+	LagUnknown bool
 	// Delay is the time of the last event from the producer's commit to the consumer's.
 	Delay time.Duration
 	// Stalled is the number of handlers, or starts, that are still running after Config.Timeout. The log names them.
@@ -58,6 +62,11 @@ func (c *Consumer) Stats() Stats {
 		s.Parked = c.stats.parked.Load()
 		s.Waiting = c.stats.waiting.Load()
 		s.Lag = c.stats.lag.Load()
+		s.ParkedUnknown = !c.stats.parkedRead.Load()
+		s.LagUnknown = !c.stats.lagRead.Load() || c.stats.disconnected.Load()
+	} else if s.Problem != "" { // it does not know whether another instance is active
+		s.ParkedUnknown = true
+		s.LagUnknown = true
 	}
 	return s
 }
@@ -65,6 +74,7 @@ func (c *Consumer) Stats() Stats {
 type stats struct {
 	condition                                    atomic.Pointer[condition]
 	active, disconnected                         atomic.Bool
+	parkedRead, lagRead                          atomic.Bool
 	handled, duplicates, stale, failures, missed atomic.Uint64
 	parked, waiting, delay, stalled, partitions  atomic.Int64
 	readUntil, maxAge                            atomic.Int64

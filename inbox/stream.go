@@ -386,6 +386,8 @@ func (s *session) missed(last, upTo uint64) {
 
 // lookAtStream updates the statistics, and ends the session if the stream was created again.
 func (s *session) lookAtStream(ctx context.Context) error {
+	read := false
+	defer func() { s.stats.lagRead.Store(read) }()
 	r := s.reader.Load()
 	if r == nil {
 		return nil
@@ -409,6 +411,7 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
 	s.stats.lag.Store(s.share.part(r.sweep.lag(consumer.NumPending+onTheWay)) + uint64(s.queue.length()))
+	read = true
 	s.noteProgress(stream, consumer.NumPending+onTheWay)
 	if onTheWay == 0 { // a purge moves Delivered.Stream too
 		s.missed(r.reached.Load(), dropped(stream))

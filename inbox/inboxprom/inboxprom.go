@@ -4,6 +4,7 @@
 package inboxprom
 
 import (
+	"math"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,12 +31,14 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 
 func (c collector) each(send func(*prometheus.Desc, prometheus.ValueType, float64)) {
 	s, p := c.consumer.Stats(), c.consumer.Progress()
+	// Prometheus refuses a label that is not UTF-8.
+	labels := prometheus.Labels{"consumer": strings.ToValidUTF8(p.Name, "\uFFFD"), "stream": strings.ToValidUTF8(p.Stream, "\uFFFD")}
 	add := func(name string, value float64, help string) {
 		kind := prometheus.GaugeValue
 		if strings.HasSuffix(name, "_total") {
 			kind = prometheus.CounterValue
 		}
-		send(prometheus.NewDesc("tidegate_inbox_"+name, help, nil, prometheus.Labels{"consumer": p.Name, "stream": p.Stream}), kind, value)
+		send(prometheus.NewDesc("tidegate_inbox_"+name, help, nil, labels), kind, value)
 	}
 	one := map[bool]float64{true: 1}
 	add("active", one[s.Active], "1 unless this instance stands by.")
@@ -45,11 +48,19 @@ func (c collector) each(send func(*prometheus.Desc, prometheus.ValueType, float6
 	add("failures_total", float64(s.Failures), "Failed attempts.")
 	add("missed_total", float64(s.Missed), "Messages that the stream dropped before they were read; with subjects an upper bound.")
 	add("contested_total", float64(s.Contested), "Refused instances that read another stream.")
-	add("parked_events", float64(s.Parked), "Events that have failed.")
-	add("waiting_events", float64(s.Waiting), "Events behind parked ones.")
-	add("behind_events", float64(s.Lag), "Messages that are neither applied nor parked; with partitions an estimate.")
+	add("parked_events", unless(s.ParkedUnknown, float64(s.Parked)), "Events that have failed; NaN if unknown.")
+	add("waiting_events", unless(s.ParkedUnknown, float64(s.Waiting)), "Events behind parked ones; NaN if unknown.")
+	add("behind_events", unless(s.LagUnknown, float64(s.Lag)), "Messages that are neither applied nor parked; with partitions an estimate; NaN if unknown.")
 	add("stalled_handlers", float64(s.Stalled), "Handlers that run beyond their timeout.")
-	add("delay_seconds", s.Delay.Seconds(), "From the producer's commit of the last event to the consumer's.")
+	add("delay_seconds", unless(s.Delay == 0, s.Delay.Seconds()), "From the producer's commit of the last event to the consumer's; NaN before the first.")
 	add("read_until_timestamp_seconds", float64(max(p.ReadUntil.UnixMilli(), 0))/1000, "Every event stored before this time is finished; 0 unless the instance is active.")
-	add("max_age_seconds", p.MaxAge.Seconds(), "`max_age` of the stream; 0 without a limit.")
+	add("max_age_seconds", unless(p.ReadUntil.IsZero() && p.MaxAge == 0, p.MaxAge.Seconds()), "`max_age` of the stream; 0 without a limit, NaN if unknown.")
+}
+
+// unless returns NaN in place of an unknown value.
+func unless(unknown bool, value float64) float64 {
+	if unknown {
+		return math.NaN()
+	}
+	return value
 }

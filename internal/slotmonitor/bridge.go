@@ -41,6 +41,8 @@ type Bridge struct {
 	// Waiting counts the rows in the bucket that only wait behind a parked row.
 	Waiting   int    `json:"parked_waiting_rows"`
 	ParkedAge Number `json:"parked_oldest_seconds"`
+	// ParkedUnknown means that the parked rows could not be read. Parked and Waiting are then 0, and ParkedAge is unknown.
+	ParkedUnknown bool `json:"parked_unknown,omitempty"`
 
 	Rate          Number `json:"rows_per_second"`
 	Confirmed     string `json:"confirmed_lsn,omitempty"`

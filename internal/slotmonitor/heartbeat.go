@@ -113,8 +113,16 @@ func (h *Heartbeat) Rest() {
 	h.received = false
 }
 
+// forgetTrip forgets the last round trip, because no new one can be measured. Heartbeats in flight go on ageing.
+func (h *Heartbeat) forgetTrip() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.last = 0
+	h.received = false
+}
+
 // Seconds returns the last round trip, or the age of the oldest heartbeat in flight if that is longer. A slot that does not move
-// is therefore noticed before a heartbeat returns. The result is unknown before the first heartbeat.
+// is therefore noticed before a heartbeat returns. The result is unknown before the first heartbeat, and while none can be sent.
 func (h *Heartbeat) Seconds(now time.Time) Number {
 	h.mu.Lock()
 	defer h.mu.Unlock()

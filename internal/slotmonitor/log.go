@@ -54,6 +54,7 @@ func (w *watcher) beat(ctx context.Context) {
 	defer cancel()
 	conn, err := w.sql.Borrow(bounded)
 	if err != nil { // the next look reports it
+		w.Heartbeat.forgetTrip()
 		return
 	}
 	defer w.sql.Return(ctx, conn)
@@ -64,6 +65,7 @@ func (w *watcher) beat(ctx context.Context) {
 	why := ""
 	if err != nil {
 		why = err.Error()
+		w.Heartbeat.forgetTrip()
 		if !errors.Is(err, ErrNoHeartbeat) && w.HeartbeatFailed != nil {
 			w.HeartbeatFailed(err)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // Metrics exports the latest reports. Every slot metric has the label slot, and all values of a scrape come from the same look.
-// If the server cannot be read any longer, the slot metrics disappear instead of showing outdated values.
+// If a look fails, the slot metrics disappear instead of showing outdated values.
 type Metrics struct {
 	backlog bool
 
@@ -18,12 +18,7 @@ type Metrics struct {
 	polled  *Backlog
 	reports []Report
 	readAt  time.Time
-	// failed counts the consecutive looks that have failed.
-	failed int
 }
-
-// staleAfter is how many consecutive looks must fail before the slot metrics disappear.
-const staleAfter = 3
 
 // NewMetrics creates and registers the metrics. backlog adds those of the outboxes.
 func NewMetrics(registry *prometheus.Registry, backlog bool) *Metrics {
@@ -206,6 +201,20 @@ func (m *Metrics) ShowBacklog(b Backlog) {
 	m.readAt = time.Now()
 }
 
+// ShowUncounted makes the backlog of a source without a slot unknown.
+func (m *Metrics) ShowUncounted(why error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.polled = &Backlog{Rows: Unknown(), Age: Unknown(), Why: why.Error()}
+}
+
+// ReadAt returns when the server was last read. It is zero before the first time.
+func (m *Metrics) ReadAt() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.readAt
+}
+
 // Polled returns the backlog of a source without a slot, nil if it has one or the rows were not counted yet.
 func (m *Metrics) Polled() *Backlog {
 	m.mu.Lock()
@@ -217,14 +226,10 @@ func (m *Metrics) Polled() *Backlog {
 func (m *Metrics) Show(reports []Report, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil {
-		m.reports = reports
-		m.readAt = time.Now()
-		m.failed = 0
+	if err != nil {
+		m.reports = nil
 		return
 	}
-	m.failed++
-	if m.failed >= staleAfter {
-		m.reports = nil
-	}
+	m.reports = reports
+	m.readAt = time.Now()
 }

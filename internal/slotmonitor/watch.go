@@ -172,6 +172,8 @@ func (w *watcher) check(ctx context.Context) {
 	}
 	if err == nil {
 		w.logLevels(reports)
+	} else if w.Heartbeat != nil {
+		w.Heartbeat.forgetTrip()
 	}
 	w.Seen(reports, err)
 }

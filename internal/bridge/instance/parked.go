@@ -31,6 +31,13 @@ func (r *Resources) ShowParked(stats ParkedStats, why string) {
 	r.Health.Degrade(health.ProblemParked, why)
 }
 
+// ForgetParked makes the parked rows unknown, because no session follows them any longer.
+func (r *Resources) ForgetParked() {
+	r.Metrics.ForgetParked()
+	r.Parked.Store(&ParkedStats{})
+	r.Health.Degrade(health.ProblemParked, "")
+}
+
 // ShowParkingFull reports that there is no room to park more rows, or withdraws that.
 func (r *Resources) ShowParkingFull(full bool) {
 	if !full {

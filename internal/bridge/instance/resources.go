@@ -91,6 +91,13 @@ func (r *Resources) Fork() (*Resources, error) {
 	}, nil
 }
 
+// AddInFlight adds to the rows and bytes that pollers are sending.
+func (r *Resources) AddInFlight(rows int, bytes int64) {
+	r.Metrics.RowsInFlight.Add(float64(rows))
+	r.Metrics.BytesInFlight.Add(float64(bytes))
+	r.Stats.AddInFlight(rows, bytes)
+}
+
 // Close closes the connection to NATS.
 func (r *Resources) Close() {
 	if r.Conn != nil {

@@ -1,9 +1,7 @@
 package metrics
 
 import (
-	"strconv"
 	"sync/atomic"
-	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -66,10 +64,7 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 		if i >= maxConsumers {
 			continue
 		}
-		labels := []string{one.Stream, one.Name, one.Kind}
-		if !utf8.ValidString(one.Name) {
-			labels[1] = strconv.Quote(one.Name)
-		}
+		labels := []string{nameLabel(one.Stream), nameLabel(one.Name), one.Kind}
 		gauge(consumerFailing, float64(one.Failing), labels...)
 		gauge(consumerMaxAge, one.MaxAge.Seconds(), labels...)
 		if one.Lost {

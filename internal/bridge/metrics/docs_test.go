@@ -170,6 +170,8 @@ const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "
 
 Times are in seconds, sizes in bytes, LSNs in bytes of WAL. The commands also serve the usual ` + "`go_…` and `process_…`" + ` metrics.
 
+A value that could not be read is NaN or absent, and never the last one. A poller goes on counting its backlog while NATS is down.
+
 | Name | Type | Labels | Meaning |
 |---|---|---|---|
 `

@@ -1,7 +1,7 @@
 package metrics
 
 import (
-	"strings"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +34,7 @@ type Metrics struct {
 	Duplicates    prometheus.Counter
 	Filtered      prometheus.Counter
 	Skipped       prometheus.Counter
-	// Checkpoint is when the checkpoint was last written, in Unix nanoseconds.
+	// Checkpoint is when the checkpoint was last written, in Unix nanoseconds. It is 0 if that is unknown.
 	Checkpoint       atomic.Int64
 	Lookup           prometheus.Histogram
 	LookupRows       *prometheus.CounterVec
@@ -45,8 +45,8 @@ type Metrics struct {
 	Statuses         *Follower
 
 	parkedRows prometheus.Gauge
-	// parkedOldest is when the oldest row was parked, in Unix nanoseconds. It is 0 if none is.
-	parkedOldest atomic.Int64
+	// parkedOldest is when the oldest row was parked. It is zero if none is, and nil if that is unknown.
+	parkedOldest atomic.Pointer[time.Time]
 
 	Tables    Tables
 	Unsent    Unsent
@@ -66,19 +66,19 @@ func New(slot string) *Metrics {
 	m := &Metrics{Registry: health.NewRegistry(), eventTypes: map[string]prometheus.Counter{}, retryCounts: map[string]*Follower{}}
 	f := factory{m.Registry, prometheus.Labels{"slot": slot}}
 
-	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows and changes of tables stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
+	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows and changes of tables stored in JetStream, by event type (200 types at most, then \"other\"; cut to 255 bytes).", "event_type")
 	m.LSNs = newLSNs(f.slot)
 	m.Registry.MustRegister(m.LSNs)
 	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot or polls, 0 while it is a standby.")
-	m.RowsInFlight = f.gauge("tidegate_in_flight_events", "Rows received that are not stored yet, or that follow such a row.")
+	m.RowsInFlight = f.gauge("tidegate_in_flight_events", "Rows received that are not stored yet, or that follow such a row; with polling, the rows of the batches that are being sent.")
 	m.BytesInFlight = f.gauge("tidegate_in_flight_bytes", "Memory used by rows in flight.")
 	m.Publish = f.histogram("tidegate_publish_seconds", "From sending a message to its PubAck.")
-	m.CommitToAck = f.histogram("tidegate_commit_to_ack_seconds", "From the commit in PostgreSQL to the PubAck (two clocks).")
+	m.CommitToAck = f.histogram("tidegate_commit_to_ack_seconds", "From the commit in PostgreSQL to the PubAck (two clocks). With polling it begins at the row's `created_at`, and leaves out outboxes that have `due`, or no `created_at` with a time zone.")
 	m.retries = f.counterVec("tidegate_publish_retries_total", "Messages that have to be sent again, by reason.", "reason")
 	m.Duplicates = f.counter("tidegate_publish_duplicates_total", "Messages that the stream already had.")
 	m.Filtered = f.counter("tidegate_filtered_rows_total", "Rows from the slot that outboxes[].only excludes.")
 	m.Skipped = f.counter("tidegate_skipped_stored_total", "Rows that were read again, and skipped because they were already stored.")
-	f.gaugeFunc("tidegate_checkpoint_age_seconds", "Time since the checkpoint was last written; 0 before the first.", m.CheckpointAge)
+	f.gaugeFunc("tidegate_checkpoint_age_seconds", "Time since this instance last wrote the checkpoint; NaN before the first time, on a standby, and with polling.", m.CheckpointAge)
 	m.Lookup = f.histogram("tidegate_lookup_seconds", "One batch of geometry look-ups.")
 	m.LookupRows = f.counterVec("tidegate_lookup_rows_total", "Looked-up rows, by geometry status.", "status")
 	m.LookupFallbacks = f.counter("tidegate_lookup_fallbacks_total", "Events of outboxes with geometry: wal whose geometry was looked up, because their transaction did not contain it or changed too much.")
@@ -87,9 +87,10 @@ func New(slot string) *Metrics {
 		m.DirectChanges.WithLabelValues(kind)
 	}
 	m.LookupsByPrimary = f.counter("tidegate_lookup_primary_rows_total", "Looked-up rows that the primary answered instead of the server of `postgres.lookup_url`.")
-	m.parkedRows = f.gauge("tidegate_parked_rows", "Rows that are parked, or wait behind one that is.")
-	f.gaugeFunc("tidegate_parked_oldest_age_seconds", "Time since the oldest parked row was parked; 0 if there is none.", m.parkedAge)
-	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
+	m.parkedRows = f.gauge("tidegate_parked_rows", "Rows that are parked, or wait behind one that is; NaN while this instance is not active.")
+	m.parkedRows.Set(math.NaN())
+	f.gaugeFunc("tidegate_parked_oldest_age_seconds", "Time since the oldest parked row was parked; 0 if there is none, NaN while this instance is not active.", m.ParkedAge)
+	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason. Failed attempts to connect again do not count.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
 	m.Registry.MustRegister(&m.Tables, &m.Unsent, &m.Verified, &m.Consumers)
@@ -97,7 +98,7 @@ func New(slot string) *Metrics {
 	m.Heartbeat = slotmonitor.NewHeartbeat()
 	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tidegate_heartbeat_seconds", ConstLabels: f.slot,
-		Help: "Time from writing a heartbeat to receiving it from the slot: of the last one, or the age of a pending one if that is longer; NaN before the first.",
+		Help: "Time from writing a heartbeat to receiving it from the slot: of the last one, or the age of a pending one if that is longer; NaN before the first, and while none can be written.",
 	}, func() float64 { return float64(m.Heartbeat.Seconds(time.Now())) }))
 	m.HeartbeatFailures = f.counter("tidegate_heartbeat_failures_total", "Heartbeats that could not be written.")
 	return m
@@ -117,7 +118,10 @@ func (m *Metrics) findEventType(name []byte) prometheus.Counter {
 	if c, ok := m.eventTypes[string(name)]; ok {
 		return c
 	}
-	t := strings.ToValidUTF8(string(name), "\uFFFD")
+	t := typeLabel(name)
+	if c, ok := m.eventTypes[t]; ok {
+		return c
+	}
 	if len(m.eventTypes) >= maxEventTypes {
 		return m.relayed.WithLabelValues("other")
 	}
@@ -162,25 +166,37 @@ func (f *Follower) Set(n uint64) {
 	f.last = n
 }
 
-func (m *Metrics) CheckpointAge() float64 { return since(&m.Checkpoint) }
-
-func (m *Metrics) parkedAge() float64 { return since(&m.parkedOldest) }
-
-// since returns the seconds since a time in Unix nanoseconds, 0 if there is none.
-func since(at *atomic.Int64) float64 {
-	if at.Load() == 0 {
-		return 0
+// CheckpointAge returns the seconds since the checkpoint was written, or NaN.
+func (m *Metrics) CheckpointAge() float64 {
+	at := m.Checkpoint.Load()
+	if at == 0 {
+		return math.NaN()
 	}
-	return time.Since(time.Unix(0, at.Load())).Seconds()
+	return time.Since(time.Unix(0, at)).Seconds()
+}
+
+// ParkedAge returns the seconds since the oldest row was parked: 0 if there is none, NaN if that is unknown.
+func (m *Metrics) ParkedAge() float64 {
+	switch at := m.parkedOldest.Load(); {
+	case at == nil:
+		return math.NaN()
+	case at.IsZero():
+		return 0
+	default:
+		return time.Since(*at).Seconds()
+	}
 }
 
 // SetParked sets how many rows are parked or wait behind one, and when the oldest was parked.
 func (m *Metrics) SetParked(rows int, oldest time.Time) {
 	m.parkedRows.Set(float64(rows))
-	m.parkedOldest.Store(0)
-	if !oldest.IsZero() {
-		m.parkedOldest.Store(oldest.UnixNano())
-	}
+	m.parkedOldest.Store(&oldest)
+}
+
+// ForgetParked makes the number and the age of parked rows unknown.
+func (m *Metrics) ForgetParked() {
+	m.parkedRows.Set(math.NaN())
+	m.parkedOldest.Store(nil)
 }
 
 // factory creates metrics and registers them.

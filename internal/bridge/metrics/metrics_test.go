@@ -1,10 +1,15 @@
 package metrics
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 )
 
 func valueOf(t *testing.T, m prometheus.Metric) float64 {
@@ -29,5 +34,40 @@ func TestCountersAddUpOverSessions(t *testing.T) {
 	}
 	if got := valueOf(t, m.retries.WithLabelValues("timeout")); got != 8 {
 		t.Errorf("%v retries, want 8", got)
+	}
+}
+
+func TestLabelsFromUsersDataAreBounded(t *testing.T) {
+	m := New("s")
+	report := &consumers.Report{}
+	const names = 3 * maxEventTypes
+	for i := range names {
+		name := strings.Repeat("x", i%4) + strings.Repeat([]string{"é", "\xff", "𝄞"}[i%3], 10_000) + fmt.Sprint(i)
+		m.EventType([]byte(name)).Inc()
+		m.EventType([]byte("Placed")).Inc()
+		m.EventType([]byte(name)).Inc()
+		report.Consumers = append(report.Consumers, &consumers.Consumer{Identity: consumers.Identity{Name: name, Stream: name}})
+	}
+	m.Consumers.Set(report)
+	families, err := m.Registry.Gather()
+	if err != nil {
+		t.Fatalf("%.300v", err)
+	}
+	counted := 0.0
+	for _, f := range families {
+		if len(f.GetMetric()) > maxEventTypes+1 {
+			t.Errorf("%s has %d series", f.GetName(), len(f.GetMetric()))
+		}
+		for _, series := range f.GetMetric() {
+			counted += series.GetCounter().GetValue()
+			for _, l := range series.GetLabel() {
+				if len(l.GetValue()) > 255 || !utf8.ValidString(l.GetValue()) {
+					t.Fatalf("%s of %s has %d bytes: %.40q", l.GetName(), f.GetName(), len(l.GetValue()), l.GetValue())
+				}
+			}
+		}
+	}
+	if placed := valueOf(t, m.relayed.WithLabelValues("Placed")); counted != 3*names || placed != names {
+		t.Errorf("%v rows are counted, and %v of the short type", counted, placed)
 	}
 }

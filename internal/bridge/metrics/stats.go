@@ -91,6 +91,14 @@ func (w *window) count(p Sample) {
 	w.stages[p.Stage]++
 }
 
+// AddInFlight adds to the rows and bytes in flight. Pollers call it, because each knows only its own batch.
+func (s *Stats) AddInFlight(rows int, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latest.Rows += rows
+	s.latest.Bytes += bytes
+}
+
 // Reset forgets a session that has ended.
 func (s *Stats) Reset() {
 	s.mu.Lock()

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"cmp"
+	"math"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,7 +14,7 @@ var (
 	tableState = prometheus.NewDesc("tidegate_table_state",
 		"1 for the state of each published table: streaming, copying, postponed, incomplete, adding or suspended.", []string{"table", "state"}, nil)
 	tableCopied   = prometheus.NewDesc("tidegate_table_copy_rows", "Rows that the running copy of a table has read.", []string{"table"}, nil)
-	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table that is being copied, by PostgreSQL's statistics; 0 if unknown.", []string{"table"}, nil)
+	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table that is being copied, by PostgreSQL's statistics; NaN if unknown.", []string{"table"}, nil)
 )
 
 // Tables holds the reports on published tables, and exports them. It is safe for concurrent use.
@@ -40,7 +42,8 @@ func (t *Tables) Collect(to chan<- prometheus.Metric) {
 		to <- prometheus.MustNewConstMetric(tableState, prometheus.GaugeValue, 1, s.Table, s.State)
 		if s.Copy != nil {
 			to <- prometheus.MustNewConstMetric(tableCopied, prometheus.GaugeValue, float64(s.Copy.Rows), s.Table)
-			to <- prometheus.MustNewConstMetric(tableEstimate, prometheus.GaugeValue, float64(s.Copy.Estimate), s.Table)
+			estimate := cmp.Or(float64(s.Copy.Estimate), math.NaN())
+			to <- prometheus.MustNewConstMetric(tableEstimate, prometheus.GaugeValue, estimate, s.Table)
 		}
 	}
 }

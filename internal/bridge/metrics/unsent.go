@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,7 +15,7 @@ type Unsent struct {
 }
 
 var unsentRows = prometheus.NewDesc("tidegate_unsent_rows",
-	"Outbox rows that the bridge will not publish by itself, by table and reason; `tidegate status` says what to do. A series exists only while there are such rows.",
+	"Outbox rows that the bridge will not publish by itself, by table and reason; `tidegate status` says what to do. A series exists only while there are such rows, and is NaN while they cannot be counted again.",
 	[]string{"table", "reason"}, nil)
 
 // Set replaces the count.
@@ -34,6 +35,10 @@ func (u *Unsent) Describe(out chan<- *prometheus.Desc) { out <- unsentRows }
 // Collect sends one series for each table and reason.
 func (u *Unsent) Collect(out chan<- prometheus.Metric) {
 	for _, one := range u.Get() {
-		out <- prometheus.MustNewConstMetric(unsentRows, prometheus.GaugeValue, float64(one.Rows), one.Table, one.Reason)
+		rows := float64(one.Rows)
+		if one.Outdated {
+			rows = math.NaN()
+		}
+		out <- prometheus.MustNewConstMetric(unsentRows, prometheus.GaugeValue, rows, one.Table, one.Reason)
 	}
 }

@@ -25,10 +25,28 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 	}
 	p.countedAt = time.Now()
 	all, err := p.backlog(ctx)
-	if err == nil {
-		p.res.Metrics.Slot.ShowBacklog(all)
+	if err != nil {
+		p.res.Metrics.Slot.ShowUncounted(err)
+		return err
 	}
-	return err
+	p.res.Metrics.Slot.ShowBacklog(all)
+	return nil
+}
+
+// Counter counts the unpublished rows of a source again and again, without NATS. Only one goroutine may use it.
+type Counter struct{ p *Poller }
+
+// NewCounter returns a counter for a source that no poller uses.
+func NewCounter(src *source.Source) Counter { return Counter{&Poller{res: instance.NewResources(src)}} }
+
+// Count returns the backlog. It reads the definitions of the tables each time, because they may have changed.
+func (c Counter) Count(ctx context.Context, sql *pgx.Conn) (slotmonitor.Backlog, error) {
+	c.p.sql = sql
+	c.p.tables = nil
+	if err := c.p.openTables(ctx); err != nil {
+		return slotmonitor.Backlog{}, err
+	}
+	return c.p.backlog(ctx)
 }
 
 // Unpublished counts the unpublished rows of a source's outboxes. It needs no running bridge. Errors are *exitcode.Error.

@@ -96,6 +96,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
 	defer r.Metrics.Active.Set(0)
+	defer r.ForgetParked()
 	defer r.Health.Rest()
 	defer r.Health.Carry(health.ProblemPublish)
 	var (

@@ -29,6 +29,11 @@ const tick = 20 * time.Millisecond
 func (p *Poller) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
+	underWay, _ := p.publisher.InFlight()
+	rows := underWay + p.publisher.Waiting()
+	bytes := p.budget.Used()
+	p.res.AddInFlight(rows, bytes)
+	defer p.res.AddInFlight(-rows, -bytes)
 	checked, begun := time.Now(), make(chan struct{}, 1)
 	begun <- struct{}{} // rows that the publisher has gathered wait for a Tick
 	for !p.publisher.Idle() {
@@ -163,12 +168,26 @@ func (p *Poller) stored(r *ordered.Row, now time.Time) {
 	}
 	ownerOf(in).finished = true
 	p.res.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
+	if p.showsLatency(in) {
+		p.res.Metrics.CommitToAck.Observe(max(0, now.Sub(in.Event.CreatedAt).Seconds()))
+	}
 	p.counts.Lock()
 	p.res.Metrics.EventType(in.Event.EventType).Inc()
 	p.counts.Unlock()
 	if r.Duplicate {
 		p.res.Metrics.Duplicates.Inc()
 	}
+}
+
+// showsLatency reports whether a row's created_at can stand in for the time of its commit. It cannot if the row has waited on purpose, or if
+// its time zone has to be assumed.
+func (p *Poller) showsLatency(r *inflight.Row) bool {
+	late := r.Event.Late != "" || ownerOf(r).requested
+	if late || p.batch == nil || r.Event.CreatedAt.IsZero() {
+		return false
+	}
+	t := p.batch.described
+	return t.Due == "" && !t.CreatedWithoutZone()
 }
 
 // verifyDuplicate checks that the message which the stream has under the row's id is the row's own. If another event has used the id,

@@ -30,7 +30,7 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 	if r.Conn != nil {
 		return nil
 	}
-	hooks, retire := linkHooks(r.Link)
+	hooks, retire := linkHooks(r.Link, b.metrics.Reconnects.WithLabelValues(string(errorpolicy.SideNATS), "disconnected").Inc)
 	conn, err := r.Source.DialFencedNATS(ctx, hooks, r.Stall.WriteFence)
 	if err != nil {
 		retire()
@@ -42,8 +42,15 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 	return nil
 }
 
-// linkHooks returns hooks that update a link until retire is called. The client calls them also after a connection was closed.
-func linkHooks(link *liveness.Link) (hooks publish.Hooks, retire func()) {
+// disconnectedSince reports whether the connection is lost, or was lost since the link had counted drops.
+func (b *Relay) disconnectedSince(drops uint64) bool {
+	conn := b.conn()
+	return conn != nil && (!conn.Connected() || b.link.State().Drops != drops)
+}
+
+// linkHooks returns hooks that update a link, and call lost for each lost connection, until retire is called.
+// The client calls them also after a connection was closed.
+func linkHooks(link *liveness.Link, lost func()) (hooks publish.Hooks, retire func()) {
 	var mu sync.Mutex
 	update := func(do func()) {
 		mu.Lock()
@@ -53,9 +60,16 @@ func linkHooks(link *liveness.Link) (hooks publish.Hooks, retire func()) {
 		}
 	}
 	hooks = publish.Hooks{
-		Disconnected: func(err error) { update(func() { link.Lost(err) }) },
-		Reconnected:  func() { update(func() { link.Back() }) },
-		Refused:      func(err error) { update(func() { link.Refused(err) }) },
+		Disconnected: func(err error) {
+			update(func() {
+				if link.State().Up {
+					lost()
+				}
+				link.Lost(err)
+			})
+		},
+		Reconnected: func() { update(func() { link.Back() }) },
+		Refused:     func(err error) { update(func() { link.Refused(err) }) },
 	}
 	return hooks, func() { update(func() { link = nil }) }
 }

@@ -23,6 +23,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 	var judge errorpolicy.Policy
 	for {
 		began := time.Now()
+		drops := b.link.State().Drops
 		err := b.start(ctx)
 		if ctx.Err() != nil {
 			return stopped(err)
@@ -46,6 +47,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
 		refused := b.link.State().Fatal
+		disconnected := b.disconnectedSince(drops)
 		if refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) {
 			err = errorpolicy.Closed(refused)
 			b.closeRefused()
@@ -57,7 +59,10 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			return fatal
 		}
 		side, reason := errorpolicy.Reason(err)
-		b.metrics.Reconnects.WithLabelValues(side, reason).Inc()
+		counted := side == string(errorpolicy.SideNATS) && disconnected // by dialNATS
+		if wasRunning && !counted {
+			b.metrics.Reconnects.WithLabelValues(side, reason).Inc()
+		}
 		if side == string(errorpolicy.SideNATS) && b.conn() == nil {
 			b.link.Unreached(err)
 		}

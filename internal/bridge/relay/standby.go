@@ -24,6 +24,7 @@ var errStartAgain = errors.New("start again")
 // the instance that holds it publishes.
 func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 	b.metrics.Active.Set(0)
+	b.metrics.Checkpoint.Store(0) // another instance writes it now
 	b.began.Store(true)
 	last := 0
 	var checking sync.WaitGroup

@@ -107,14 +107,9 @@ func (b *Relay) own() slotmonitor.Bridge {
 	parked := b.Resources.Parked.Load()
 	g.Parked = parked.Rows
 	g.Waiting = parked.Rows - parked.Parked
-	g.ParkedAge = slotmonitor.Number(0)
-	if !parked.Oldest.IsZero() {
-		g.ParkedAge = slotmonitor.Number(time.Since(parked.Oldest).Seconds())
-	}
-	g.CheckpointAge = slotmonitor.Unknown()
-	if b.metrics.Checkpoint.Load() != 0 {
-		g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
-	}
+	g.ParkedAge = slotmonitor.Number(b.metrics.ParkedAge())
+	g.ParkedUnknown = !g.ParkedAge.Known()
+	g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
 	g.Heartbeat = b.metrics.Heartbeat.Seconds(time.Now())
 	return g
 }

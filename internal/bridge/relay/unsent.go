@@ -77,7 +77,9 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			found = nil
 			counter.Verified = nil
 			b.unsent.uncounted.Store(nil)
-		} else if sql, err := src.BorrowSQL(ctx, "unsent"); err == nil { // the session reports a server that is down
+		} else if sql, err := src.BorrowSQL(ctx, "unsent"); err != nil { // the session reports a server that is down
+			found = slotmonitor.Outdated(found)
+		} else {
 			counter.Began = decoder.LSN(b.unsent.began.Load())
 			found, err = counter.Count(ctx, sql, b.unsent.conn.Load())
 			b.Resources.ReportDamage(err)

@@ -4,28 +4,65 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// showWaitingPoller keeps a PostgreSQL session while a poller cannot renew its claim in NATS, until ctx ends. tidegate remove looks for that
-// session. With a slot, the slot monitor has it all the time.
+const (
+	// countSlack is how late a poller's own count of the backlog may be.
+	countSlack = 2 * time.Second
+	// countTimeout is how long a count may take before the backlog is unknown.
+	countTimeout = 10 * time.Second
+)
+
+// showWaitingPoller counts the backlog while the pollers do not, because they wait for NATS or are held up, until ctx ends. While they cannot
+// renew their claim in NATS, it also keeps its PostgreSQL session, which tidegate remove looks for. With a slot, the slot monitor does both.
 func (b *Relay) showWaitingPoller(ctx context.Context) {
-	r := b.Resources
-	session := r.Source.LazySQL(r.Source.GuardPurpose())
+	src, err := b.copySource()
+	if err != nil {
+		return
+	}
+	session := b.source.LazySQL(b.source.GuardPurpose())
 	defer session.Close(ctx)
+	counter := poller.NewCounter(src)
+	shown := b.metrics.Slot
+	interval := b.config.Monitor.Interval
+	began := time.Now()
+	// failedAt is when the last count has failed.
+	var failedAt time.Time
+
+	look := func(count bool) error {
+		ctx, cancel := context.WithTimeout(ctx, countTimeout)
+		defer cancel()
+		sql, err := session.Conn(ctx)
+		if err != nil {
+			return err
+		}
+		if err := sql.Ping(ctx); err != nil || !count {
+			return err
+		}
+		backlog, err := counter.Count(ctx, sql)
+		if err != nil {
+			failedAt = time.Now()
+			return err
+		}
+		shown.ShowBacklog(backlog)
+		return nil
+	}
+
 	for retry.Sleep(ctx, time.Second) == nil {
-		waiting := !r.Link.State().Up || r.Health.Reported(health.ProblemSession)
-		if !waiting {
+		waiting := !b.link.State().Up || b.health.Reported(health.ProblemSession)
+		age := time.Since(shown.ReadAt())
+		heldUp := min(age, time.Since(began)) > interval+b.config.Poll.MaxDelay+countSlack
+		if !waiting && !heldUp {
 			session.Close(ctx)
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-		sql, err := session.Conn(bounded)
-		if err == nil && sql.Ping(bounded) != nil {
+		due := min(age, time.Since(failedAt)) >= interval
+		if err := look(due); err != nil {
+			shown.ShowUncounted(err)
 			session.Close(ctx)
 		}
-		cancel()
 	}
 }

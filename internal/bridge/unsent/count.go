@@ -88,7 +88,7 @@ func (c *Counter) HasWork() bool {
 	return !c.Source.Polls() || slices.ContainsFunc(c.Source.Outboxes, hasStatus)
 }
 
-// Count returns the unsent rows. For an outbox that cannot be read, it returns the last result, and an error.
+// Count returns the unsent rows. For an outbox that cannot be read, it returns the last result as outdated, and an error.
 func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) (all []slotmonitor.Unsent, err error) {
 	if c.last == nil {
 		c.last = map[string]*counted{}
@@ -125,13 +125,15 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		case o.Replayable() == nil:
 			failed = c.countBypassed(ctx, sql, conn, o, t, verified, last)
 		}
-		all = slices.Concat(all, last.found, deleted(o.Table.Name, last.lost))
+		found := slices.Concat(last.found, deleted(o.Table.Name, last.lost))
 		if failed != nil {
+			found = slotmonitor.Outdated(found)
 			if conn.Connected() { // an outage is reported as such
 				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(failed))
 			}
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
 		}
+		all = append(all, found...)
 	}
 	return all, err
 }

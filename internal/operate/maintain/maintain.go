@@ -46,6 +46,8 @@ type Result struct {
 	Bytes      int64 `json:"table_bytes"`
 	IndexBytes int64 `json:"index_bytes"`
 	DeadRows   int64 `json:"dead_rows"`
+	// SizeUnknown means that the last three numbers could not be read, and are 0.
+	SizeUnknown bool `json:"size_unknown,omitempty"`
 }
 
 // Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
@@ -206,6 +208,7 @@ func (m *Maintainer) measure(ctx context.Context, t *outbox) error {
 	const query = `SELECT sum(pg_table_size(relid)), sum(pg_indexes_size(relid)), sum(pg_stat_get_dead_tuples(relid))::bigint
 		FROM (SELECT relid FROM pg_partition_tree($1::text::regclass) UNION SELECT $1::text::regclass) AS tables`
 	if err := m.read.QueryRow(ctx, query, t.name).Scan(&t.Bytes, &t.IndexBytes, &t.DeadRows); err != nil {
+		t.SizeUnknown = true
 		return fmt.Errorf("read size of %s: %w", t.Table, err)
 	}
 	return nil

@@ -1,6 +1,8 @@
 package maintain
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -9,6 +11,8 @@ type Metrics struct {
 	deleted                        *prometheus.CounterVec
 	bytes, indexBytes, dead, ahead *prometheus.GaugeVec
 	success                        prometheus.Gauge
+	// tables holds the outboxes that the last run has measured.
+	tables []string
 }
 
 // NewMetrics creates and registers the metrics.
@@ -32,17 +36,33 @@ func NewMetrics(registry *prometheus.Registry) *Metrics {
 	return m
 }
 
-// Show adds the outcome of a run.
+// Show adds the outcome of a run. An outbox that the run could not measure has no gauges. Only one goroutine may call Show.
 func (m *Metrics) Show(results []*Result, err error) {
+	var measured []string
 	for _, r := range results {
 		m.deleted.WithLabelValues(r.Table).Add(float64(r.Deleted))
+		if r.SizeUnknown {
+			continue
+		}
+		measured = append(measured, r.Table)
 		m.bytes.WithLabelValues(r.Table).Set(float64(r.Bytes))
 		m.indexBytes.WithLabelValues(r.Table).Set(float64(r.IndexBytes))
 		m.dead.WithLabelValues(r.Table).Set(float64(r.DeadRows))
 		if r.Ahead != nil {
 			m.ahead.WithLabelValues(r.Table).Set(float64(*r.Ahead))
+		} else {
+			m.ahead.DeleteLabelValues(r.Table)
 		}
 	}
+	for _, table := range m.tables {
+		if slices.Contains(measured, table) {
+			continue
+		}
+		for _, gauge := range []*prometheus.GaugeVec{m.bytes, m.indexBytes, m.dead, m.ahead} {
+			gauge.DeleteLabelValues(table)
+		}
+	}
+	m.tables = measured
 	if err == nil {
 		m.success.SetToCurrentTime()
 	}

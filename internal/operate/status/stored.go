@@ -64,7 +64,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	s.Verified = answer.Verified
 	s.Consumers = answer.Consumers
 	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
-	if b.Role == string(health.RoleActive) && !failing {
+	if b.Role == string(health.RoleActive) && !failing && !b.ParkedUnknown {
 		return
 	}
 	rows, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) ([]*parking.Row, error) {
@@ -75,6 +75,8 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 		return
 	}
 	b.Parked, b.Waiting = 0, 0
+	b.ParkedAge = 0
+	b.ParkedUnknown = false
 	for _, r := range rows {
 		if r.State.Unresolved() {
 			b.Parked++

@@ -40,8 +40,8 @@ type Parker struct {
 	aggregates map[*source.Outbox]int
 	// count is the number of unresolved rows, including those that are being written to the bucket.
 	count int
-	// changed is set if a queue may have changed since the last Show.
-	changed bool
+	// shown is cleared if a queue may have changed since the last Show.
+	shown bool
 
 	// fetching is set while rows are being read from the bucket.
 	fetching bool
@@ -232,7 +232,7 @@ func (s *Parker) finishReserved(r *inflight.Row) {
 // next. Otherwise the rows that waited in memory are parked behind the others. If the queue is empty it ends, and the waiting
 // rows are published.
 func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
-	s.changed = true
+	s.shown = false
 	switch {
 	case q.busy > 0: // the last busy row calls this again
 		return
@@ -349,10 +349,10 @@ func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 
 // Show updates metrics and health.
 func (s *Parker) Show() {
-	if !s.changed {
+	if s.shown {
 		return
 	}
-	s.changed = false
+	s.shown = true
 	stats := instance.ParkedStats{}
 	var unreadable []string
 	for _, q := range s.queues {

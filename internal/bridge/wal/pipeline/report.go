@@ -104,7 +104,6 @@ func (s *Session) linkChanged(now time.Time) error {
 	if l.Drops != s.drops {
 		s.drops = l.Drops
 		s.Publisher.Disconnected(now)
-		s.Resources.Metrics.Reconnects.WithLabelValues(string(errorpolicy.SideNATS), "disconnected").Inc()
 	}
 	if l.Up {
 		s.health().Clear(health.ProblemNATS)

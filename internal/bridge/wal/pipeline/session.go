@@ -394,7 +394,7 @@ func (s *Session) clearStatus() {
 	h.Degrade(health.ProblemGap, "")
 	h.Degrade(health.ProblemTables, "")
 	h.Degrade(health.ProblemTableCheck, "")
-	s.Resources.ShowParked(instance.ParkedStats{}, "")
+	s.Resources.ForgetParked()
 }
 
 // openGate lets the receiver take rows.
