@@ -1,6 +1,8 @@
 package slotmonitor_test
 
 import (
+	"errors"
+	"math"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,5 +24,22 @@ func TestPollingBacklogUpdatesTheLastLookMetric(t *testing.T) {
 	}
 	if values["tidegate_guard_last_look_timestamp_seconds"] == 0 || values["outbox_unpublished_rows"] != 3 || values["outbox_oldest_unpublished_age_seconds"] != 7 {
 		t.Error(values)
+	}
+}
+
+func TestOneFailedLookWithdrawsEveryValue(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	m := slotmonitor.NewMetrics(registry, true)
+	m.Show([]slotmonitor.Report{{Slot: "s", Backlog: &slotmonitor.Backlog{Rows: 3}}}, nil)
+	m.Show(nil, errors.New("connection refused"))
+	all, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range all {
+		known := !math.IsNaN(f.GetMetric()[0].GetGauge().GetValue())
+		if known != (f.GetName() == "tidegate_guard_last_look_timestamp_seconds") {
+			t.Error(f)
+		}
 	}
 }
