@@ -2,6 +2,7 @@
 // an operator's credentials, and works whether or not PostgreSQL, NATS and the bridge can be reached.
 //
 //	access.go  who may send requests
+//	connections.go how many clients, and for how long
 //	live.go    the stream of messages to open pages, which share one reader
 //	status.go  the state of all parts
 //	verdict.go what is wrong, and what to run
@@ -22,7 +23,6 @@ import (
 	"path"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
@@ -93,13 +93,12 @@ func (s *Server) URL() string {
 	return "http://" + host + s.Prefix + "/?token=" + s.token
 }
 
-// headerTimeout is how long a client may take to send the headers of a request.
-const headerTimeout = 5 * time.Second
-
 // Serve answers requests and records the history until ctx ends.
 func (s *Server) Serve(ctx context.Context) error {
+	var open connections
 	srv := &http.Server{
-		Handler: s.allow(s.routes()), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: 32 << 10,
+		Handler: s.allow(open.keep(s.routes())), ConnContext: open.accept, ConnState: open.changed, MaxHeaderBytes: 32 << 10,
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: arrivalTimeout, WriteTimeout: exchangeTimeout, IdleTimeout: idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ErrorLog:    slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
 	}

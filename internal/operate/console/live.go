@@ -24,11 +24,11 @@ type pages struct {
 // waiting is how many messages may wait for a slow page. One that is slower is disconnected, and connects again.
 const waiting = 32
 
-// join adds a page. The first one starts the readers. It returns nil if the server is ending.
+// join adds a page. The first one starts the readers. It returns nil if the server is ending, or maxPages are open.
 func (p *pages) join(start func() context.CancelFunc) chan []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if p.closed || len(p.open) >= maxPages {
 		return nil
 	}
 	page := make(chan []byte, waiting)
@@ -136,6 +136,7 @@ const writeTimeout = 10 * time.Second
 func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	page := s.pages.join(s.read)
 	if page == nil {
+		http.Error(w, "Too many pages of this console are open, or it is stopping. Close a page, and reload this one.", http.StatusServiceUnavailable)
 		return
 	}
 	defer s.pages.leave(page)

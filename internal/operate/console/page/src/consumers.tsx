@@ -37,11 +37,21 @@ function firstNames(all: Consumer[]): string {
   return names.join(", ") + (others > 0 ? ` and ${count(others)} more` : "");
 }
 
+// An event that was stored so recently is on its way to a consumer that keeps up.
+const underWayMillis = 2000;
+
+function keepsUp(c: Consumer, at: string): boolean {
+  const waited = c.oldest_unread_at ? Date.parse(at) - Date.parse(c.oldest_unread_at) : Infinity;
+  return c.level === "ok" && waited < underWayMillis;
+}
+
 // ConsumersStop is the last box on the path of an event.
 export function ConsumersStop() {
   const { report, error } = useReport();
   const all = report?.consumers ?? [];
   const [slowest] = [...all].sort((a, b) => (b.behind ?? -1) - (a.behind ?? -1));
+  const unread = all.filter((c) => c.behind !== 0);
+  const inFlight = report && unread.length > 0 && unread.every((c) => keepsUp(c, report.at));
   const failing = all.reduce((sum, c) => sum + c.failing, 0);
   const text = report?.summary ?? error?.message;
   return (
@@ -53,7 +63,7 @@ export function ConsumersStop() {
       <p title={text}>{text}</p>
       <div class="facts">
         <a class="fact" href={link("consumers")} title="The consumer that is furthest behind">
-          <b>{slowest ? behind(slowest) : unknown}</b> behind
+          <b>{slowest ? behind(slowest) : unknown}</b> {inFlight ? "in flight" : "behind"}
         </a>
         <a class={`fact ${failing ? "warn" : ""}`} href={link("consumers")}>
           <b>{slowest ? count(failing) : unknown}</b> failing
