@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// Backlog is the number and age of outbox rows that are not published. Rows committed shortly before the last confirmed LSN may
-// be counted too. Rows that were committed late are missed if hundreds of newer rows are already published.
+// Backlog is the number and age of outbox rows that are not published. It is empty while the reader of the slot keeps up. Otherwise rows
+// that were published since the look before may be counted too.
+// Rows that were committed late are missed if hundreds of newer rows are already published.
 type Backlog struct {
 	Rows Number `json:"rows"`
 	// More means that there are more than Rows, because counting stops at 100,000.
@@ -124,7 +125,8 @@ type backlog struct {
 	outboxes  []outboxsql.Spec
 	snapshots Snapshots
 	// once means that a command looks only briefly, and so cannot measure how long a snapshot stays unconfirmed.
-	once bool
+	once   bool
+	reader progress
 }
 
 // forget starts over: the snapshots of another slot or server prove nothing here.
@@ -154,6 +156,25 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 	if b.snapshots.Confirm(s.Confirmed) {
 		return &Backlog{}, nil
 	}
+	// Stored rows may have to be sent again until they are confirmed. So that LSN counts only for this look, in a copy.
+	present := *b
+	allStored := present.snapshots.Confirm(b.reader.storedLSN())
+	if allStored {
+		return &Backlog{}, nil
+	}
+	all, err := present.countUnproven(ctx, conn, v, s)
+	if err != nil || all.Rows == 0 || !all.Rows.Known() {
+		return all, err
+	}
+	keepsUp, err := b.reader.reaches(ctx, conn, s, snapshot.LSN)
+	if keepsUp {
+		return &Backlog{}, nil
+	}
+	return all, err
+}
+
+// countUnproven counts the rows that no confirmed snapshot sees.
+func (b *backlog) countUnproven(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
 	if s.CatalogXmin == "" && b.snapshots.proven.Snapshot == "" {
 		return &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the slot has no catalog_xmin"}, nil
 	}

@@ -135,7 +135,7 @@ func readAtDesc() *prometheus.Desc {
 }
 
 func rowsDesc() *prometheus.Desc {
-	return prometheus.NewDesc("outbox_unpublished_rows", "Committed outbox rows that are not known to be published, counted up to 100,000; NaN if unknown. Rows that are older than the slot are not counted.", nil, nil)
+	return prometheus.NewDesc("outbox_unpublished_rows", "Committed outbox rows that are not known to be published, counted up to 100,000; NaN if unknown. With a slot it is 0 while the bridge keeps up, and otherwise an upper bound. Rows that are older than the slot are not counted.", nil, nil)
 }
 
 func ageDesc() *prometheus.Desc {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
@@ -38,6 +39,8 @@ type Options struct {
 	// Bridge returns what the bridge that reads Slot reports about itself. If Bridge or its result is nil, no bridge answers.
 	// It must return within readTimeout.
 	Bridge func(context.Context) *Bridge
+	// Stored returns an LSN up to which this process has stored or parked every row of Slot, or 0. It may be nil.
+	Stored func() decoder.LSN
 
 	// Heartbeat, if not nil, is sent every HeartbeatInterval while Beats allows it.
 	Heartbeat         *Heartbeat
@@ -58,6 +61,7 @@ const readTimeout = 10 * time.Second
 // lost and a restored connection, and each new level of a slot.
 func Watch(ctx context.Context, o Options) {
 	w := newWatcher(o)
+	w.counted.reader = progress{stored: o.Stored, most: o.Interval / 2}
 	defer w.close(ctx)
 	ticker := time.NewTicker(o.Interval)
 	defer ticker.Stop()

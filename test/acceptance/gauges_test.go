@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -71,6 +74,14 @@ func awaitGauges(t *testing.T, p *testkit.Process, when string, want map[string]
 	}, "the gauges are right %s", when)
 }
 
+// awaitLook waits until a process has read the backlog again.
+func awaitLook(t *testing.T, p *testkit.Process) {
+	t.Helper()
+	const name = "tidegate_guard_last_look_timestamp_seconds"
+	last := p.Metric(t, name)
+	testkit.Eventually(t, time.Minute, func() bool { return p.Metric(t, name) > last }, "another look")
+}
+
 // A new gauge fails this test until it is unknown without its server, or is listed in ownGauges.
 func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 	const (
@@ -96,7 +107,8 @@ func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 			awaitGauges(t, bridge, "with both servers", map[string]float64{rows: 0, age: 0, "tidegate_parked_rows": 0, "tidegate_consumers_unseen": 0}, "tidegate_")
 			testkit.Eventually(t, time.Minute, func() bool { return bridge.Metric(t, "tidegate_commit_to_ack_seconds_count") == 20 }, "each row has a latency")
 			s.AwaitConfirmed(t, time.Minute)
-			awaitGauges(t, bridge, "with all rows stored", map[string]float64{rows: 0}, "")
+			awaitLook(t, bridge)
+			awaitLook(t, bridge)
 
 			s.NATS.Kill9(t)
 			testkit.Exec(t, s.URL, insert)
@@ -141,4 +153,32 @@ func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The writer never rests, so each look finds rows that are newer than the look before, and than the confirmed LSN.
+func TestMetricsShowNoBacklogWhileTheBridgeKeepsUp(t *testing.T) {
+	testkit.Long(t)
+	s := env.New(t, env.Options{Config: env.Config + "monitor: {interval: 6s}"})
+	active := s.Start(t)
+	standby := s.Launch(t)
+	standby.WaitStandby(t, time.Minute)
+	var writer sync.WaitGroup
+	t.Cleanup(writer.Wait)
+	conn, err := pgx.Connect(t.Context(), s.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writer.Go(func() {
+		defer conn.Close(t.Context())
+		const insert = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', '1', 'Placed', '{}' FROM pg_sleep(0.02)`
+		for err := error(nil); err == nil; {
+			_, err = conn.Exec(t.Context(), insert)
+		}
+	})
+	s.AwaitStored(t, 10)
+	for _, p := range []*testkit.Process{standby, active} {
+		awaitLook(t, p)
+		awaitGauges(t, p, "under load", map[string]float64{"outbox_unpublished_rows": 0, "outbox_oldest_unpublished_age_seconds": 0}, "")
+	}
+	s.AwaitStored(t, 10)
 }

@@ -43,9 +43,10 @@ var (
 		bothChartsHaveALine,
 		matches(`Events per second\s+[1-9]`),
 	)
-	showsLatency  = matches(`p99 \d`)
-	showsConsumer = allOf(shows("audit-log"), shows("no consumer is late or failing"))
-	showsEvidence = allOf(
+	showsLatency   = matches(`p99 \d`)
+	showsConsumer  = allOf(shows("audit-log"), shows("no consumer is late or failing"))
+	showsNoBacklog = allOf(matches(`\b0 rows\s+unpublished`), matches(`\b0\s+behind`))
+	showsEvidence  = allOf(
 		matches(`public\.outbox\s+\d+ new rows were found in the stream`),
 		matches(`public\.feature_outbox\s+\d+ new rows were found in the stream`),
 	)

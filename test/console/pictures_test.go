@@ -27,7 +27,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 	b.setColorScheme("light")
 	// 6,000 messages take over a minute. By then the chart shows that PostgreSQL releases the retained WAL again and again.
 	b.await(3*time.Minute, matches(`\b([6-9]|\d\d)\D?\d{3} in OUTBOX`))
-	overview := b.pictureWhile(allOf(showsTraffic, showsLatency, showsConsumer, showsEvidence, fitsHeight))
+	overview := b.pictureWhile(allOf(showsTraffic, showsLatency, showsConsumer, showsEvidence, showsNoBacklog, fitsHeight))
 
 	do(b, chromedp.EmulateViewport(pictureWidth, pictureHeight))
 	b.setColorScheme("dark")

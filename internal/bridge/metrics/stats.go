@@ -13,6 +13,8 @@ type Stats struct {
 	mu sync.Mutex
 	// latest holds the values of the last sample.
 	latest slotmonitor.Bridge
+	// finished is Sample.Finished of the last sample.
+	finished decoder.LSN
 	// hottestAt is when HotRows was last sampled.
 	hottestAt time.Time
 	current   window
@@ -24,6 +26,8 @@ type Stats struct {
 // Sample is the state of the pipeline at one moment.
 type Sample struct {
 	Confirmed, Received decoder.LSN
+	// Finished is the LSN up to which every transaction is stored or parked.
+	Finished decoder.LSN
 	// Rows counts the rows in memory.
 	Rows int
 	// Bytes is the memory that they hold.
@@ -61,6 +65,7 @@ func (s *Stats) Add(p Sample, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := &s.latest
+	s.finished = p.Finished
 	b.At = now
 	b.Rows = p.Rows
 	b.Bytes = p.Bytes
@@ -104,10 +109,18 @@ func (s *Stats) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.latest = slotmonitor.Bridge{}
+	s.finished = 0
 	s.current = window{}
 	s.complete = window{}
 	s.rate = slotmonitor.Unknown()
 	s.hottestAt = time.Time{}
+}
+
+// Finished returns the LSN up to which the running session has stored or parked every transaction, or 0.
+func (s *Stats) Finished() decoder.LSN {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.finished
 }
 
 // Bridge returns the latest sample, with the rate and the stage of the last full second.

@@ -121,6 +121,7 @@ func (b *Relay) watchSlot(ctx context.Context) {
 		own := b.own()
 		return &own
 	}
+	o.Stored = b.Resources.Stats.Finished
 	o.Shared = b.source.Shared
 	o.Again = b.lastReport.again
 	o.Heartbeat = b.metrics.Heartbeat

@@ -20,7 +20,7 @@ func (s *Session) report(now time.Time) {
 	p := s.replication.Progress()
 	s.Resources.Stats.Add(metrics.Sample{
 		Confirmed: p.Confirmed, Received: p.Received, Rows: s.tracker.rows, Bytes: s.budget.Used(), Full: s.budget.Full(),
-		Stored: s.Publisher.Stats().Stored, Stage: s.stage(), Hottest: s.Publisher.Hottest,
+		Stored: s.Publisher.Stats().Stored, Stage: s.stage(), Hottest: s.Publisher.Hottest, Finished: s.tracker.confirmable,
 	}, now)
 	s.parker.Show()
 	m.LSNs.Set(p.Received, p.Confirmed)
