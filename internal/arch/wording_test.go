@@ -29,7 +29,6 @@ var readsText = map[string][]string{
 	},
 	"the syntax of SQL or JSON": {
 		"internal/operate/detect/predicate.go", "internal/operate/detect/zone.go", "internal/operate/doctor/escape.go",
-		"internal/outboxsql/finder.go hasPendingRows", "internal/outboxsql/growth.go filler",
 		"internal/outboxsql/transaction.go SetLocal", "internal/pg/anonymous", "internal/pg/capture/capture.go", "internal/pg/sqlcaution",
 		"internal/sandbox/demo/print.go featureGist", "migrations/capture_sql.go events", "migrations/script.go",
 	},

@@ -3,7 +3,6 @@ package outboxsql
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -57,42 +56,39 @@ func (t *Table) GrowingColumns() (names []string) {
 type columnDefault struct {
 	Name     string
 	Nullable bool
-	// Expression is the default. It is empty for an identity.
-	Expression string
-	// Type is the column's type with its modifier.
-	Type     string
-	Sequence string
+	// Clock and Start mean that the column is a timestamptz with microseconds, whose default is the present or the start of the transaction.
+	Clock, Start bool
+	Sequence     string
 	// Counts means that the column gets the sequence's own values, and that these rise by one and never begin again.
 	Counts bool
 	Cached bool
 }
 
-var transactionStarts = []string{"now()", "CURRENT_TIMESTAMP", "transaction_timestamp()", "statement_timestamp()"}
-
 func (d columnDefault) filler() Filler {
-	exactTime := d.Type == "timestamp with time zone" || d.Type == "timestamp(6) with time zone"
 	switch {
 	case d.Counts && d.Cached:
 		return ByCachedSequence
 	case d.Counts:
 		return BySequence
-	case exactTime && d.Expression == "clock_timestamp()":
+	case d.Clock:
 		return ByClock
-	case exactTime && slices.Contains(transactionStarts, d.Expression):
+	case d.Start:
 		return ByTransactionStart
 	}
 	return ByApplication
 }
 
 // ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table, and no lock: pg_get_expr would take
-// one if it were given the table.
+// one if it were given the table. The defaults stay on the server, because their text may not be convertible to UTF-8.
 func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth, error) {
-	const query = `SELECT a.attname::text, NOT a.attnotnull, coalesce(given, ''), format_type(a.atttypid, a.atttypmod),
+	const query = `SELECT a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
+		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
 		coalesce(s.seqcache > 1, false)
 		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
 		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
+		CROSS JOIN LATERAL (SELECT a.atttypid = 'timestamptz'::regtype AND a.atttypmod IN (-1, 6) AS exact_time) AS typed
 		LEFT JOIN LATERAL (SELECT s.* FROM pg_sequence s WHERE s.seqrelid IN (
 			SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = a.attrelid AND refobjsubid = a.attnum
 				AND classid = 'pg_class'::regclass AND deptype = 'i'

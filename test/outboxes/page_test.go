@@ -47,7 +47,8 @@ func TestThePageListsOnlyTestedFrameworks(t *testing.T) {
 	for _, sh := range shapes {
 		tested[sh.name] = true
 	}
-	for line := range strings.Lines(read(t, page)) {
+	_, frameworks, _ := strings.Cut(read(t, page), "\n## Frameworks\n")
+	for line := range strings.Lines(frameworks) {
 		if row, isRow := strings.CutPrefix(line, "| "); isRow {
 			if name, _, _ := strings.Cut(row, " |"); !tested[name] {
 				t.Errorf("no table in testdata is that of %s", name)
