@@ -9,8 +9,10 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
@@ -34,8 +36,8 @@ func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &Poller{
-					res:  &instance.Resources{Link: liveness.NewLink(), Health: health.NewHealth(0)},
-					acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}},
+					res:  &instance.Resources{Link: liveness.NewLink(), Health: health.NewHealth(0), Metrics: metrics.New("s"), Stats: metrics.NewStats()},
+					acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}}, budget: inflight.NewBudget(1 << 20),
 				}
 				p.publisher = ordered.New(p.sender, "inbox", ordered.Options{AckTimeout: ackTimeout})
 				var r ordered.Row
