@@ -57,7 +57,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, s.out, o, *asJSON)
 		}
-		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor(ctx, o, *listen) })
+		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor(ctx, cfg, o, *listen) })
 	}
 	return cmd
 }
@@ -194,8 +194,9 @@ func slotState(r *slotmonitor.Report) string {
 }
 
 // monitor watches the slots and serves the results over HTTP until ctx ends.
-func monitor(ctx context.Context, o slotmonitor.Options, listen string) error {
+func monitor(ctx context.Context, cfg *config.Config, o slotmonitor.Options, listen string) error {
 	registry := health.NewRegistry()
+	registry.MustRegister(health.ConnectionFaults(cfg.ConnectionFaults))
 	metrics := slotmonitor.NewMetrics(registry, len(o.Outboxes) > 0)
 	state := health.NewHealth(3 * o.Interval)
 	var last reportsBox

@@ -28,6 +28,8 @@ type credentials struct {
 	last     sync.Map          // the last valid content of each, by key
 	postgres login.Postgres
 	refusals login.Refusals
+
+	toPostgres, toNATS login.Attempts
 }
 
 // Login calls connect with the current form of url, which is one of the URLs in c.Postgres. See login.Postgres.Do.
@@ -40,24 +42,40 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 		name = "replication " + url
 	}
 	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
+	isPrimary := url == c.Postgres.URL || url == c.Postgres.ReplicationURL // the primary stands in for lookup_url
+	if isPrimary {
+		c.credentials.toPostgres.Record(name, err)
+	}
 	switch {
 	case err == nil, ctx.Err() == nil && !login.NeedsSecret(err): // an outage between two refusals does not count as refused time
 		c.credentials.refusals.Accepted(url)
-	case login.NeedsSecret(err) && (url == c.Postgres.URL || url == c.Postgres.ReplicationURL): // the primary stands in for lookup_url
+	case login.NeedsSecret(err) && isPrimary:
 		c.credentials.refusals.Refused(url, c.postgresLimit(url), exitcode.Postgres, err)
 	}
 	return err
 }
 
-// NATSLogin records the result of an attempt to connect to NATS, for Supervise.
+// NATSLogin records the result of an attempt to connect to NATS, for Supervise and ConnectionFaults.
 func (c *Config) NATSLogin(err error) {
+	if c.credentials == nil {
+		return
+	}
+	c.credentials.toNATS.Record("nats", err)
 	switch {
-	case c.credentials == nil:
 	case err == nil:
 		c.credentials.refusals.Accepted("nats")
 	case login.IsNATSRefusal(err):
 		c.credentials.refusals.Refused("nats", login.Limit(c.natsSecretFile()), exitcode.NATS, fmt.Errorf("connect to NATS: %w", err))
 	}
+}
+
+// ConnectionFaults returns why the latest attempts to connect to each server have failed.
+func (c *Config) ConnectionFaults() (postgres, nats login.Fault) {
+	if c.credentials == nil {
+		return "", ""
+	}
+	now := time.Now()
+	return c.credentials.toPostgres.Fault(now), c.credentials.toNATS.Fault(now)
 }
 
 // Supervise runs a service until a login has been refused for so long that only a new start may help. See login.Refusals.

@@ -84,6 +84,8 @@ type Report struct {
 	Invalid   string    `json:"invalidation_reason,omitempty"`
 	Confirmed string    `json:"confirmed_flush_lsn,omitempty"`
 
+	// Own means that the slot is that of the configured bridge.
+	Own bool `json:"-"`
 	// Restart is restart_lsn, for the metrics. It is 0 if the slot has none.
 	Restart uint64 `json:"-"`
 

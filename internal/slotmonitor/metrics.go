@@ -77,6 +77,14 @@ func measures() []measure {
 			func(r *Report) []sample { return known(r.Safe) },
 		},
 		{
+			slotDesc("used_ratio", "Share of the WAL limit that the slot has used, as `tidegate status` shows it. Absent without a limit."),
+			func(r *Report) []sample { return known(r.Used) },
+		},
+		{
+			slotDesc("own", "1 for the slot of the configured source, 0 for the other slots that the monitor sees."),
+			func(r *Report) []sample { return []sample{truth("", r.Own)} },
+		},
+		{
 			slotDesc("active", "1 while a walsender serves the slot."),
 			func(r *Report) []sample { return []sample{truth("", r.Active)} },
 		},

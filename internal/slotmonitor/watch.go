@@ -302,7 +302,7 @@ func (w *watcher) remember(v *View) {
 // measure returns a report without level and causes.
 func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	r := Report{
-		At: v.At, Slot: name, Retained: Unknown(), Unconfirmed: Unknown(), Safe: Unknown(), Limit: Unknown(), Used: Unknown(),
+		At: v.At, Slot: name, Own: name == w.Slot, Retained: Unknown(), Unconfirmed: Unknown(), Safe: Unknown(), Limit: Unknown(), Used: Unknown(),
 		Spilled: Unknown(), Watched: Unknown(), Growth5m: Unknown(), Growth1h: Unknown(), ETA: Unknown(), Inactive: Unknown(), Reasons: []string{}, Causes: []Cause{},
 	}
 	if s == nil {

@@ -3,6 +3,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -70,7 +72,7 @@ func NewResources(src *source.Source) *Resources {
 		Health:  health.NewHealth(src.Config.HTTP.ReadyGrace),
 		Metrics: metrics.New(src.Config.Slot.Name),
 	}
-	r.Metrics.Registry.MustRegister(r.Health.Collector())
+	r.Metrics.Registry.MustRegister(r.Health.Collector(), health.ConnectionFaults(r.ConnectionFaults))
 	r.Parked.Store(&ParkedStats{})
 	return r
 }
@@ -96,6 +98,19 @@ func (r *Resources) AddInFlight(rows int, bytes int64) {
 	r.Metrics.RowsInFlight.Add(float64(rows))
 	r.Metrics.BytesInFlight.Add(float64(bytes))
 	r.Stats.AddInFlight(rows, bytes)
+}
+
+// ConnectionFaults returns why the instance cannot connect to each server. It is safe for concurrent use.
+func (r *Resources) ConnectionFaults() (postgres, nats login.Fault) {
+	postgres, nats = r.Config.ConnectionFaults()
+	link := r.Link.State()
+	switch {
+	case link.Up:
+		nats = ""
+	case link.Reconnecting:
+		nats = cmp.Or(nats, login.Unavailable)
+	}
+	return postgres, nats
 }
 
 // Close closes the connection to NATS.

@@ -14,6 +14,7 @@ import (
 type Link struct {
 	mu    sync.Mutex
 	up    bool
+	lost  bool
 	drops uint64
 	why   string
 	fatal error
@@ -34,13 +35,14 @@ func (l *Link) Lost(err error) {
 	}
 	l.change(func() {
 		l.up = false
+		l.lost = true
 		l.why = why
 		l.drops++
 	})
 }
 
 // Back records that the connection is up.
-func (l *Link) Back() { l.change(func() { l.up = true }) }
+func (l *Link) Back() { l.change(func() { l.up, l.lost = true, false }) }
 
 // Unreached records why the first connection could not be made.
 func (l *Link) Unreached(err error) {
@@ -66,6 +68,7 @@ func (l *Link) Refused(err error) {
 func (l *Link) Closed(why error) {
 	l.change(func() {
 		l.up = false
+		l.lost = false
 		l.why = why.Error()
 		l.drops++
 		l.fatal = nil
@@ -98,6 +101,8 @@ func (l *Link) change(do func()) {
 // LinkState is the state of a Link at one moment.
 type LinkState struct {
 	Up bool
+	// Reconnecting means that the connection has broken. It is false if the bridge has closed it, or has never had one.
+	Reconnecting bool
 	// Drops counts the disconnections so far.
 	Drops uint64
 	// Why is the reason why the connection was last down.
@@ -109,5 +114,5 @@ type LinkState struct {
 func (l *Link) State() LinkState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return LinkState{l.up, l.drops, l.why, l.fatal}
+	return LinkState{l.up, l.lost, l.drops, l.why, l.fatal}
 }

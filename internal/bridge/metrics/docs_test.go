@@ -114,7 +114,7 @@ func sampled() *Metrics {
 	h := health.NewHealth(0)
 	h.Report("x", "x")
 	h.Degrade("x", "x")
-	m.Registry.MustRegister(h.Collector())
+	m.Registry.MustRegister(h.Collector(), health.ConnectionFaults(func() (postgres, nats string) { return "x", "x" }))
 	return m
 }
 
@@ -164,7 +164,7 @@ const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "
 | Served by | At | Metrics |
 |---|---|---|
 | ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…` and `tidegate_inbox_…`" + ` |
-| ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_build_info`" + ` |
+| ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_connection_fault`, `tidegate_build_info`" + ` |
 | ` + "`tidegate maintain --every` | `/metrics` of `http.listen` | `tidegate_maintain_…`" + ` |
 | ` + "A Go consumer | its own registry, with `inboxprom` | `tidegate_inbox_…`" + ` |
 

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -98,7 +100,7 @@ func (b *Relay) own() slotmonitor.Bridge {
 	if b.source.Polls() {
 		g.Slot = ""
 	}
-	g.Problems = r.Problems
+	g.Problems = b.withLostNATS(r.Problems)
 	g.Degraded = r.Degraded
 	g.Budget = b.config.Publish.MaxInFlightBytes
 	if l := b.link.State(); !l.Up {
@@ -112,6 +114,17 @@ func (b *Relay) own() slotmonitor.Bridge {
 	g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
 	g.Heartbeat = b.metrics.Heartbeat.Seconds(time.Now())
 	return g
+}
+
+// withLostNATS puts an outage of NATS in front of the problems that follow from it. Only the pipeline of a slot reports it by itself.
+func (b *Relay) withLostNATS(problems []health.Problem) []health.Problem {
+	_, fault := b.Resources.ConnectionFaults()
+	named := slices.ContainsFunc(problems, func(p health.Problem) bool { return p.What == health.ProblemNATS })
+	if fault != login.Unavailable || named || len(problems) == 0 {
+		return problems
+	}
+	lost := health.Problem{What: health.ProblemNATS, Why: "NATS is not connected: " + b.link.State().Why, Since: problems[0].Since}
+	return slices.Insert(problems, 0, lost)
 }
 
 // watchSlot runs the slot monitor until ctx ends, whether or not a session is running.

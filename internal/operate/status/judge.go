@@ -184,7 +184,11 @@ func (f *Facts) bridge() (all []Finding) {
 		all = append(all, unreadable)
 	}
 	for _, p := range b.Problems {
-		all = append(all, problem(p))
+		found := problem(p)
+		if b.NATSDown != "" && found.Hint == checkNATSDisk { // a server with a full disk stays connected
+			found.Kind, found.Hint = NotStored, restartNATS
+		}
+		all = append(all, found)
 	}
 	switch {
 	case len(b.Problems) > 0:

@@ -44,6 +44,17 @@ func TestFullNATSIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestOutageOfNATSIsNotTakenForAFullDisk(t *testing.T) {
+	bridge := &slotmonitor.Bridge{NATSDown: "EOF", Problems: []health.Problem{
+		{What: health.ProblemCheckpoint, Why: "context deadline exceeded"},
+		{What: health.ProblemNATS, Why: "NATS is not connected: EOF"},
+		{What: health.ProblemSession, Why: "write key poll.app.x.0 of bucket tidegate_parked: context deadline exceeded"},
+	}}
+	if all := ByUrgency(&Facts{Config: &config.Config{}, Bridge: bridge}); len(all) != 1 || all[0].Hint != restartNATS {
+		t.Errorf("got %+v", all)
+	}
+}
+
 func TestBridgeOfAnotherSourceIsToldFromNone(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(relay.Status{Bridge: slotmonitor.Bridge{Source: "other"}})
