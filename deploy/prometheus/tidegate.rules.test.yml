@@ -74,7 +74,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate has been inactive for 5 minutes: WAL accumulates'
+              summary: 'Slot tidegate has been inactive for 6 minutes: WAL accumulates'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotinactive
 
   - name: one instance has looked a moment before the other took over
@@ -140,12 +140,12 @@ tests:
       - eval_time: 3m
         alertname: TidegateCheckpointStale
         exp_alerts: []
-      - eval_time: 5m
+      - eval_time: 6m
         alertname: TidegateCheckpointStale
         exp_alerts:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
-              summary: 'The active instance of tidegate has written no checkpoint for 5m 0s: nothing is confirmed'
+              summary: 'The active instance of tidegate has written no checkpoint for 6m 0s: nothing is confirmed'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatecheckpointstale
 
   - name: an idle source needs no checkpoint
@@ -253,10 +253,10 @@ tests:
       - eval_time: 5m
         alertname: TidegateNoActiveInstance
         exp_alerts: []
-      - eval_time: 7m
+      - eval_time: 9m
         alertname: TidegateNoActiveInstance
         exp_alerts: []
-      - eval_time: 8m
+      - eval_time: 10m
         alertname: TidegateNoActiveInstance
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
@@ -300,12 +300,12 @@ tests:
       - eval_time: 20m
         expr: ALERTS{alertstate="firing"}
         exp_samples:
-          - labels: 'ALERTS{alertname="TidegateSlotInactive",alertstate="firing",job="tidegate",severity="critical",slot="tidegate"}'
+          - labels: 'ALERTS{alertname="TidegateBridgeDown",alertstate="firing",job="tidegate",severity="critical"}'
             value: 1
       - eval_time: 500m # long after the bridge's series have disappeared
         expr: ALERTS{alertstate="firing"}
         exp_samples:
-          - labels: 'ALERTS{alertname="TidegateSlotInactive",alertstate="firing",job="tidegate",severity="critical",slot="tidegate"}'
+          - labels: 'ALERTS{alertname="TidegateBridgeDown",alertstate="firing",job="tidegate",severity="critical"}'
             value: 1
           - labels: 'ALERTS{alertname="TidegateWALHalfUsed",alertstate="firing",job="tidegate",severity="warning",slot="tidegate"}'
             value: 1
@@ -418,7 +418,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
-              summary: 'No instance of tidegate answers. If it was removed on purpose, this alert ends after 6 hours'
+              summary: 'No instance of tidegate answers: the bridge is down'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
       - eval_time: 12m
         alertname: TidegateNoData
@@ -457,7 +457,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: one, severity: critical}
             exp_annotations:
-              summary: 'No instance of one answers. If it was removed on purpose, this alert ends after 6 hours'
+              summary: 'No instance of one answers: the bridge is down'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
 
   - name: the monitor has never reached PostgreSQL
@@ -571,12 +571,12 @@ tests:
             exp_annotations:
               summary: 'A committed row of tidegate has not been published for 10m 0s'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
-      - eval_time: 27m
+      - eval_time: 29m
         alertname: TidegateOldestUnpublishedLong
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
-              summary: 'A committed row of tidegate has not been published for 17m 0s'
+              summary: 'A committed row of tidegate has not been published for 19m 0s'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
 
   - name: the publication was altered
@@ -738,13 +738,13 @@ tests:
     interval: 1m
     input_series:
       - series: 'tidegate_problem{instance="a",job="tidegate",name="nats"}'
-        values: '1x3 stale'
+        values: '1x2 stale'
       - series: 'tidegate_problem{instance="a",job="tidegate",name="publish"}'
         values: '1x20 stale'
       - series: 'tidegate_problem{instance="b",job="tidegate",name="publish"}'
         values: '1x20 stale'
     alert_rule_test:
-      - eval_time: 4m
+      - eval_time: 2m
         alertname: TidegateProblem
         exp_alerts: []
       - eval_time: 5m
@@ -875,7 +875,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, namespace: gone, severity: warning}
             exp_annotations:
-              summary: 'The monitor of tidegate is gone. If it was removed on purpose, this alert ends after 6 hours'
+              summary: 'The monitor of tidegate is down or gone: no alert warns of WAL if the bridge stops'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
       - eval_time: 10m
         alertname: TidegateMaintainGone
@@ -1197,3 +1197,255 @@ tests:
             exp_annotations:
               summary: 'New rows of outbox lower_ids of tidegate have not been verified for an hour, although events flow'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+
+  - name: three sources cannot connect
+    interval: 1m
+    input_series:
+      - series: 'tidegate_connection_fault{instance="a",job="one",side="nats",reason="unavailable"}'
+        values: '1x5'
+      - series: 'tidegate_connection_fault{instance="a",job="two",side="postgres",reason="unavailable"}'
+        values: '1x5'
+      - series: 'tidegate_connection_fault{instance="a",job="three",side="nats",reason="login"}'
+        values: '1x5'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: TidegateNATSDown
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: TidegatePostgresDown
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: TidegateLoginRefused
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: TidegateNATSDown
+        exp_alerts:
+          - exp_labels: {job: one, severity: critical}
+            exp_annotations:
+              summary: 'NATS is down, or one cannot connect to it'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenatsdown
+      - eval_time: 2m
+        alertname: TidegatePostgresDown
+        exp_alerts:
+          - exp_labels: {job: two, severity: critical}
+            exp_annotations:
+              summary: 'PostgreSQL is down, or two cannot connect to it'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepostgresdown
+      - eval_time: 2m
+        alertname: TidegateLoginRefused
+        exp_alerts:
+          - exp_labels: {job: three, side: nats, severity: critical}
+            exp_annotations:
+              summary: 'NATS refuses the login of three: check the password, key or certificate'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateloginrefused
+
+  - name: a standby without NATS does not explain the backlog of the active bridge
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x10'
+      - series: 'outbox_oldest_unpublished_age_seconds{instance="a",job="tidegate"}'
+        values: '1000+60x10'
+      - series: 'tidegate_active{instance="b",job="tidegate"}'
+        values: '0x10'
+      - series: 'tidegate_connection_fault{instance="b",job="tidegate",side="nats",reason="unavailable"}'
+        values: '1x10'
+      - series: 'tidegate_problem{instance="b",job="tidegate",name="setup"}'
+        values: '1x10'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateNATSDown",job="tidegate"}', value: 1}
+          - {labels: '{alertname="TidegateOldestUnpublished",job="tidegate"}', value: 1}
+          - {labels: '{alertname="TidegateOldestUnpublishedLong",job="tidegate"}', value: 1}
+
+  - name: a parked row does not explain a large backlog
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x10'
+      - series: 'outbox_oldest_unpublished_age_seconds{instance="a",job="tidegate"}'
+        values: '1000+60x10'
+      - series: 'tidegate_parked_rows{instance="a",job="tidegate"}'
+        values: '1x10'
+      - series: 'outbox_unpublished_rows{instance="a",job="tidegate"}'
+        values: '5000x10'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateRowsParked",job="tidegate"}', value: 1}
+          - {labels: '{alertname="TidegateOldestUnpublished",job="tidegate"}', value: 1}
+          - {labels: '{alertname="TidegateOldestUnpublishedLong",job="tidegate"}', value: 1}
+
+  - name: a full NATS pages once
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x20'
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="publish"}'
+        values: '1x20'
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="checkpoint"}'
+        values: '1x20'
+      - series: 'tidegate_heartbeat_seconds{instance="a",job="tidegate",slot="tidegate"}'
+        values: '0+60x20'
+      - series: 'outbox_oldest_unpublished_age_seconds{instance="a",job="tidegate"}'
+        values: '0+60x20'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, name) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples:
+          - {labels: '{alertname="TidegateProblem",name="publish"}', value: 1}
+
+  - name: a refused login makes the bridge restart until it is renewed
+    interval: 1m
+    input_series:
+      - series: 'up{instance="a",job="tidegate"}'
+        values: '1 1 0 1 0 1 0 1 0 1 0 1x20'
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1 0 stale 0 stale 0 stale 0 stale 0 stale 1x20'
+      - series: 'tidegate_build_info{instance="a",job="tidegate"}'
+        values: '1 1 stale 1 stale 1 stale 1 stale 1 stale 1x20'
+      - series: 'process_start_time_seconds{instance="a",job="tidegate"}'
+        values: '0 0 stale 3 stale 5 stale 7 stale 9 stale 11x20'
+      - series: 'tidegate_connection_fault{instance="a",job="tidegate",side="postgres",reason="login"}'
+        values: '_ 1 stale'
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples:
+          - {labels: '{alertname="TidegateLoginRefused"}', value: 1}
+
+  - name: a standby and the monitor stay down for more than six hours
+    interval: 1m
+    input_series:
+      - series: 'up{instance="a",job="tidegate"}'
+        values: '1x400'
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x400'
+      - series: 'up{instance="b",job="tidegate"}'
+        values: '1x5 0x400'
+      - series: 'tidegate_active{instance="b",job="tidegate"}'
+        values: '0x5 stale'
+      - series: 'tidegate_build_info{instance="b",job="tidegate"}'
+        values: '1x5 stale'
+      - series: 'up{instance="monitor",job="tidegate"}'
+        values: '1x5 0x400'
+      - series: 'tidegate_build_info{instance="monitor",job="tidegate"}'
+        values: '1x5 stale'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="monitor",job="tidegate"}'
+        values: '0+60x5 stale'
+    promql_expr_test:
+      - eval_time: 6h30m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateInstanceDown",instance="b"}', value: 1}
+          - {labels: '{alertname="TidegateMonitorGone"}', value: 1}
+
+  - name: slots that are not ours
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="tidegate",slot="unused"}'
+        values: '0x20'
+      - series: 'tidegate_slot_active{instance="monitor",job="tidegate",slot="unused"}'
+        values: '0x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="tidegate",slot="lost"}'
+        values: '0x20'
+      - series: 'tidegate_slot_active{instance="monitor",job="tidegate",slot="lost"}'
+        values: '0x20'
+      - series: 'tidegate_slot_wal_status{instance="monitor",job="tidegate",slot="lost",status="lost"}'
+        values: '1x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="tidegate",slot="half"}'
+        values: '0x20'
+      - series: 'tidegate_slot_active{instance="monitor",job="tidegate",slot="half"}'
+        values: '0x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="tidegate",slot="half"}'
+        values: '600x20'
+      - series: 'tidegate_slot_safe_bytes{instance="monitor",job="tidegate",slot="half"}'
+        values: '400x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="tidegate",slot="full"}'
+        values: '0x20'
+      - series: 'tidegate_slot_active{instance="monitor",job="tidegate",slot="full"}'
+        values: '0x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="tidegate",slot="full"}'
+        values: '900x20'
+      - series: 'tidegate_slot_safe_bytes{instance="monitor",job="tidegate",slot="full"}'
+        values: '100x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="tidegate",slot="unlimited"}'
+        values: '0x20'
+      - series: 'tidegate_slot_active{instance="monitor",job="tidegate",slot="unlimited"}'
+        values: '0x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="tidegate",slot="unlimited"}'
+        values: '21474836480x20'
+      - series: 'tidegate_slot_safe_bytes{instance="monitor",job="tidegate",slot="unlimited"}'
+        values: '+Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateOtherSlotFillsDisk
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: TidegateOtherSlotRetainsWAL
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: TidegateOtherSlotFillsDisk
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: full, severity: critical}
+            exp_annotations:
+              summary: 'Slot full is not ours, but endangers the disk of PostgreSQL: it retains 900B of WAL'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+          - exp_labels: {job: tidegate, slot: unlimited, severity: critical}
+            exp_annotations:
+              summary: 'Slot unlimited is not ours, but endangers the disk of PostgreSQL: it retains 20GiB of WAL'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+      - eval_time: 10m
+        alertname: TidegateOtherSlotRetainsWAL
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: half, severity: warning}
+            exp_annotations:
+              summary: 'Slot half is not ours, and retains 600B of WAL'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+    promql_expr_test:
+      - eval_time: 10m
+        expr: ALERTS{alertname!~"TidegateOtherSlot.*"}
+        exp_samples: []
+
+  - name: the share of the WAL limit is the one that status shows
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_used_ratio{instance="a",job="tidegate",slot="tidegate"}'
+        values: '0.85'
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="tidegate"}'
+        values: '799'
+      - series: 'tidegate_slot_safe_bytes{instance="a",job="tidegate",slot="tidegate"}'
+        values: '201'
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: TidegateWALNearlyUsed
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'Slot tidegate has used 85% of its WAL limit'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+
+  - name: a run of the timer fails, and so does the next
+    interval: 1m
+    input_series:
+      - series: 'node_systemd_unit_state{instance="db",job="node",name="tidegate-maintain.service",state="failed"}'
+        values: '0x4 1x59 0 0 1x10'
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: TidegateMaintainTimerFails
+        exp_alerts: []
+      - eval_time: 66m
+        alertname: TidegateMaintainTimerFails
+        exp_alerts:
+          - exp_labels: {job: node, instance: db, severity: warning}
+            exp_annotations:
+              summary: 'The last run of tidegate-maintain.service on db has failed: the outbox grows'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemaintaintimerfails

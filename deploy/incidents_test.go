@@ -1,0 +1,164 @@
+package deploy_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// incident is a row of the table of incidents.
+type incident struct {
+	name string
+	// alert names the cause, and is the only alert that may ever fire. It is empty if none may.
+	alert string
+	pages bool
+	// firstStep is in the first paragraph of the alert's runbook.
+	firstStep string
+	// only is the kind of source that can have the incident, if the other cannot.
+	only string
+	// blinds means that no process of the source can read the slots during the incident.
+	blinds bool
+	// happen causes the incident, and records each of its phases.
+	happen func(*source)
+}
+
+var sourceKinds = []string{"wal", "poll"}
+
+// These are recorded like incidents, and checked in other ways.
+var (
+	quiet        = incident{name: "quiet", happen: (*source).record}
+	walNearLimit = incident{name: "wal-near-limit", only: "wal", happen: (*source).fillWAL}
+)
+
+var incidents = []incident{
+	{name: "bridges-killed", alert: "TidegateBridgeDown", pages: true, firstStep: "last line of the bridge's log", happen: (*source).killBridges},
+	{name: "nats-down", alert: "TidegateNATSDown", pages: true, firstStep: "Check that NATS is running", happen: (*source).killNATS},
+	{name: "postgres-down", alert: "TidegatePostgresDown", pages: true, firstStep: "Check that PostgreSQL is running", blinds: true, happen: (*source).stopPostgres},
+	{name: "password-refused", alert: "TidegateLoginRefused", pages: true, firstStep: "Renew the password", blinds: true, happen: (*source).changePassword},
+	{name: "slot-lost", alert: "TidegateSlotLost", pages: true, firstStep: "tidegate recover", only: "wal", happen: (*source).loseSlot},
+	{name: "row-parked", alert: "TidegateRowsParked", firstStep: "tidegate parked", happen: (*source).parkRow},
+	{name: "monitor-dead", alert: "TidegateMonitorGone", firstStep: "Start the process again", only: "wal", happen: (*source).killMonitor},
+	{name: "second-bridge-dead", alert: "TidegateInstanceDown", firstStep: "start it again", happen: (*source).killSecondBridge},
+	{name: "rolling-restart", happen: (*source).restartInTurn},
+}
+
+// ofKind returns the incidents that a kind of source can have.
+func ofKind(kind string, all ...incident) []incident {
+	return slices.DeleteFunc(slices.Clone(all), func(in incident) bool { return in.only != "" && in.only != kind })
+}
+
+func TestEachIncidentRaisesOneAlert(t *testing.T) {
+	t.Parallel()
+	checkIncidents(t, storedRecordings(t))
+}
+
+// checkIncidents puts all incidents into one Prometheus, so it also shows that sources do not silence each other.
+func checkIncidents(t *testing.T, all recordings) {
+	t.Helper()
+	var scenes []scene
+	wanted := map[string]incident{}
+	for _, kind := range sourceKinds {
+		for _, in := range ofKind(kind, incidents...) {
+			for _, pods := range []bool{false, true} {
+				s := all.scene(kind, in)
+				s.pods = pods
+				if pods {
+					s.name += "-pods"
+				}
+				scenes = append(scenes, s)
+				wanted[s.name] = in
+			}
+		}
+	}
+	raised := evaluate(t, scenes, incidentMinutes, 1)
+	for name, in := range wanted {
+		got, want := raised[name], strings.Fields(in.alert)
+		if !slices.Equal(got.ever, want) || !slices.Equal(got.atEnd, want) {
+			t.Errorf("%s: %v have fired, and %v still do; want %v", name, got.ever, got.atEnd, want)
+		}
+		if got.pagesAtEnd != in.pages {
+			t.Errorf("%s: pages is %v", name, got.pagesAtEnd)
+		}
+	}
+}
+
+func TestNoIncidentSilencesAnother(t *testing.T) {
+	t.Parallel()
+	all := storedRecordings(t)
+	var scenes []scene
+	for _, kind := range sourceKinds {
+		possible := ofKind(kind, incidents...)
+		for i, first := range possible {
+			for _, second := range possible[i+1:] {
+				if first.pages || second.pages {
+					scenes = append(scenes, all.scene(kind, first, second))
+				}
+			}
+		}
+	}
+	raised := evaluate(t, scenes, incidentMinutes, 1)
+	for _, s := range scenes {
+		if !raised[s.name].pagesAtEnd {
+			t.Errorf("%s: no page, only %v", s.name, raised[s.name].atEnd)
+		}
+	}
+}
+
+func TestWALNearItsLimitPagesDuringEveryIncident(t *testing.T) {
+	t.Parallel()
+	all := storedRecordings(t)
+	var scenes []scene
+	for _, in := range ofKind("wal", incidents...) {
+		s := all.scene("wal", in, walNearLimit)
+		if in.blinds { // only a monitor with another role or route can see the WAL
+			s = all.scene("wal", in)
+			for _, phase := range s.phases {
+				phase["other-monitor"] = all["wal/"+walNearLimit.name][0]["monitor"]
+			}
+		}
+		scenes = append(scenes, s)
+	}
+	raised := evaluate(t, scenes, incidentMinutes, 1)
+	for _, s := range scenes {
+		if !slices.Contains(raised[s.name].atEnd, "TidegateWALNearlyUsed") {
+			t.Errorf("%s: only %v", s.name, raised[s.name].atEnd)
+		}
+	}
+}
+
+func TestQuietNightRaisesNothing(t *testing.T) {
+	t.Parallel()
+	all := storedRecordings(t)
+	const night, step = 12 * 60, 4
+	for name, got := range evaluate(t, []scene{all.scene("wal", quiet), all.scene("poll", quiet)}, night, step) {
+		t.Errorf("%s: %v", name, got.ever)
+	}
+}
+
+func TestRunbookBeginsWithTheStepForTheIncident(t *testing.T) {
+	page := read(t, "docs/deploy.md")
+	for _, in := range incidents {
+		if in.alert == "" {
+			continue
+		}
+		first := regexp.MustCompile(`(?m)^### .*\b` + in.alert + `\b.*\n\n((?:.+\n)+)`).FindStringSubmatch(page)
+		if first == nil || !strings.Contains(first[1], in.firstStep) {
+			t.Errorf("the runbook of %s does not begin with %q: %q", in.alert, in.firstStep, first)
+		}
+	}
+}
+
+func TestTableBeforeTheRunbooksListsEveryAlert(t *testing.T) {
+	_, section, _ := strings.Cut(read(t, "docs/deploy.md"), "\n## Alerts\n")
+	table, _, _ := strings.Cut(section, "\n### ")
+	for _, group := range document[ruleFile](t, "deploy/"+rulesFile).Groups {
+		for _, rule := range group.Rules {
+			_, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "#")
+			row := "| [" + rule.Alert + "](#" + anchor + ") | " + rule.Labels["severity"] + " |"
+			if rule.Alert != "" && !strings.Contains(table, row) {
+				t.Errorf("docs/deploy.md lacks the row %s", row)
+			}
+		}
+	}
+}

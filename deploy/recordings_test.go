@@ -1,0 +1,185 @@
+package deploy_test
+
+import (
+	"encoding/json"
+	"flag"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+const recordingsFile = "testdata/incidents.json"
+
+var update = flag.Bool("update", false, "write "+recordingsFile)
+
+// recordings holds the phases of each incident, by kind/name.
+type recordings map[string][]phase
+
+// phase holds the values of the series that the rules read, by process. A process that does not answer has none.
+type phase map[string]map[string]string
+
+// These stand for values that depend on the time.
+const (
+	advancing = "advancing" // a timestamp that follows the clock
+	standing  = "standing"  // a timestamp that has stopped
+	growing   = "growing"   // an age
+)
+
+func storedRecordings(t *testing.T) (all recordings) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(read(t, "deploy/"+recordingsFile)), &all); err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// store replaces the recording of one incident.
+func store(t *testing.T, name string, phases []phase) {
+	t.Helper()
+	all := storedRecordings(t)
+	all[name] = phases
+	body, err := json.MarshalIndent(all, "", "\t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(recordingsFile, append(body, '\n'), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestRecordedIncidentsAreFresh lets every incident happen to real processes. What they export must raise the same alerts as the stored
+// recordings, and consist of the same metrics.
+func TestRecordedIncidentsAreFresh(t *testing.T) {
+	testkit.Long(t)
+	fresh := storedRecordings(t) // -run may select only some incidents
+	var mu sync.Mutex
+	t.Run("record", func(t *testing.T) {
+		for _, kind := range sourceKinds {
+			for _, in := range ofKind(kind, append([]incident{quiet, walNearLimit}, incidents...)...) {
+				t.Run(kind+"/"+in.name, func(t *testing.T) {
+					t.Parallel()
+					s := startSource(t, kind)
+					in.happen(s)
+					mu.Lock()
+					defer mu.Unlock()
+					fresh[kind+"/"+in.name] = s.phases
+					if *update {
+						store(t, kind+"/"+in.name, s.phases)
+					}
+				})
+			}
+		}
+	})
+	if t.Failed() {
+		return
+	}
+	checkIncidents(t, fresh)
+	if got, stored := fresh.metrics(), storedRecordings(t).metrics(); !slices.Equal(got, stored) {
+		t.Errorf("%s is stale: run go test ./deploy -run %s -update\nexported: %v\nstored:   %v", recordingsFile, t.Name(), got, stored)
+	}
+}
+
+// metrics returns the names of the recorded metrics of each kind of source, and the faults and the state of the processes at the end of each incident.
+// It leaves out what depends on the moment of a scrape.
+func (all recordings) metrics() []string {
+	found := map[string]bool{}
+	for name, phases := range all {
+		kind, _, _ := strings.Cut(name, "/")
+		for process, series := range phases[len(phases)-1] {
+			found[name+" "+process+" answers"] = series != nil
+			for one := range series {
+				metric, _, _ := strings.Cut(one, "{")
+				found[kind+" "+metric] = !strings.HasSuffix(metric, "_total") && !strings.Contains(metric, "verified")
+				if metric == "tidegate_connection_fault" {
+					found[name+" "+one] = true
+				}
+			}
+		}
+	}
+	maps.DeleteFunc(found, func(_ string, counts bool) bool { return !counts })
+	return slices.Sorted(maps.Keys(found))
+}
+
+// window is the time between the two scrapes of a recording. It is several times the intervals of the recorded processes.
+const window = 6 * time.Second
+
+// record adds a phase. It scrapes twice, to see which ages grow and which timestamps advance.
+func (s *source) record() {
+	first := s.scrape()
+	<-time.After(window)
+	last := s.scrape()
+	for process, series := range last {
+		for name, value := range series {
+			series[name] = course(name, first[process][name], value)
+		}
+	}
+	s.phases = append(s.phases, last)
+}
+
+// recordMoment adds a phase that is too short for ages to grow.
+func (s *source) recordMoment() {
+	now := s.scrape()
+	for _, series := range now {
+		for name, value := range series {
+			if strings.Contains(name, "_timestamp_") {
+				series[name] = course(name, "", value)
+			}
+		}
+	}
+	s.phases = append(s.phases, now)
+}
+
+var ageMetric = regexp.MustCompile(`_(age|heartbeat)_seconds\b`)
+
+// course returns how a series goes on that had these values a window apart.
+func course(name, first, last string) string {
+	from, _ := strconv.ParseFloat(first, 64) // 0 if the series is new
+	to, _ := strconv.ParseFloat(last, 64)
+	isTimestamp := strings.Contains(name, "_timestamp_") && to > 0
+	switch {
+	case isTimestamp && to > from:
+		return advancing
+	case isTimestamp:
+		return standing
+	case ageMetric.MatchString(name) && to-from > window.Seconds()*2/3:
+		return growing
+	}
+	return last
+}
+
+var sampleLine = regexp.MustCompile(`(?m)^((\w+)(?:\{.*\})?) (\S+)$`)
+
+func (s *source) scrape() phase {
+	used := metricName.FindAllString(read(s.t, "deploy/"+rulesFile), -1)
+	now := phase{}
+	for name, process := range s.processes {
+		now[name] = nil
+		if !process.Running() {
+			continue
+		}
+		now[name] = map[string]string{}
+		_, text := process.Get(s.t, "/metrics")
+		for _, m := range sampleLine.FindAllStringSubmatch(text, -1) {
+			series, metric := m[1], m[2]
+			value, err := strconv.ParseFloat(m[3], 64)
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			if metric == "tidegate_build_info" { // its labels change with each commit
+				series = metric
+			}
+			if slices.Contains(used, metric) {
+				now[name][series] = strconv.FormatFloat(value, 'f', -1, 64) // promtool reads the + of an exponent as a step
+			}
+		}
+	}
+	return now
+}

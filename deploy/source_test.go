@@ -1,0 +1,224 @@
+package deploy_test
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+const patience = time.Minute
+
+// source has two bridges, servers of their own and, with a slot, the monitor. Its methods cause the incidents.
+type source struct {
+	t         *testing.T
+	pg        *testkit.PG
+	nats      *testkit.NATSServer
+	admin     string // the URL of a superuser other than that of the processes
+	config    string
+	processes map[string]*testkit.Process
+	phases    []phase
+}
+
+var bridges = []string{"bridge-1", "bridge-2"}
+
+func startSource(t *testing.T, kind string) *source {
+	t.Helper()
+	s := &source{t: t, pg: testkit.Postgres(t, testkit.Password("admin")), nats: testkit.NATS(t), processes: map[string]*testkit.Process{}}
+	s.admin = s.pg.URL("postgres")
+	s.exec("CREATE ROLE bridge SUPERUSER LOGIN PASSWORD 'first'")
+	own, err := url.Parse(s.admin)
+	if err != nil {
+		t.Fatal(err)
+	}
+	own.User = url.UserPassword("bridge", "first")
+	if code, out := testkit.Binary(t).Run(t, patience, testkit.Call{Args: []string{"migrate", "up", "--url", s.admin}}); code != 0 {
+		t.Fatalf("migrate ended with %d: %s", code, out)
+	}
+	s.config = fmt.Sprintf("source: {name: app, kind: %s}\npostgres: {url: %q}\nnats: {url: %q}\nmonitor: {interval: 1s}\n", kind, own, s.nats.URL())
+	if kind == "wal" {
+		s.config += "slot: {heartbeat_interval: 1s}\n"
+	}
+	for _, name := range bridges {
+		s.start(name)
+	}
+	if kind == "wal" {
+		s.start("monitor")
+	}
+	s.insert("first", 1)
+	s.until("the first row is stored", func() bool { return s.sum("outbox_rows_relayed_total") == 1 && s.sum("outbox_unpublished_rows") == 0 })
+	return s
+}
+
+// start starts a process, and waits until it is ready.
+func (s *source) start(name string) {
+	call := testkit.Call{Args: []string{"run"}, Config: s.config}
+	if name == "monitor" {
+		port, err := pgcluster.FreePort()
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		call.Args = []string{"monitor", fmt.Sprintf("--monitor-listen=127.0.0.1:%d", port)}
+		call.Env = map[string]string{"TIDEGATE_HTTP_LISTEN": strings.TrimPrefix(s.processes[bridges[0]].URL(""), "http://")}
+	}
+	s.processes[name] = testkit.Binary(s.t).Start(s.t, call)
+	s.processes[name].WaitReady(s.t, patience)
+}
+
+func (s *source) exec(sql string, args ...any) { testkit.Exec(s.t, s.admin, sql, args...) }
+
+func (s *source) insert(aggregate string, bytes int) {
+	s.exec(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, 'Placed', to_jsonb(repeat('x', $2)))`, aggregate, bytes)
+}
+
+func (s *source) until(what string, condition func() bool) {
+	testkit.Eventually(s.t, patience, condition, "%s", what)
+}
+
+// sum adds the positive values that the running processes have for a metric.
+func (s *source) sum(metric string, labels ...string) (sum float64) {
+	for _, process := range s.processes {
+		if !process.Running() {
+			continue
+		}
+		if value := process.Metric(s.t, metric, labels...); value > 0 {
+			sum += value
+		}
+	}
+	return sum
+}
+
+// untilFault waits until so many processes export a fault.
+func (s *source) untilFault(processes int, side, reason string) {
+	labels := []string{`side="` + side + `"`, `reason="` + reason + `"`}
+	s.until("the fault is exported", func() bool { return s.sum("tidegate_connection_fault", labels...) == float64(processes) })
+}
+
+func (s *source) killBridges() {
+	for _, name := range bridges {
+		s.processes[name].Kill(s.t)
+	}
+	s.insert("waits", 1)
+	if s.processes["monitor"] != nil {
+		s.until("the monitor sees the row", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > 0 })
+	}
+	s.record()
+}
+
+func (s *source) killNATS() {
+	s.nats.Kill9(s.t)
+	s.insert("waits", 1)
+	s.untilFault(len(bridges), "nats", "unavailable")
+	s.until("the row is counted", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > 0 })
+	s.until("a bridge has a problem", func() bool { return s.sum("tidegate_problem") > 0 })
+	s.record()
+
+	address := strings.TrimPrefix(s.processes[bridges[0]].URL(""), "http://")
+	_, out := testkit.Binary(s.t).Run(s.t, patience, testkit.Call{Args: []string{"status", "--bridge", address}, Config: s.config})
+	if !strings.Contains(out, "check that NATS is running") || strings.Contains(out, "disk is full") {
+		s.t.Errorf("status does not name NATS:\n%s", out)
+	}
+}
+
+func (s *source) stopPostgres() {
+	s.pg.Stop(s.t, pgcluster.Immediate)
+	s.untilFault(len(s.processes), "postgres", "unavailable")
+	s.until("no bridge is active, and no slot is shown", func() bool { return s.sum("tidegate_active")+s.sum("tidegate_slot_own") == 0 })
+	s.record()
+}
+
+func (s *source) changePassword() {
+	s.exec("ALTER ROLE bridge PASSWORD 'second'")
+	s.exec("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'bridge'")
+	s.untilFault(len(s.processes), "postgres", "login")
+	s.recordMoment()
+	for _, process := range s.processes {
+		process.Wait(s.t, patience)
+	}
+	s.recordMoment()
+}
+
+func (s *source) writeSegment() {
+	s.exec("SELECT pg_logical_emit_message(false, 'other', 'x'), pg_switch_wal()")
+}
+
+// holdWAL leaves a transaction open, which keeps the slot from releasing WAL.
+func (s *source) holdWAL() {
+	if _, err := testkit.Connect(s.t, s.admin).Exec(s.t.Context(), "BEGIN; CREATE TABLE unfinished ()"); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *source) loseSlot() {
+	s.holdWAL()
+	s.limitWAL("16MB")
+	for range 4 {
+		s.writeSegment()
+	}
+	s.until("the slot is lost", func() bool {
+		s.exec("CHECKPOINT")
+		return s.processes["monitor"].Metric(s.t, "tidegate_slot_wal_status", `status="lost"`) == 1
+	})
+	s.insert("waits", 1)
+	for _, name := range bridges {
+		s.processes[name].Wait(s.t, patience)
+	}
+	s.record()
+}
+
+func (s *source) fillWAL() {
+	s.holdWAL()
+	s.limitWAL("128MB")
+	for range 6 {
+		s.writeSegment()
+	}
+	const missing = `(110 << 20) - pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn)::int`
+	s.exec(`SELECT pg_logical_emit_message(true, 'other', repeat('x', ` + missing + `)) FROM pg_replication_slots`)
+	s.until("all processes see the WAL", func() bool { return s.sum("tidegate_slot_used_ratio") > 0.8*float64(len(s.processes)) })
+	s.record()
+}
+
+func (s *source) parkRow() {
+	const aboveMaxPayload = 2 << 20
+	s.insert("large", aboveMaxPayload)
+	s.insert("large", 1)
+	s.insert("other", 1)
+	s.until("the row is parked, and the other is stored", func() bool { return s.sum("tidegate_parked_rows") > 0 && s.sum("outbox_rows_relayed_total") == 2 })
+	s.record()
+}
+
+func (s *source) killMonitor() {
+	s.processes["monitor"].Kill(s.t)
+	s.record()
+}
+
+func (s *source) killSecondBridge() {
+	s.processes[bridges[1]].Kill(s.t)
+	s.record()
+}
+
+func (s *source) restartInTurn() {
+	for _, name := range []string{bridges[1], bridges[0], "monitor"} {
+		process := s.processes[name]
+		if process == nil {
+			continue
+		}
+		process.Signal(s.t, syscall.SIGTERM)
+		process.Wait(s.t, patience)
+		s.recordMoment()
+		s.start(name)
+		s.recordMoment()
+	}
+	s.until("a bridge is active", func() bool { return s.sum("tidegate_active") > 0 })
+	s.record()
+}
+
+func (s *source) limitWAL(size string) {
+	s.exec("ALTER SYSTEM SET max_slot_wal_keep_size = '" + size + "'")
+	s.exec("SELECT pg_reload_conf()")
+}
