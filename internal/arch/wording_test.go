@@ -38,7 +38,7 @@ var readsText = map[string][]string{
 	"a command, a key or another name that is public or stored": {
 		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/status_text.go declarations", "internal/bridge/instance/follow.go IsFull",
 		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/operate/status/finding.go Next",
-		"internal/operate/status/steps.go ownStep", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
+		"internal/operate/status/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go words",
 	},
 	"the advice of a gap, which is pinned with its record": {"internal/operate/status/problems.go restriction"},

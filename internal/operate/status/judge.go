@@ -185,7 +185,7 @@ func (f *Facts) bridge() (all []Finding) {
 	}
 	for _, p := range b.Problems {
 		found := problem(p)
-		if b.NATSDown != "" && found.Hint == checkNATSDisk { // a server with a full disk stays connected
+		if b.NATSDown != "" && isFailedWrite(p) { // a server with a full disk stays connected
 			found.Kind, found.Hint = NotStored, restartNATS
 		}
 		all = append(all, found)

@@ -88,6 +88,14 @@ func backlogStep(all []Finding) string {
 	return step
 }
 
+// isFailedWrite reports whether a problem is a record that could not be written to NATS.
+func isFailedWrite(p health.Problem) bool {
+	if p.What == health.ProblemSession {
+		return strings.Contains(p.Why, publish.ParkedBucket) // A poller writes there before it publishes.
+	}
+	return p.What == health.ProblemCheckpoint
+}
+
 // ownStep returns the step for a problem that only the running bridge sees, or "" if tidegate doctor checks for it.
 func ownStep(p health.Problem) string {
 	name, concerns, _ := strings.Cut(p.What, " ")
@@ -104,10 +112,8 @@ func ownStep(p health.Problem) string {
 	case health.ProblemPublish:
 		return "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages, " +
 			"and that the disk is not full"
-	case health.ProblemCheckpoint:
-		return checkNATSDisk
-	case health.ProblemSession:
-		if strings.Contains(p.Why, publish.ParkedBucket) { // A poller writes there before it publishes.
+	case health.ProblemCheckpoint, health.ProblemSession:
+		if isFailedWrite(p) {
 			return checkNATSDisk
 		}
 	case health.ProblemConsumers:
