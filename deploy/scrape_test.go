@@ -21,6 +21,9 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	in := startCompose(t)
 	in.insertEvents(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "outbox_rows_relayed_total") == 2 }, "two rows are stored")
+	testkit.Eventually(t, 2*time.Minute, func() bool {
+		return in.removeExported(t, map[string]bool{"tidegate_verified_timestamp_seconds": true})
+	}, "they are verified, which needs NATS")
 
 	in.limitStream(t, 2)
 	in.insertEvents(t)
