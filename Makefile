@@ -10,7 +10,7 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
 .PHONY: mutants long releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -336,6 +336,10 @@ bench-stages: setup build bin/released/70b98081/tidegate bin/released/70b98081/b
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
 	bench/stages bin/released/70b98081 $(ONLY)
+
+bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the CPU time of nats-server for an inbox with two subjects, in turn with the last release
+	go build -o bin/bench-consumer ./bench/consumer
+	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/bin/released/$(LAST_RELEASE)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
 
 bench-recover: setup bin/released/70b98081/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.3.0
 	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench Recover -benchtime 1x ./test/repair

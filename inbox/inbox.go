@@ -95,6 +95,8 @@ type Consumer struct {
 	charset  charset
 	// subjects is Config.Subjects as the table reader has it.
 	subjects string
+	// sweepPause belongs to the goroutine that reads the stream.
+	sweepPause sweepPause
 }
 
 // tuning holds the intervals of background work, and the limits of memory. Tests make them smaller.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsreply"
 )
 
 // The most that one pull asks for. NATS closes a connection for which too many bytes wait, and this one is the application's.
@@ -24,12 +26,14 @@ type replies struct {
 	js       jetstream.JetStream
 	sub      *nats.Subscription
 	messages chan *nats.Msg
+	// maxBytes is the most that one pull asks for.
+	maxBytes int
 }
 
 func subscribe(js jetstream.JetStream) (*replies, error) {
 	messages := make(chan *nats.Msg, 2*pullMessages) // one pull, with its heartbeats
 	sub, err := js.Conn().ChanSubscribe(js.Conn().NewInbox(), messages)
-	return &replies{js, sub, messages}, err
+	return &replies{js, sub, messages, pullBytes}, err
 }
 
 func (r *replies) close() { _ = r.sub.Unsubscribe() } // fails only if it has ended already
@@ -62,7 +66,7 @@ func refusal(m *nats.Msg) error {
 // pull requests messages of a consumer once, and calls each for them. With single it asks for one message of any size.
 // It reports whether the next message is so large that it needs this.
 func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single bool, silence time.Duration, each func(*nats.Msg) error) (large bool, err error) {
-	batch, bytes := min(pullMessages, cmp.Or(of.Config.MaxRequestBatch, pullMessages)), pullBytes
+	batch, bytes := min(pullMessages, cmp.Or(of.Config.MaxRequestBatch, pullMessages)), r.maxBytes
 	if single {
 		batch, bytes = 1, 0
 	}
@@ -70,7 +74,7 @@ func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single b
 	if err := r.request("CONSUMER.MSG.NEXT."+of.Stream+"."+of.Name, request); err != nil {
 		return false, err
 	}
-	for count, size := 0, 0; count < batch && size != pullBytes; { // at exactly its limit, a pull ends without an answer
+	for count, size := 0, 0; count < batch && size != r.maxBytes; { // at exactly its limit, a pull ends without an answer
 		m, err := r.next(ctx, silence)
 		if err != nil {
 			return false, err
@@ -79,6 +83,7 @@ func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single b
 		case m.Reply != "": // an answer of the server has none
 			count++
 			size += m.Size()
+			natsreply.Restore(m, r.sub.Subject)
 			if err := each(m); err != nil {
 				return false, err
 			}

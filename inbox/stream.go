@@ -232,11 +232,14 @@ func (s *session) read(ctx context.Context) error {
 		if ended(ctx) {
 			return nil
 		}
-		if errors.Is(err, errDense) || errors.Is(err, errSparse) || errors.Is(err, errSwept) {
+		switch {
+		case errors.Is(err, errDense), errors.Is(err, errSparse), errors.Is(err, errSwept):
 			continue
-		}
-		if r.sweep != nil && r.received.Load() == 0 { // a message of another subject may be unable to get here
-			outcome = errSparse
+		case errors.Is(err, errBulky):
+			s.sweepPause.afterBulky(r.sweep.selected)
+			continue
+		case r.sweep != nil:
+			s.sweepPause.afterFailure(r.sweep.lag(r.pending))
 		}
 		s.log.Warn("reading the stream was interrupted; continuing", "error", err, "sequence", last.seq)
 		if !wait(ctx, minPause) {
@@ -252,6 +255,7 @@ func (s *session) nextReader(ctx context.Context, last streamPlace, outcome erro
 	}
 	r, err := s.resume(ctx, last, nil)
 	if err != nil {
+		s.sweepPause.afterFailure(backlog)
 		return nil, err
 	}
 	r.sweep = newSweep(backlog, r.pending)
@@ -309,7 +313,13 @@ func (s *session) receive(ctx context.Context, r *reader, silence time.Duration)
 		return err
 	}
 	defer from.close()
+	if r.sweep != nil {
+		from.maxBytes = sweepPull(s.js)
+	}
 	for large := false; err == nil; {
+		if large && r.sweep != nil { // it may have another subject
+			return errBulky
+		}
 		before := r.last
 		received := r.received.Load()
 		large, err = from.pull(ctx, r.CachedInfo(), large, silence, func(m *nats.Msg) error { return s.enqueue(ctx, r, m, r.last == before) })
@@ -351,8 +361,9 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 	r.reached.Store(seq)
 	r.received.Add(1)
 	if r.sweep != nil {
-		return r.sweep.count(selected, r.pending)
+		return r.sweep.count(selected, m.Size(), r.pending)
 	}
+	s.sweepPause.count()
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -19,12 +20,19 @@ const (
 	sweepRatio = 10
 	// sweepSlack is how many messages it may read beyond that.
 	sweepSlack = sweepRatio * pullMessages
+	// sweepSmall is the size in bytes up to which a message of another subject is only counted.
+	sweepSmall = 1 << 10
+	// sweepAllowance is how many bytes beyond sweepSmall a sweep may read for each message that it selects.
+	sweepAllowance = 2 << 10
+	// sweepBytes is how many bytes it may read beyond that, and the most that it asks for at once.
+	sweepBytes = 256 << 10
 )
 
 // These end a reader so that one of the other kind follows. They are no failures.
 var (
 	errDense  = errors.New("the backlog is cheaper to read without filters")
 	errSparse = errors.New("too few messages have the consumer's subjects")
+	errBulky  = errors.New("the messages are too large to read without filters")
 	errSwept  = errors.New("the backlog is read")
 )
 
@@ -40,6 +48,40 @@ type sweep struct {
 	others atomic.Int64
 	// excess counts the messages that were read beyond sweepRatio.
 	excess int
+	// excessBytes counts the bytes that were read beyond sweepAllowance.
+	excessBytes int
+	// selected counts the messages that had the consumer's subjects.
+	selected uint64
+}
+
+// sweepPause keeps a sweep from following one that has gone badly. It counts messages that are read with filters, and outlives a session.
+type sweepPause struct {
+	// left is how many are to be read before the next sweep.
+	left uint64
+	// length is that of the last pause for large messages.
+	length uint64
+}
+
+// afterBulky begins a pause that is twice as long as the last, unless the sweep has selected enough messages to be worth its cost.
+func (p *sweepPause) afterBulky(selected uint64) {
+	if selected >= sweepBacklog {
+		*p = sweepPause{}
+		return
+	}
+	p.length = max(2*p.length, sweepBacklog)
+	p.left = p.length
+}
+
+// afterFailure begins a pause for the rest of a backlog: a message of another subject may be unable to get here.
+func (p *sweepPause) afterFailure(backlog uint64) { p.left = backlog }
+
+// count records a message that was read with filters.
+func (p *sweepPause) count() { p.left -= min(p.left, 1) }
+
+// sweepPull returns how many bytes a sweep asks for at once. A leaf node closes its link for a message above its max_payload,
+// and the last message may be read again with further headers.
+func sweepPull(js jetstream.JetStream) int {
+	return min(sweepBytes, cmp.Or(int(js.Conn().MaxPayload())/2, sweepBytes))
 }
 
 func newSweep(wanted, all uint64) *sweep {
@@ -49,18 +91,23 @@ func newSweep(wanted, all uint64) *sweep {
 	return w
 }
 
-// count records a message, behind which the stream has pending more. It returns an error if the sweep is to end.
-func (w *sweep) count(selected bool, pending uint64) error {
+// count records a message of size bytes, behind which the stream has pending more. It returns an error if the sweep is to end.
+func (w *sweep) count(selected bool, size int, pending uint64) error {
 	if selected {
 		w.wanted.Add(-1)
 		w.excess = max(0, w.excess-(sweepRatio-1))
+		w.excessBytes = max(0, w.excessBytes-sweepAllowance)
+		w.selected++
 	} else {
 		w.others.Add(-1)
 		w.excess++
+		w.excessBytes += max(0, size-sweepSmall)
 	}
 	switch {
 	case w.wanted.Load() <= 0 || pending == 0:
 		return errSwept
+	case w.excessBytes >= sweepBytes:
+		return errBulky
 	case w.excess >= sweepSlack:
 		return errSparse
 	}
@@ -94,9 +141,12 @@ func (s *session) turnedDense(ctx context.Context, r *reader, selected, span uin
 
 func isDense(selected, span uint64) bool { return selected > 0 && selected*sweepRatio >= span }
 
-// slowBacklog reports whether a reader is known to have a backlog and slow filters. If so, it returns the stream's state.
+// slowBacklog reports whether a reader is known to have a backlog and slow filters, and a sweep may begin. If so, it returns the stream's state.
 func (s *session) slowBacklog(ctx context.Context, r *reader) (jetstream.StreamState, bool) {
 	if r.sweep != nil || len(s.cfg.Subjects) < 2 || r.pending < sweepBacklog {
+		return jetstream.StreamState{}, false
+	}
+	if s.sweepPause.left > 0 {
 		return jetstream.StreamState{}, false
 	}
 	_, info, err := s.lookUp(ctx)

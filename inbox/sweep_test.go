@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
@@ -77,6 +79,54 @@ func TestBacklogOfSeveralSubjects(t *testing.T) {
 			awaitFilters(2)
 			if stats := c.Stats(); stats.Missed != 0 || stats.Duplicates != 0 {
 				t.Errorf("got %+v, want nothing missed or read twice", stats)
+			}
+		})
+	}
+}
+
+func TestLargeMessagesOfOtherSubjectsAreNotDownloaded(t *testing.T) {
+	t.Parallel()
+	const own = 2500
+	for name, test := range map[string]struct{ size, every, maxPayload int }{
+		"many of 10 kB":           {10_000, 1, 1 << 20},
+		"some of 100 kB":          {100_000, 10, 1 << 20},
+		"few of 900 kB":           {900_000, 100, 1 << 20},
+		"too large for leaf node": {40_000, 100, 32 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			hosted := testkit.StartHostedNATS(t, testkit.NATSMaxPayload(test.maxPayload))
+			e := &env{url: testkit.SharedPostgres(t).PlainDatabase(t), js: hosted.Hub.JetStream(t)}
+			testkit.Exec(t, e.url, inbox.Schema)
+			e.createStream(t, jetstream.StreamConfig{MaxBytes: 50 << 20})
+			var want []int64
+			for n := 1; n <= own; n++ {
+				m := message("a", n)
+				m.Subject = fmt.Sprint("outbox.order.", n)
+				e.publish(t, m)
+				want = append(want, int64(n))
+				if n%test.every == 0 {
+					e.publish(t, &nats.Msg{Subject: "outbox.scan.1", Data: make([]byte, test.size)})
+				}
+			}
+
+			e.js = hosted.JetStream(t)
+			var got collector
+			store := inbox.PgxBatch(e.pool(t, e.url), func(ctx context.Context, tx pgx.Tx, events []*inbox.Event) error {
+				for _, event := range events {
+					_ = got.handle(ctx, tx, event) // never fails
+				}
+				return nil
+			})
+			c := e.consumerOn(t, store, inbox.Config{Subjects: []string{"outbox.order.*", "outbox.invoice.*"}})
+			c.SetExpiry(time.Hour)
+			start(t, c)
+			got.wait(t, want...)
+			if received := e.js.Conn().Stats().InBytes; received > 4<<20 {
+				t.Errorf("the inbox has received %d bytes, of which its own messages have less than 1 MB", received)
+			}
+			if strings.Contains(hosted.Leaf.Log(), "Leafnode connection closed") {
+				t.Error("the leaf node has closed its link")
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -28,7 +29,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	postgresURL, natsURL := flag.String("postgres", "", "URL of PostgreSQL"), flag.String("nats", "", "URL of NATS")
-	batches, subject := flag.Bool("batches", false, "use a batch handler"), flag.String("subject", "outbox.>", "the subject to read")
+	batches, subject := flag.Bool("batches", false, "use a batch handler"), flag.String("subject", "outbox.>", "the subjects to read, separated by spaces")
 	workers := flag.Int("workers", 8, "events that are handled at once")
 	if flag.Parse(); *postgresURL == "" || *natsURL == "" {
 		return errors.New("-postgres and -nats are required")
@@ -59,7 +60,7 @@ func run(ctx context.Context) error {
 	if *batches {
 		store = batchStore(pool)
 	}
-	consumer, err := inbox.New(js, store, inbox.Config{Name: "bench", Stream: "OUTBOX", Subjects: []string{*subject}, Workers: *workers})
+	consumer, err := inbox.New(js, store, inbox.Config{Name: "bench", Stream: "OUTBOX", Subjects: strings.Fields(*subject), Workers: *workers})
 	if err != nil {
 		return err
 	}
