@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsreply"
 )
 
 // consumerGrace is how long the server keeps the consumer of a killed process.
@@ -111,6 +113,7 @@ func (r *reader) pull(ctx context.Context, each func(*nats.Msg) bool) error {
 			silence.Reset(callTimeout)
 			switch status := m.Header.Get("Status"); {
 			case m.Reply != "":
+				natsreply.Restore(m, r.subscription.Subject)
 				if !each(m) {
 					return nil
 				}

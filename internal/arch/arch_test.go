@@ -150,7 +150,7 @@ var private = map[string][]string{
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
-		"internal/process/errkind", "internal/text/pinned",
+		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply",
 	},
 	"outbox": {"internal/pg/pgquote"},
 

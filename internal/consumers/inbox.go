@@ -132,7 +132,7 @@ func (s *survey) count(ctx context.Context, c *Consumer, stream *jetstream.Strea
 		return nil
 	}
 	found := backlog{sequences: map[uint64]bool{}}
-	if err := found.read(own); err != nil {
+	if err := s.readBacklog(ctx, own, &found); err != nil {
 		return err
 	}
 	return c.subtractFinished(ctx, found)
@@ -146,7 +146,7 @@ func (s *survey) countBySubject(ctx context.Context, c *Consumer, stream *jetstr
 		if err != nil {
 			return err
 		}
-		readErr := found.read(own)
+		readErr := s.readBacklog(ctx, own, &found)
 		if err := errors.Join(readErr, remove()); err != nil {
 			return err
 		}
@@ -191,18 +191,18 @@ type backlog struct {
 	sequences map[uint64]bool
 }
 
-// read adds the pending messages of a new consumer.
-func (b *backlog) read(own jetstream.Consumer) error {
+// readBacklog adds the pending messages of a new consumer to b.
+func (s *survey) readBacklog(ctx context.Context, own jetstream.Consumer, b *backlog) error {
 	pending := own.CachedInfo().NumPending
 	if pending == 0 {
 		return nil
 	}
 	b.messages += pending
-	batch, err := own.Fetch(int(min(pending, mostCompared)), jetstream.FetchMaxWait(2*time.Second))
+	batch, err := s.fetch(ctx, own.CachedInfo(), int(min(pending, mostCompared)))
 	if err != nil {
 		return err
 	}
-	for m := range batch.Messages() {
+	for _, m := range batch {
 		meta, err := m.Metadata()
 		if err != nil {
 			return err
@@ -212,7 +212,7 @@ func (b *backlog) read(own jetstream.Consumer) error {
 			continue
 		}
 		b.sequences[meta.Sequence.Stream] = true
-		if id := m.Headers().Get(nats.MsgIdHdr); id != "" {
+		if id := m.Header.Get(nats.MsgIdHdr); id != "" {
 			b.ids = append(b.ids, storedForms(id)...)
 			b.identified++
 		}

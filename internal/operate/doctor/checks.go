@@ -310,8 +310,8 @@ func natsChecks() []check {
 	nats, sql, server := natsConnected(), connected(), inspected()
 	return []check{
 		{
-			"nats-connection", "whether the bridge can connect: address, TLS, credentials", "nothing can be published without it",
-			"depends on the client's error", nil, checkNATS,
+			"nats-connection", "whether the bridge can connect: address, TLS, credentials; and whether the server [cuts subjects with `@`](messages.md#older-servers-and-the-at-sign)", "nothing can be published without it",
+			"depends on the client's error; a newer nats-server", nil, checkNATS,
 		},
 		{
 			"nats-login", "whether the server requires a login, and whether the bridge's password is sent encrypted",

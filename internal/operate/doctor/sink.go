@@ -34,7 +34,7 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 	if f.nats.NATS().TLSRequired() {
 		seen += ", TLS"
 	}
-	return one(ok("%s", seen))
+	return append(one(ok("%s", seen)), f.atSign()...)
 }
 
 func checkLogin(_ context.Context, f *Facts) []Finding {
