@@ -85,6 +85,7 @@ func TestBacklogOfSeveralSubjects(t *testing.T) {
 }
 
 func TestLargeMessagesOfOtherSubjectsAreNotDownloaded(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const own = 2500
 	for name, test := range map[string]struct{ size, every, maxPayload int }{

@@ -6,12 +6,14 @@ import (
 	"testing"
 )
 
-// TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API.
+// TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API. The one package of
+// this module that it imports is held to the same list.
 func TestInboxImportsFewModules(t *testing.T) {
-	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
+	const helper = "internal/process/natsreply"
+	allowed := []string{module + "/" + helper, "github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
 	files := 0
 	for _, f := range source(t) {
-		if f.pkg != "inbox" {
+		if f.pkg != "inbox" && f.pkg != helper {
 			continue
 		}
 		files++
