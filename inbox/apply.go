@@ -138,6 +138,9 @@ func worthRepeating(err error, ofHandler bool, attempt int) bool {
 	if err == nil || errors.Is(err, errTakenOver) || attempt == lastAttempt {
 		return false
 	}
+	if errors.Is(err, errReadOnly) { // the second attempt had a new connection
+		return attempt == 1
+	}
 	// Only the consumer's own errors can need an operator. The handler's end with a parked event.
 	return ofHandler || explain(err) == nil
 }

@@ -14,6 +14,13 @@ var (
 	errChanged   = errors.New("the stream was created again or restored")
 	errSilent    = errors.New("NATS sends neither messages nor heartbeats")
 	errGap       = errors.New("a message was lost between NATS and this consumer")
+	errReadOnly  = errors.New("PostgreSQL is a standby or read-only, as after a switchover or with a full disk")
+)
+
+// The SQLSTATEs with which PostgreSQL refuses to write.
+const (
+	readOnlyTransaction = "25006"
+	featureNotSupported = "0A000"
 )
 
 // configError is an error that only an operator can correct.
@@ -51,6 +58,10 @@ func sqlState(err error) string {
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) {
 		return state.SQLState()
+	}
+	var fields interface{ Field(code byte) string } // Bun's pgdriver
+	if errors.As(err, &fields) {
+		return fields.Field('C')
 	}
 	return ""
 }

@@ -192,7 +192,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 // Run applies events until ctx ends. It then completes the handlers that are running, saves the position, lets a standby take
 // over, and returns nil. Run returns an error only for what an operator has to change, such as missing tables,
 // overlapping subjects, or running instances of this Name that read another stream.
-// While PostgreSQL or NATS cannot be reached, or the stream does not exist, it tries again, and Stats.Problem says why.
+// While PostgreSQL or NATS cannot be reached, PostgreSQL is read-only, or the stream does not exist, it tries again, and Stats.Problem says why.
 //
 // If the NATS connection is closed for good, Run stops in the same way, and returns an error that wraps nats.ErrConnectionClosed.
 // By default nats.go closes it after about two minutes without a server: connect with nats.MaxReconnects(-1).

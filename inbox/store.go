@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"fmt"
 	"reflect"
 	"slices"
 	"time"
@@ -14,7 +15,8 @@ import (
 
 // A Store is the database that events are applied to, together with the handler that applies them. Pgx and SQL return one.
 type Store interface {
-	// begin starts a READ COMMITTED transaction with a statement that returns one row, and scans the row into dest.
+	// begin starts a READ COMMITTED transaction with a statement that returns one row, and scans the row into dest. If the connection is
+	// read-only, the error is errReadOnly. It is then closed with the idle ones of its pool, so that new ones can follow a switchover.
 	begin(ctx context.Context, dest []any, query string, args ...any) (transaction, error)
 	// reserve returns the same Store on one connection, which is free until release is called.
 	reserve(ctx context.Context) (s Store, release func(), err error)
@@ -104,6 +106,10 @@ func (s *pgxStore) begin(ctx context.Context, dest []any, query string, args ...
 	if err == nil {
 		err = closeErr
 	}
+	if sqlState(err) == readOnlyTransaction {
+		s.pool.Reset() // connections in use, like this one, are closed when they return
+		err = fmt.Errorf("%w: %w", errReadOnly, err)
+	}
 	if err != nil {
 		_ = tx.rollback(ctx) // err is the cause
 		return nil, err
@@ -180,14 +186,45 @@ type sqlStore struct {
 
 func (s *sqlStore) begin(ctx context.Context, dest []any, query string, args ...any) (transaction, error) {
 	tx, err := s.db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if sqlState(err) == featureNotSupported { // a driver has asked a standby for READ WRITE
+		return nil, s.leave(ctx, err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if err := tx.QueryRowContext(ctx, query, args...).Scan(dest...); err != nil {
 		_ = tx.Rollback() // err is the cause
+		if sqlState(err) == readOnlyTransaction {
+			err = s.leave(ctx, err)
+		}
 		return nil, err
 	}
 	return sqlTx{tx, s.pool.Driver(), s.handler}, nil
+}
+
+// leave closes the connection that has refused to write, and the idle ones of the pool. It returns the refusal as errReadOnly.
+func (s *sqlStore) leave(ctx context.Context, refusal error) error {
+	ctx, cancel := context.WithTimeout(ctx, rollbackTimeout)
+	defer cancel()
+	n := s.pool.Stats().Idle
+	if reserved, is := s.db.(*sql.Conn); is {
+		discard(reserved)
+	} else {
+		n = max(n, 1) // the pool has it back, and may have lent it out again
+	}
+	for range n {
+		conn, err := s.pool.Conn(ctx)
+		if err != nil {
+			break
+		}
+		discard(conn)
+	}
+	return fmt.Errorf("%w: %w", errReadOnly, refusal)
+}
+
+// discard closes a connection, where Close would return it to its pool.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 }
 
 func (s *sqlStore) connections() int { return s.pool.Stats().MaxOpenConnections }

@@ -138,7 +138,7 @@ func Transient(err error) bool {
 	switch {
 	case err == nil || errors.Is(err, context.Canceled):
 		return false
-	case errors.Is(err, ErrSilent) || errors.As(err, &active):
+	case errors.Is(err, ErrSilent), errors.Is(err, pgsession.ErrStandby), errors.As(err, &active):
 		return true
 	case errors.As(err, &typed):
 		return false

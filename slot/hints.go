@@ -29,6 +29,8 @@ func Explain(err error) string {
 		return typed.Hint()
 	case errors.As(err, &pe):
 		return hintServer(err, pe)
+	case pgsession.IsStandby(err):
+		return fixStandby
 	case tlsTrouble(err):
 		return hintTLS(err)
 	}
@@ -92,6 +94,7 @@ const (
 	fixReplication = "ALTER ROLE <role> REPLICATION; on RDS and Aurora: GRANT rds_replication TO <role>"
 	fixUseTLS      = "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"
 	fixBalancer    = "set app_name_redirect_preference_list = 'tidegate.*:primary' in pgpool.conf and restart Pgpool-II, or use the primary's own address in the URL"
+	fixStandby     = "after a switchover, wait until the address leads to the new primary; otherwise name the primary in postgres.url, or list all hosts there"
 	fixDirect      = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint"
 )
 

@@ -119,6 +119,14 @@ func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenReplication+"%w", classify(pgsession.Decisive(err), c))
 	}
+	// A former primary keeps its slots, and from PostgreSQL 16 on it would decode them. Inspect may have reached another server.
+	if pg.ParameterStatus("in_hot_standby") == "on" {
+		_ = pg.Close(ctx)
+		return nil, &RefusedError{
+			Check: CheckServer, Seen: "the replication connection has reached a standby",
+			Fix: fixStandby + "; the same holds for postgres.replication_url",
+		}
+	}
 	return pg, nil
 }
 

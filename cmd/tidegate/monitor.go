@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
@@ -17,8 +18,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func newMonitorCmd(s *settings) *cobra.Command {
@@ -53,6 +56,8 @@ func newMonitorCmd(s *settings) *cobra.Command {
 		}
 		o := relay.MonitorOptions(cfg, s.logger(cmd, cfg.Log))
 		o.All, o.Bridge = true, asker(cfg.HTTP.Listen, cfg)
+		at := source.SlotConfig(cfg, o.Log)
+		o.Connect = func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") } // a standby's slots retain WAL too
 		if *once {
 			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, s.out, o, *asJSON)

@@ -84,7 +84,7 @@ func connect(ctx context.Context, c slot.Config, lender *source.Source) (db *Dat
 	if lender != nil {
 		db.Conn, err = lender.BorrowSQL(ctx, "consumers")
 	} else {
-		db.Conn, err = slot.ConnectSQL(ctx, c, "consumers")
+		db.Conn, err = slot.ConnectSQL(ctx, c, "consumers") // an inbox can be watched on a standby
 	}
 	if err != nil {
 		return db, err

@@ -27,6 +27,8 @@ var (
 	// ErrStalled means that this process did not run for a while: a signal stopped it, or its machine was suspended. PostgreSQL
 	// may have given the slot to another instance, which may have published what is still in this process's buffers.
 	ErrStalled = errors.New("this process did not run for a while; another instance may have taken over")
+	// ErrMoved means that the session is connected to a server that its address has left.
+	ErrMoved = errors.New("the server is read-only by default, and postgres.url now leads to another one")
 	// ErrPublicationGrew means that rows have arrived from a table that was added to a publication after the session began.
 	ErrPublicationGrew = errors.New("a table was added to a publication since the session began")
 	// ErrNoPublication means that a source without outboxes lacks their empty publication, as during pg_restore --clean. No row depends on
@@ -44,7 +46,7 @@ const wipedHint = "leave this bridge running, because a new one would create the
 	"Check the storage and the encryption key of NATS. If the data is gone for good, run tidegate recover"
 
 // restarts lists the errors that the next session resolves.
-var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
+var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrMoved, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
 func Fatal(err error) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -174,7 +175,7 @@ func WaitingHint(err error) string {
 		return MakeRoom
 	case side == SideNATS:
 		return publish.Explain(err)
-	case slot.Transient(err):
+	case slot.Transient(err) && !pgsession.IsStandby(err):
 		return ""
 	}
 	return slot.Explain(err)

@@ -226,9 +226,21 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 			}
 		}
 		w.judge(&r, v, s, bridge, drift)
+		if r.Own && pgsession.Standby(conn.PgConn()) {
+			r.noteStandby()
+		}
 		reports = append(reports, r)
 	}
 	return reports, nil
+}
+
+// noteStandby says that the report is not about the slot that the bridge reads, so no cause applies.
+func (r *Report) noteStandby() {
+	if r.Level == OK {
+		r.Level = Warn
+	}
+	r.Reasons = slices.Insert(r.Reasons, 0, pgsession.ErrStandby.Error()+", so this is not the slot that the bridge reads")
+	r.Causes = []Cause{}
 }
 
 // drift returns why the publication leaves outbox rows out; "" if it does not.

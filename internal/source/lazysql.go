@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // LazySQL is a connection to PostgreSQL that is opened at its first use, and again after it was closed. One goroutine may use it at a time.
@@ -30,7 +28,7 @@ func (l *LazySQL) Conn(ctx context.Context) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	var err error
-	l.conn, err = slot.ConnectSQL(ctx, l.source.Slot, l.purpose)
+	l.conn, err = l.source.ConnectSQL(ctx, l.purpose)
 	return l.conn, err
 }
 

@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // BorrowSQL returns a connection that has just answered: the shared one if there is one, and otherwise a new one that is named after purpose.
@@ -14,7 +12,7 @@ func (s *Source) BorrowSQL(ctx context.Context, purpose string) (*pgx.Conn, erro
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	if s.Shared == nil {
-		return slot.ConnectSQL(ctx, s.Slot, purpose)
+		return s.ConnectSQL(ctx, purpose)
 	}
 	sql, err := s.Shared.Borrow(ctx)
 	if err != nil || sql.Ping(ctx) == nil {

@@ -70,7 +70,7 @@ type fault struct {
 // all returns every fault, in the order of the report. Faults have state, so each can run once.
 func all() []fault {
 	var list []fault
-	for _, group := range [][]fault{bridgeFaults(), postgresFaults(), natsdFaults(), streamFaults(), identityFaults(), poisonFaults(), natsFaults(), pollFaults(), deniedFaults()} {
+	for _, group := range [][]fault{bridgeFaults(), postgresFaults(), switchoverFaults(), natsdFaults(), streamFaults(), identityFaults(), poisonFaults(), natsFaults(), pollFaults(), deniedFaults()} {
 		list = append(list, group...)
 	}
 	return list

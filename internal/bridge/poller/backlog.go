@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // countTo is the number of unpublished rows at which counting stops.
@@ -54,7 +53,7 @@ func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backl
 	p := &Poller{res: instance.NewResources(src)}
 	defer func() { err = errorpolicy.ToExit(err) }()
 	defer p.close()
-	if p.sql, err = slot.ConnectSQL(ctx, src.Slot, "status"); err != nil {
+	if p.sql, err = src.ConnectSQL(ctx, "status"); err != nil {
 		return all, err
 	}
 	if err := p.openTables(ctx); err != nil {

@@ -30,7 +30,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Poller publishes the outboxes of a source, one batch after the other. Only one goroutine may call its methods.
@@ -82,7 +81,9 @@ type Poller struct {
 	drops uint64
 	// countedAt is when the backlog was last counted.
 	countedAt time.Time
-	oldest    oldTransaction
+	// followedAt is when followAddress last looked, or when the poller was opened.
+	followedAt time.Time
+	oldest     oldTransaction
 }
 
 // pollers is the number of pollers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On
@@ -214,6 +215,9 @@ func (p *Poller) loop(ctx context.Context) error {
 		if p.first {
 			p.res.Health.Beat()
 			p.showParked()
+			if err := p.followAddress(ctx); err != nil {
+				return err
+			}
 			if err := p.showBacklog(ctx); err != nil {
 				return fmt.Errorf("count unpublished rows: %w", err)
 			}
@@ -309,7 +313,7 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		}
 	}
 	p.budget = inflight.NewBudget(p.res.Config.Publish.MaxInFlightBytes / pollers)
-	if p.sql, err = slot.ConnectSQL(ctx, p.res.Source.Slot, "poll"); err != nil {
+	if p.sql, err = p.res.Source.ConnectSQL(ctx, "poll"); err != nil {
 		return err
 	}
 	if err := p.res.Source.ReadTimeZone(ctx, p.sql); err != nil {
@@ -327,6 +331,7 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		return err
 	}
 	p.preparer = p.res.NewPreparer(p.budget, p.lookup, p.res.Conn.MaxPayload())
+	p.followedAt = time.Now()
 	p.drops = p.res.Link.State().Drops
 	if p.acks, err = p.res.Conn.Acks(2 * p.maxInFlight()); err != nil {
 		return errorpolicy.FromNATS(err)

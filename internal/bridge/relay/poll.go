@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // poll publishes without a slot until something fails. Other instances may do the same at the same time.
@@ -83,7 +82,7 @@ func (b *Relay) checkWipedAfter(ctx context.Context, cause error) error {
 
 // checkPolling finds, before anything is written, whether the source or its rows have another owner.
 func (b *Relay) checkPolling(ctx context.Context) error {
-	sql, err := slot.ConnectSQL(ctx, b.source.Slot, "poll")
+	sql, err := b.source.ConnectSQL(ctx, "poll")
 	if err != nil {
 		return err
 	}

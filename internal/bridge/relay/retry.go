@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -96,7 +97,7 @@ func (b *Relay) reportRetry(err error, delay time.Duration) {
 		why = kvrecord.Damage(err).Holds + " is damaged"
 	}
 	b.health.Report(health.ProblemSession, why)
-	if errors.Is(err, errorpolicy.ErrWiped) {
+	if errors.Is(err, errorpolicy.ErrWiped) || pgsession.IsStandby(err) {
 		b.health.Disprove()
 	}
 	log := b.log

@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // selfCheck is the state of continuous verification that no record holds.
@@ -47,7 +46,7 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, beginFor)
 	defer cancel()
-	sql, err := slot.ConnectSQL(ctx, b.source.Slot, "selfcheck")
+	sql, err := b.source.ConnectSQL(ctx, "selfcheck")
 	if err != nil {
 		return // the first round takes them
 	}

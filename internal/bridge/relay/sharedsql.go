@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // sqlTurn is how long one check may keep another from the shared connection. It leaves a request for /status time for its rounds.
@@ -16,7 +15,7 @@ const sqlTurn = refreshAfter / 2
 // shareSQL makes the recurring checks use one connection.
 func (b *Relay) shareSQL() {
 	b.source.Shared = pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) {
-		return slot.ConnectSQL(ctx, source.SlotConfig(b.config, b.log), b.source.GuardPurpose())
+		return source.ConnectPrimary(ctx, source.SlotConfig(b.config, b.log), b.source.GuardPurpose())
 	}, sqlTurn)
 }
 

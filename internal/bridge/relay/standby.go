@@ -34,7 +34,7 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 		b.health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
 		startChecks()
 		if last != 0 { // the server may have been restarted
-			if sql, err := slot.ConnectSQL(ctx, b.source.Slot, "setup"); err == nil {
+			if sql, err := b.source.ConnectSQL(ctx, "setup"); err == nil {
 				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
 				source.CloseSQL(ctx, sql)
 			}

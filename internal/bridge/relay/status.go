@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
@@ -155,7 +154,7 @@ func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
 	at := source.SlotConfig(cfg, log)
 	o := slotmonitor.Options{
 		Log:     log,
-		Connect: func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") },
+		Connect: func(ctx context.Context) (*pgx.Conn, error) { return source.ConnectPrimary(ctx, at, "guard") },
 		Slot:    cfg.Slot.Name, Publication: cfg.Slot.Publication, Interval: m.Interval,
 		Limits: slotmonitor.Limits{
 			Warn:     slotmonitor.Bound{Used: m.Warn.Used, ETA: m.Warn.ETA, Age: m.Warn.Age},

@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // KeepSelections restores the selections that RecordBoundaries has stored, until ctx ends. The caller must hold the slot.
@@ -36,7 +35,7 @@ func (s *Recorder) KeepSelections(ctx context.Context) {
 
 // restoreSelection updates a boundary as a start would. The connection and the snapshot of the start no longer exist.
 func (s *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, stored outboxsql.Boundary) error {
-	sql, err := slot.ConnectSQL(ctx, s.Source.Slot, "unsent")
+	sql, err := s.Source.ConnectSQL(ctx, "unsent")
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // GapOfEarlierSlot is for a source that has neither a slot nor a checkpoint. It returns the rows that an earlier slot may have left
@@ -77,7 +76,7 @@ type PolledLife struct {
 // PolledLives is for a polling source that NATS has no record of. It returns the past of each outbox that has a mark, and the gap
 // that follows from them, or nil.
 func (s Search) PolledLives(ctx context.Context) (lives map[*source.Outbox]PolledLife, gap *missing.Gap, err error) {
-	sql, err := slot.ConnectSQL(ctx, s.source.Slot, "takeover")
+	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return nil, nil, err
 	}

@@ -200,7 +200,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 
 // findOwner returns an error if the source is being published from another server or had other message ids, and otherwise the last contest.
 func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return owner.Contest{}, err
 	}
@@ -227,7 +227,7 @@ func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *
 	if a.NoSlot != nil || !history.Relate(cp, srv).OfSlot() {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}

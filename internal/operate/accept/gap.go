@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none.
@@ -56,7 +55,7 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 	if gap == nil {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}
@@ -139,7 +138,7 @@ func (a *Acceptance) recordDoubts(ctx context.Context) error {
 	if len(a.doubted) == 0 {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}

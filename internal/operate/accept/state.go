@@ -117,7 +117,7 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 		return nil, nil, err
 	}
 	a.refuse(err)
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return nil, nil, err
 	}

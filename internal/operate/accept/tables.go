@@ -63,7 +63,7 @@ func (a *Acceptance) readTables(ctx context.Context) error {
 	if len(a.source.Tables) == 0 {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (a *Acceptance) describeTables(ctx context.Context, cp *publish.Checkpoint)
 	if len(a.source.Tables) == 0 {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}

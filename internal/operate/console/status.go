@@ -18,7 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // statusJSON is the state of all parts. Unknown values are null.
@@ -184,7 +183,7 @@ func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) par
 		return partJSON{Text: screen.Cause(f.PostgresErr.Error())}
 	}
 	if t.postgres == "" {
-		if sql, err := slot.ConnectSQL(ctx, s.src.Slot, "console"); err == nil {
+		if sql, err := s.src.ConnectSQL(ctx, "console"); err == nil {
 			t.postgres, _, _ = strings.Cut(sql.PgConn().ParameterStatus("server_version"), " ") // the name of a distribution may follow
 			source.CloseSQL(ctx, sql)
 		}

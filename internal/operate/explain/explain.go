@@ -21,7 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Explanation is where an outbox row is, and why.
@@ -134,7 +133,7 @@ func Newest(ctx context.Context, src *source.Source, name string) (*Explanation,
 }
 
 func connect(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
-	sql, err := slot.ConnectSQL(ctx, src.Slot, "explain")
+	sql, err := src.ConnectSQL(ctx, "explain")
 	if err != nil {
 		return nil, errorpolicy.ToExit(err)
 	}

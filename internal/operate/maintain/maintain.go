@@ -18,7 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Maintainer maintains the outboxes of a source. Only one goroutine may use it.
@@ -56,11 +55,11 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	if len(m.Source.Outboxes) == 0 {
 		return []*Result{}, nil
 	}
-	if m.change, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain"); err != nil {
+	if m.change, err = m.Source.ConnectSQL(ctx, "maintain"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.change)
-	if m.read, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain_look"); err != nil {
+	if m.read, err = m.Source.ConnectSQL(ctx, "maintain_look"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.read)

@@ -116,7 +116,7 @@ func (r *Recovery) requestCopies(ctx context.Context) error {
 }
 
 func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error {
-	sql, err := slot.ConnectSQL(ctx, r.verifier.Source.Slot, "recover")
+	sql, err := r.verifier.Source.ConnectSQL(ctx, "recover")
 	if err != nil {
 		return err
 	}

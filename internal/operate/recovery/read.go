@@ -20,7 +20,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Options are the operator's choices.
@@ -171,7 +170,7 @@ func (r *Recovery) comparison(doubtful bool) verify.Options {
 
 // readOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
 func (r *Recovery) readOutboxes(ctx context.Context) error {
-	sql, err := slot.ConnectSQL(ctx, r.verifier.Source.Slot, "recover")
+	sql, err := r.verifier.Source.ConnectSQL(ctx, "recover")
 	if err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func (r *Removal) needsProof() bool {
 }
 
 func (r *Removal) connect(ctx context.Context) (err error) {
-	if r.sql, err = slot.ConnectSQL(ctx, r.source.Slot, "remove"); err != nil {
+	if r.sql, err = r.source.ConnectSQL(ctx, "remove"); err != nil {
 		return explainLogin(err)
 	}
 	if r.server, err = slot.Inspect(ctx, r.sql, r.source.Slot); err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const captureTimeout = 2 * time.Second
@@ -17,7 +16,7 @@ const captureTimeout = 2 * time.Second
 func (s *Summary) addCaptures(ctx context.Context, cfg *config.Config) {
 	ctx, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
-	db, err := slot.ConnectSQL(ctx, source.SlotConfig(cfg, slog.New(slog.DiscardHandler)), "capture")
+	db, err := source.ConnectPrimary(ctx, source.SlotConfig(cfg, slog.New(slog.DiscardHandler)), "capture")
 	if err != nil {
 		return
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const leftOutTimeout = 3 * time.Second
@@ -58,7 +57,7 @@ func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 func readLeftOut(ctx context.Context, src *source.Source, o *source.Outbox) (count outboxsql.LeftOut, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leftOutTimeout)
 	defer cancel()
-	db, err := slot.ConnectSQL(ctx, src.Slot, "status")
+	db, err := src.ConnectSQL(ctx, "status")
 	if err != nil {
 		return count, err
 	}

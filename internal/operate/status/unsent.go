@@ -8,14 +8,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // countUnsent counts the rows that nothing will publish, in this process. It adds what it can read within storedTimeout.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 	s.Uncounted = []string{"rows that nothing publishes cannot be counted without both PostgreSQL and NATS"}
 	s.Facts.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
-		sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent")
+		sql, err := src.ConnectSQL(ctx, "unsent")
 		if err != nil {
 			return nil, err
 		}

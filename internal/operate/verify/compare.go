@@ -99,11 +99,11 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		return nil, err
 	}
 	c := verifying{Verifier: v, o: o}
-	if c.read, err = slot.ConnectSQL(ctx, v.Source.Slot, "verify"); err != nil {
+	if c.read, err = v.Source.ConnectSQL(ctx, "verify"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.read)
-	if c.now, err = slot.ConnectSQL(ctx, v.Source.Slot, "verify_now"); err != nil {
+	if c.now, err = v.Source.ConnectSQL(ctx, "verify_now"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.now)

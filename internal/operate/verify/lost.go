@@ -6,7 +6,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Lost returns the rows that were deleted before they were published, by table. With save, it records those that no bridge has yet.
@@ -18,7 +17,7 @@ func (v *Verifier) Lost(ctx context.Context, save bool) (map[string]records.Lost
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	sql, err := slot.ConnectSQL(ctx, v.Source.Slot, "verify")
+	sql, err := v.Source.ConnectSQL(ctx, "verify")
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 			err, p = errors.Join(errorpolicy.ToExit(err), p.close()), nil
 		}
 	}()
-	if p.conn, err = slot.ConnectSQL(ctx, v.Source.Slot, "publish"); err != nil {
+	if p.conn, err = v.Source.ConnectSQL(ctx, "publish"); err != nil {
 		return p, err
 	}
 	if err := v.dialNATS(ctx); err != nil {

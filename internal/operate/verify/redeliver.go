@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Redelivery selects the rows to publish again, even if the streams have them.
@@ -72,7 +71,7 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery, parked *int64) iter
 var errEnough = errors.New("enough")
 
 func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, each func(wanted) error) error {
-	conn, err := slot.ConnectSQL(ctx, v.Source.Slot, "replay")
+	conn, err := v.Source.ConnectSQL(ctx, "replay")
 	if err != nil {
 		return err
 	}

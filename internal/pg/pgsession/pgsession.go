@@ -50,10 +50,10 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 	}
 	row := results[2].Rows[0]
 	standby := string(row[1]) == "t"
-	if !standby {
-		if err := refuseBalancer(ctx, pg, string(row[2])); err != nil {
-			return err
-		}
+	if standby {
+		pg.CustomData()[standbyKey] = true
+	} else if err := refuseBalancer(ctx, pg, string(row[2])); err != nil {
+		return err
 	}
 	if string(row[0]) == strconv.FormatUint(uint64(pg.PID()), 10) {
 		return nil

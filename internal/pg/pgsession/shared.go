@@ -85,7 +85,7 @@ func (s *Shared) open(ctx context.Context, from origin) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// Return takes a connection back, in any state.
+// Return takes a connection back, in any state. It keeps none to a standby, because the address may soon lead to the primary again.
 func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
 	pg := conn.PgConn()
 	usable := !pg.IsClosed() && !pg.IsBusy() && pg.TxStatus() == 'I'
@@ -93,7 +93,8 @@ func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
 	if pg.IsClosed() {
 		s.losses++
 	}
-	keeps := usable && s.idle == nil && originOf(conn).resets == s.resets
+	current := originOf(conn).resets == s.resets && !Standby(pg)
+	keeps := usable && current && s.idle == nil
 	if keeps {
 		s.idle = conn
 	}

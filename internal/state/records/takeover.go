@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func (r Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
@@ -52,7 +51,7 @@ func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	if err != nil {
 		return err
 	}
-	sql, err := slot.ConnectSQL(ctx, r.source.Slot, "takeover")
+	sql, err := r.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return err
 	}
@@ -123,7 +122,7 @@ func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 
 // readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
 func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) (*outboxsql.Takeover, error) {
-	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
+	sql, err := s.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // OpenPolledGap opens a gap of earlier.Search.PolledLives, unless a recovery has done so already. It could not close one that is written again.
@@ -27,7 +26,7 @@ func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if covered {
 		return nil
 	}
-	sql, err := slot.ConnectSQL(ctx, r.source.Slot, "takeover")
+	sql, err := r.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return err
 	}

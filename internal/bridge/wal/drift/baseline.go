@@ -87,7 +87,7 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	sql, err := slot.ConnectSQL(ctx, m.source.Slot, "setup")
+	sql, err := m.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return nil, nil, err
 	}

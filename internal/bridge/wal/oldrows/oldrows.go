@@ -80,7 +80,7 @@ func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *sourc
 
 // withSnapshot calls do with a transaction that sees the slot's exported snapshot.
 func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, do func(pgx.Tx) error) error {
-	conn, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "snapshot")
+	conn, err := s.Resources.Source.ConnectSQL(ctx, "snapshot")
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ type ReplayOptions struct {
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
 // slot was lost. It is a pipeline.OldRows.
 func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-	now, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "snapshot_now")
+	now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now")
 	if err != nil {
 		return err
 	}

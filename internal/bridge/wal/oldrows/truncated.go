@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // sample holds ids of rows that the snapshot has seen, and that the copy has not read yet. TRUNCATE and a dropped partition take rows
@@ -61,7 +60,7 @@ func (s sample) recordLost(ctx context.Context, session *pipeline.Session, o *so
 		return nil
 	}
 	res := session.Resources
-	now, err := slot.ConnectSQL(ctx, res.Source.Slot, "snapshot_now")
+	now, err := res.Source.ConnectSQL(ctx, "snapshot_now")
 	if err != nil {
 		return err
 	}

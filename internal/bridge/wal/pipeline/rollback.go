@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -40,7 +39,7 @@ func (s *receiver) checkRollback() error {
 func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	sql, err := slot.ConnectSQL(ctx, s.source().Slot, "setup")
+	sql, err := s.source().ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,27 @@
+package source
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ConnectSQL is ConnectPrimary for the source's database.
+func (s *Source) ConnectSQL(ctx context.Context, purpose string) (*pgx.Conn, error) {
+	return ConnectPrimary(ctx, s.Slot, purpose)
+}
+
+// ConnectPrimary is slot.ConnectSQL, but returns pgsession.ErrStandby for a standby. Its rows and slots may be out of date, and a
+// connection would stay there after the address has moved on.
+func ConnectPrimary(ctx context.Context, c slot.Config, purpose string) (*pgx.Conn, error) {
+	sql, err := slot.ConnectSQL(ctx, c, purpose)
+	if err != nil || !pgsession.Standby(sql.PgConn()) {
+		return sql, err
+	}
+	defer CloseSQL(ctx, sql)
+	return nil, fmt.Errorf("connect to PostgreSQL at %s: %w", sql.PgConn().Conn().RemoteAddr(), pgsession.ErrStandby)
+}
