@@ -110,7 +110,7 @@ func newStore(t *testing.T, kind, consumer, url string) inbox.Store {
 		if kind == "pgx" {
 			return inbox.Pgx(pool, handle)
 		}
-		return inbox.PgxBatch(pool, forEach(handle))
+		return inbox.PgxBatch(pool, oneByOne(handle))
 	}
 	db, err := sql.Open("pgx", url)
 	if err != nil {
@@ -124,10 +124,10 @@ func newStore(t *testing.T, kind, consumer, url string) inbox.Store {
 	if kind == "sql" {
 		return inbox.SQL(db, handle)
 	}
-	return inbox.SQLBatch(db, forEach(handle))
+	return inbox.SQLBatch(db, oneByOne(handle))
 }
 
-func forEach[T any](handle func(context.Context, T, *inbox.Event) error) func(context.Context, T, []*inbox.Event) error {
+func oneByOne[T any](handle func(context.Context, T, *inbox.Event) error) func(context.Context, T, []*inbox.Event) error {
 	return func(ctx context.Context, tx T, events []*inbox.Event) error {
 		for _, e := range events {
 			if err := handle(ctx, tx, e); err != nil {

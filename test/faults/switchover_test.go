@@ -16,7 +16,8 @@ const followWithin = 30 * time.Second
 
 // switchoverFaults are switchovers after which the database's address still leads to the former primary for a while.
 func switchoverFaults() []fault {
-	one, two, retired := &switchover{}, &switchover{two: true}, &switchover{}
+	one, retired := &switchover{}, &switchover{}
+	two, pooled := &switchover{two: true}, &switchover{pooled: true}
 	onlyPolling := map[env.Mode]string{env.Slot: "one bridge reads a slot"}
 	return []fault{
 		{
@@ -26,6 +27,10 @@ func switchoverFaults() []fault {
 		{
 			name: "switchover, two pollers", description: "the same, but the address of a second bridge leads to the new primary at once",
 			except: onlyPolling, short: 1, oneRound: true, setUp: two.setUp, inject: two.inject,
+		},
+		{
+			name: "switchover behind PgBouncer", description: "one bridge polls through PgBouncer, whose address for the server follows late",
+			except: map[env.Mode]string{env.Slot: "PgBouncer passes no replication"}, oneRound: true, setUp: pooled.setUp, inject: pooled.inject,
 		},
 		{
 			name: "switchover, former primary read-only", description: "the former primary keeps running with default_transaction_read_only, and the address moves later",
@@ -38,7 +43,9 @@ func switchoverFaults() []fault {
 // switchover holds the servers and addresses of the fault.
 type switchover struct {
 	// two adds a second bridge, whose address is early.
-	two         bool
+	two bool
+	// pooled puts PgBouncer between the bridge and the late address.
+	pooled      bool
 	next        *testkit.PG
 	late, early *testkit.Proxy
 }
@@ -51,9 +58,14 @@ func (s *switchover) setUp(t *testing.T, o *env.Options) func(*testRun) {
 		var lateURL string
 		s.late, lateURL = testkit.ProxyURL(t, pg)
 		s.early, earlyURL = testkit.ProxyURL(t, pg)
+		if s.pooled {
+			lateURL = testkit.PgBouncer(t, lateURL, "server_lifetime = 2", "server_login_retry = 1", "default_pool_size = 10")
+		}
 		return lateURL, nats
 	}
 	return func(tr *testRun) {
+		former := tr.PG
+		t.Cleanup(func() { former.Stop(t, testkit.Immediate) }) // it could not drop the database
 		s.next = tr.AddStandby(tr)
 		tr.bridge = tr.Start(tr)
 		if s.two {
@@ -119,16 +131,15 @@ func (s *switchover) follow(tr *testRun) {
 // wantStandbyNamed runs commands while their address leads to the standby.
 func wantStandbyNamed(tr *testRun) {
 	tr.Helper()
-	commands := []string{"status", "doctor", "verify", "maintain", "recover --yes", "remove --yes", "migrate up", "explain 1", "consumers"}
+	commands := []string{"status", "doctor", "verify", "maintain", "recover --yes", "remove", "migrate up", "explain 1", "consumers"}
 	if !tr.Mode.Polls() {
 		commands = append(commands, "monitor --once")
 	}
 	for _, command := range commands {
 		code, out := tr.Program.Run(tr, patience, testkit.Call{Args: strings.Fields(command), Config: tr.Config})
-		tr.Logf("tidegate %s ends with %d:\n%s", command, code, out)
 		words := strings.Join(strings.Fields(out), " ")
 		if !strings.Contains(words, "is a standby") && !strings.Contains(words, "standby mode") {
-			tr.Errorf("tidegate %s does not name the standby", command)
+			tr.Errorf("tidegate %s ends with %d, and does not name the standby", command, code)
 		}
 	}
 }
