@@ -131,7 +131,10 @@ func (s *switchover) follow(tr *testRun) {
 // wantStandbyNamed runs commands while their address leads to the standby.
 func wantStandbyNamed(tr *testRun) {
 	tr.Helper()
-	commands := []string{"status", "doctor", "verify", "maintain", "recover --yes", "remove", "migrate up", "explain 1", "consumers"}
+	commands := []string{"status", "doctor", "maintain", "recover --yes", "remove", "migrate up", "explain 1", "consumers"}
+	if tr.Mode != env.Delete { // it keeps no rows to compare
+		commands = append(commands, "verify")
+	}
 	if !tr.Mode.Polls() {
 		commands = append(commands, "monitor --once")
 	}
