@@ -3,6 +3,8 @@ package event
 import (
 	"errors"
 	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/jsonpath"
 )
 
 // Field says where a value comes from: Column, Columns or, without either, the constant Value.
@@ -63,7 +65,7 @@ func (f Field) Validate() error {
 	case slices.Contains(f.Columns, "") || hasRepeats(f.Columns):
 		return errors.New("has an empty or repeated name in columns")
 	}
-	_, err := parsePath(f.Path)
+	_, err := jsonpath.Parse(f.Path)
 	return err
 }
 

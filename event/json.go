@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/jsonpath"
 )
 
 // IsJSON reports whether text is valid JSON. Unlike json.Valid, it has no limit of nesting: PostgreSQL stores deeper values.
@@ -14,7 +16,7 @@ func IsJSON(text []byte) bool {
 
 // pathTree holds all paths into one column.
 type pathTree struct {
-	step
+	jsonpath.Step
 	// ends holds the numbers of the paths that end here.
 	ends []int
 	// passes holds the numbers of the paths that continue into children.
@@ -22,19 +24,19 @@ type pathTree struct {
 	children []*pathTree
 }
 
-func (t *pathTree) add(path []step, number int) {
+func (t *pathTree) add(path []jsonpath.Step, number int) {
 	if len(path) == 0 {
 		t.ends = append(t.ends, number)
 		return
 	}
 	t.passes = append(t.passes, number)
 	for _, c := range t.children {
-		if c.step == path[0] {
+		if c.Step == path[0] {
 			c.add(path[1:], number)
 			return
 		}
 	}
-	c := &pathTree{step: path[0]}
+	c := &pathTree{Step: path[0]}
 	c.add(path[1:], number)
 	t.children = append(t.children, c)
 }
@@ -48,10 +50,10 @@ func (t *pathTree) child(name []byte, index int) *pathTree {
 		name = unquote(name)
 	}
 	for _, c := range t.children {
-		if name == nil && c.index == index {
+		if name == nil && c.Index == index {
 			return c
 		}
-		if name != nil && c.name == string(name) {
+		if name != nil && c.Name == string(name) {
 			return c
 		}
 	}

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/jsonpath"
 )
 
 // memberOf follows a path with encoding/json.
-func memberOf(doc []byte, path []step) []byte {
+func memberOf(doc []byte, path []jsonpath.Step) []byte {
 	doc = bytes.TrimSpace(doc)
 	for _, s := range path {
 		var elements []json.RawMessage
@@ -21,7 +23,7 @@ func memberOf(doc []byte, path []step) []byte {
 		for i, e := range elements {
 			members[strconv.Itoa(i)] = e
 		}
-		doc = members[s.name]
+		doc = members[s.Name]
 	}
 	return doc
 }
@@ -34,9 +36,9 @@ func FuzzPaths(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, doc []byte, first, second string) {
 		var tree pathTree
-		var paths [][]step
+		var paths [][]jsonpath.Step
 		for _, text := range []string{first, second} {
-			if path, err := parsePath(text); err == nil {
+			if path, err := jsonpath.Parse(text); err == nil {
 				tree.add(path, len(paths))
 				paths = append(paths, path)
 			}

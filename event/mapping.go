@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/jsonpath"
 )
 
 // sharedAggregate is the aggregate id of the rows that have none.
@@ -176,7 +178,7 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	}
 	if r.Path != "" {
 		in := &b.inputs[r.inputs[0]]
-		path, _ := parsePath(r.Path) // it was validated
+		path, _ := jsonpath.Parse(r.Path) // it was validated
 		in.paths = cmp.Or(in.paths, &pathTree{})
 		in.paths.add(path, len(b.readers))
 	}

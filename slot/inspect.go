@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/rowlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
@@ -64,7 +65,7 @@ func dialSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
 		return nil, err
 	}
 	pc.DefaultQueryExecMode = pgx.QueryExecModeExec
-	conn, err := pgx.ConnectConfig(ctx, pc)
+	conn, err := rowlimit.Connect(ctx, pc)
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenSQL+"%w", classify(pgsession.Decisive(err), c))
 	}

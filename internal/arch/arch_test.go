@@ -146,13 +146,14 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote",
-		"internal/process/errkind", "internal/text/pinned",
+		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply",
 	},
 	"outbox": {"internal/pg/pgquote"},
+	"event":  {"internal/text/jsonpath"},
 
 	"publish/ordered":       {"internal/process/prefetch"},
 	"internal/pg/pgsession": {"internal/pg/pgquote"},

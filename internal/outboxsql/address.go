@@ -29,7 +29,7 @@ func AddressOf(tableOID, ctid decoder.Value) Address {
 }
 
 // At calls each with the rows at some addresses, in their order. tx must have the snapshot in which the addresses were read.
-func (t *Table) At(ctx context.Context, tx pgx.Tx, addresses []Address, each func(decoder.Tuple) error) error {
+func (t *Table) At(ctx context.Context, tx pgx.Tx, addresses []Address, each func(Row) error) error {
 	tables, rows := make([]int64, len(addresses)), make([]string, len(addresses))
 	for i, a := range addresses {
 		tables[i], rows[i] = int64(a.Table), fmt.Sprintf("(%d,%d)", a.Row>>16, a.Row&0xffff)
@@ -38,9 +38,9 @@ func (t *Table) At(ctx context.Context, tx pgx.Tx, addresses []Address, each fun
 	sql := "SELECT r.* FROM unnest($1::oid[], $2::tid[]) WITH ORDINALITY AS a(rel, tid, n), LATERAL (SELECT " + t.All() + t.From() +
 		" WHERE t.ctid = a.tid AND t.tableoid = a.rel LIMIT 1) AS r ORDER BY a.n"
 	found := 0
-	err := Rows(ctx, tx, sql, []any{tables, rows}, func(row decoder.Tuple) error {
+	err := t.Rows(ctx, tx, sql, []any{tables, rows}, 0, func(row decoder.Tuple, omitted Omitted) error {
 		found++
-		return each(row)
+		return each(Row{Binding: t.Binding, Values: row, Omitted: omitted})
 	})
 	if err == nil && found < len(addresses) {
 		err = fmt.Errorf("%d rows are no longer in the table", len(addresses)-found)

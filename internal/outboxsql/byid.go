@@ -39,12 +39,12 @@ func NewIDReader(ctx context.Context, tx pgx.Tx, s Spec) (*IDReader, error) {
 }
 
 // Read calls each with the rows that have one of the ids, in their order, and with the index of the id. A row is valid only during the call,
-// and has only Binding, Values and NotBefore.
+// and has only Binding, Values, NotBefore and Omitted.
 func (r *IDReader) Read(ctx context.Context, ids []string, each func(int, Row)) error {
-	return Rows(ctx, r.tx, r.sql, []any{ids}, func(row decoder.Tuple) error {
+	return r.table.Rows(ctx, r.tx, r.sql, []any{ids}, 2, func(row decoder.Tuple, omitted Omitted) error {
 		n, err := strconv.Atoi(string(row[0].Data))
 		if err == nil {
-			each(n-1, Row{Binding: r.table.Binding, Values: row[2:], NotBefore: string(row[1].Data)})
+			each(n-1, Row{Binding: r.table.Binding, Values: row[2:], NotBefore: string(row[1].Data), Omitted: omitted})
 		}
 		return err
 	})

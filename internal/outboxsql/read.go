@@ -25,9 +25,10 @@ func (t *Table) names() []string {
 // text, because that changes values of inet and char(n).
 func (t *Table) All() string { return List(t.names(), Column) }
 
-// Read calls each with every Unpublished row, in the table's order. The tuple is valid only during the call.
+// Read calls each with every Unpublished row, in the table's order. A row is valid only during the call, and has
+// only Binding, Values and Omitted.
 // If a rewrite hides rows from the snapshot, Read fails before the first call, so that no row overtakes a hidden one.
-func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, decoder.Tuple) error) error {
+func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(Row) error) error {
 	t, err := OpenToRead(ctx, tx, s)
 	if err != nil {
 		return err
@@ -38,9 +39,12 @@ func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, deco
 	sql := "SELECT " + t.All() + t.From() + " WHERE " + t.Unpublished()
 	order, unordered := t.Order()
 	if unordered != nil { // a table without such rows needs no order
-		return Rows(ctx, tx, sql+" LIMIT 1", nil, func(decoder.Tuple) error { return unordered })
+		return t.Rows(ctx, tx, sql+" LIMIT 1", nil, 0, func(decoder.Tuple, Omitted) error { return unordered })
 	}
-	if err := Rows(ctx, tx, sql+" ORDER BY "+order.SQL(), nil, func(row decoder.Tuple) error { return each(t.Binding, row) }); err != nil {
+	err = t.Rows(ctx, tx, sql+" ORDER BY "+order.SQL(), nil, 0, func(row decoder.Tuple, omitted Omitted) error {
+		return each(Row{Binding: t.Binding, Values: row, Omitted: omitted})
+	})
+	if err != nil {
 		return fmt.Errorf("read table %s: %w", t.Name, err)
 	}
 	return nil
@@ -55,6 +59,7 @@ type Row struct {
 	Ours, Unpublished, Done bool
 	// NotBefore is the time for which the row waits (see Spec.Due), as in RFC 3339 or "infinity". It is empty if the row is due.
 	NotBefore string
+	Omitted   Omitted
 }
 
 // One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which
@@ -103,11 +108,11 @@ func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, wh
 		r.Binding = t.Binding
 		var found event.Event
 		sql := "SELECT " + t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.notBefore() + ", " + t.All() + t.From() + where(t)
-		return Rows(ctx, tx, sql, args, func(row decoder.Tuple) error {
+		return t.Rows(ctx, tx, sql, args, 4, func(row decoder.Tuple, omitted Omitted) error {
 			if r.Values != nil && (key == "" || string(found.Key) == key) {
 				return nil
 			}
-			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data)}
+			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted}
 			for _, v := range row[4:] {
 				v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
 				r.Values = append(r.Values, v)

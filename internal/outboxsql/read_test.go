@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -27,7 +26,8 @@ func read(t *testing.T, url, name, orderBy string) (ids []string, err error) {
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
 	outbox := outboxsql.Spec{Table: &event.Table{Name: "public." + name, Kind: event.KindEvent}, OrderBy: strings.Fields(orderBy)}
-	err = outboxsql.Read(ctx, tx, outbox, func(b *event.Binding, row decoder.Tuple) error {
+	err = outboxsql.Read(ctx, tx, outbox, func(read outboxsql.Row) error {
+		b, row := read.Binding, read.Values
 		var ev event.Event
 		if err := b.Fill(&ev, row); err != nil {
 			return err

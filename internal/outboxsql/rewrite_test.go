@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -35,7 +34,7 @@ func TestReadFailsBeforeItsFirstRowIfRowsAreHiddenFromTheSnapshot(t *testing.T) 
 			testkit.Exec(t, url, c.change)
 			rows := 0
 			outbox := outboxsql.Spec{Table: &event.Table{Name: "public.t", Kind: event.KindEvent}}
-			err = outboxsql.Read(t.Context(), tx, outbox, func(*event.Binding, decoder.Tuple) error {
+			err = outboxsql.Read(t.Context(), tx, outbox, func(outboxsql.Row) error {
 				rows++
 				return nil
 			})

@@ -1,7 +1,9 @@
 package outboxsql
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,11 +18,10 @@ type Sample struct {
 	Rows int
 	// Newest selects the newest rows. Otherwise any will do, which needs neither an index nor a sort.
 	Newest bool
-	// MaxRow is a size in bytes. Of a larger row only the id is read.
-	MaxRow int64
 }
 
-// Sample calls each with the mapped columns of the selected rows. A row is valid only during the call.
+// Sample calls each with the mapped columns of the selected rows. A row is valid only during the call. Of one that is
+// large, which is above Spec.MaxRow, only the id is read.
 func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row, large bool) error) error {
 	mapped := t.Binding.Mapped()
 	values := List(t.names(), func(name string) string {
@@ -41,8 +42,8 @@ func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row
 		state = t.Unpublished() + ", " + t.Done()
 	}
 	sql := "SELECT " + state + ", s.large, " + values + " FROM (" + rows + " LIMIT " + strconv.Itoa(s.Rows) + ") AS t, " +
-		"LATERAL (SELECT sum(n) > " + strconv.FormatInt(s.MaxRow, 10) + " AS large FROM unnest(ARRAY[" + sizes + "]) AS n) AS s"
-	return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
-		return each(Row{Binding: t.Binding, Values: row[3:], Ours: true, Unpublished: IsTrue(row[0]), Done: IsTrue(row[1])}, IsTrue(row[2]))
+		"LATERAL (SELECT sum(n) > " + strconv.Itoa(cmp.Or(t.MaxRow, math.MaxInt)) + " AS large FROM unnest(ARRAY[" + sizes + "]) AS n) AS s"
+	return t.Rows(ctx, tx, sql, nil, 3, func(row decoder.Tuple, omitted Omitted) error {
+		return each(Row{Binding: t.Binding, Values: row[3:], Ours: true, Unpublished: IsTrue(row[0]), Done: IsTrue(row[1]), Omitted: omitted}, IsTrue(row[2]))
 	})
 }

@@ -32,6 +32,8 @@ type Spec struct {
 	Marks bool
 	// Deletes means that polling deletes them. With a slot, neither is set.
 	Deletes bool
+	// MaxRow is publish.max_row, or 0 with polling. MaxPayload is 0 unless Within has set it. Rows that either allows are read whole.
+	MaxRow, MaxPayload int
 }
 
 // Quoted returns the table's name, quoted for SQL.

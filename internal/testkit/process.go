@@ -140,6 +140,18 @@ func (p *Process) Wait(t testing.TB, timeout time.Duration) int {
 	return 0
 }
 
+// WaitPeakMemory is Wait, but returns the most memory that the process has had, in bytes. Linux may report the test's own instead,
+// if that was more when it started the process.
+func (p *Process) WaitPeakMemory(t testing.TB, timeout time.Duration) int64 {
+	t.Helper()
+	p.Wait(t, timeout)
+	usage, ok := p.cmd.ProcessState.SysUsage().(*syscall.Rusage)
+	if !ok {
+		t.Fatalf("the memory of %s is not known", p.name)
+	}
+	return usage.Maxrss << 10
+}
+
 // WaitLog waits until the process has printed text. The test fails after timeout, or as soon as the process ends
 // without having printed it.
 func (p *Process) WaitLog(t testing.TB, timeout time.Duration, text string) {

@@ -174,7 +174,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	if id == nil {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 	}
-	row, err := outboxsql.One(ctx, conn, o.Spec(), id, p.Key)
+	row, err := outboxsql.One(ctx, conn, o.Spec().Within(b.res.Conn.MaxPayload()), id, p.Key)
 	if err != nil && slot.Transient(err) {
 		return nil, nil, err
 	}
@@ -229,13 +229,16 @@ func (b *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
 	for _, v := range row.Values {
 		size += len(v.Data)
 	}
-	switch most := b.res.Config.Publish.MaxRow; {
+	size = max(size, row.Omitted.Size)
+	switch most := o.Spec().MaxRow; {
 	case !row.Binding.Selects(row.Values): // it may have been updated, so an operator decides
 		return &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
 	case row.NotBefore != "":
 		return &UnpublishableError{"the row is not due until " + row.NotBefore}
-	case size > int(most):
+	case most > 0 && size > most:
 		return &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, most)}
+	case row.Omitted.Err != nil:
+		return &UnpublishableError{row.Omitted.Err.Error()}
 	}
 	return nil
 }

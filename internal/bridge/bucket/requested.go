@@ -80,7 +80,7 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 	var found event.Event
 	largest, full := 1, false
 	err = outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
-		reader, err := outboxsql.NewIDReader(ctx, tx, r.outbox.Spec())
+		reader, err := outboxsql.NewIDReader(ctx, tx, r.outbox.Spec().Within(r.res.Conn.MaxPayload()))
 		for most := firstBatch; err == nil && !full && read < len(r.keys); most = max(1, (ReadBytes-r.size)/largest) {
 			first := read
 			var ids []string

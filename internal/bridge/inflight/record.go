@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
@@ -19,6 +20,8 @@ type Record struct {
 	Origin Origin
 	// Unreadable is why the values cannot be read as configured, or nil. Those that can be read still identify the row.
 	Unreadable error
+	// Omitted is what was left out of a large row that was read from its table.
+	Omitted outboxsql.Omitted
 
 	// change replaces Binding and Values if it has an Action.
 	change changes.Change
@@ -60,8 +63,13 @@ func (p *Pool) Row(rec Record) *Row {
 	ev.Position = from.Position
 	ev.CommittedAt = from.CommittedAt
 	fillErr := fill(ev, rec.Binding, rec.Values) // even an unreadable row is identified by its values
-	r.Unpublishable = cmp.Or(rec.Unreadable, fillErr)
-	if r.Unpublishable != nil {
+	r.Unpublishable = cmp.Or(rec.Unreadable, rec.Omitted.Err, fillErr)
+	r.partial = rec.Omitted.Mapped
+	switch {
+	case r.Unpublishable == nil:
+	case rec.Omitted.Size > 0:
+		r.partial = true
+	default:
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
 	ev.XID = from.XID

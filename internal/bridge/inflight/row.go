@@ -35,6 +35,8 @@ type Row struct {
 	Unpublishable error
 	// whole holds all columns if the row could not be read as configured.
 	whole *wholeRow
+	// partial means that the row was too large to be read with all that a retry may need.
+	partial bool
 	// Unnamed replaces the key of a row that was read from its table and has no id.
 	Unnamed string
 	// Admitted means that the row has passed the barrier of its published table. Postponed is set on the begin or end of a copy that is
@@ -177,6 +179,7 @@ func (p *Pool) Put(r *Row) {
 	r.Outbox = nil
 	r.Unpublishable = nil
 	r.whole = nil
+	r.partial = false
 	r.Unnamed = ""
 	r.Owner = nil
 	r.Parked = false
@@ -273,8 +276,11 @@ func Of(p *ordered.Row) *Row {
 // HasAggregate reports whether the aggregate of a row is known.
 func HasAggregate(r *Row) bool { return r.Event.AggregateID != nil && r.Event.AggregateType != nil }
 
-// Content returns the columns and values from which a parked row is published later.
+// Content returns the columns and values from which a parked row is published later. Without any, it is read from its table again.
 func (r *Row) Content() ([]event.Column, decoder.Tuple) {
+	if r.partial {
+		return nil, nil
+	}
 	if r.whole != nil {
 		return r.whole.columns, r.whole.values
 	}

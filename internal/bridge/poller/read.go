@@ -56,7 +56,9 @@ func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err erro
 // query runs a statement of t.sql that returns rows, and calls each until that returns false.
 func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
 	more := true
-	return outboxsql.Rows(ctx, p.sql, query, args, func(all decoder.Tuple) error {
+	described := *t.described
+	described.Spec = described.Within(p.res.Conn.MaxPayload())
+	return described.Rows(ctx, p.sql, query, args, outboxsql.ColValues, func(all decoder.Tuple, omitted outboxsql.Omitted) error {
 		if !more {
 			return nil
 		}
@@ -70,7 +72,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
-			Row:              p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
+			Row:              p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values, Omitted: omitted}),
 			relation:         number(outboxsql.ColRelation),
 			ctid:             string(all[outboxsql.ColCtid].Data),
 			xmin:             number(outboxsql.ColXmin),

@@ -343,7 +343,8 @@ func TestMissingRowsAreReadInOrderFromTheSnapshot(t *testing.T) {
 
 // readMissing returns the ids of the missing rows.
 func (s *setup) readMissing(found *missing.Found, tx pgx.Tx) (ids []string, err error) {
-	err = found.ReadMissing(s.t.Context(), tx, "public.outbox", func(b *event.Binding, row decoder.Tuple) error {
+	err = found.ReadMissing(s.t.Context(), tx, "public.outbox", 0, func(read outboxsql.Row) error {
+		b, row := read.Binding, read.Values
 		var ev event.Event
 		if err := b.Fill(&ev, row); err != nil {
 			return err

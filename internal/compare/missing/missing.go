@@ -8,8 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -54,11 +52,12 @@ func (f *Found) sideOf(name string) int {
 
 // ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the
 // comparison, because rows are found by their position in its snapshot.
-func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, each func(*event.Binding, decoder.Tuple) error) error {
-	s := f.sides[f.sideOf(name)]
+func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, maxPayload int, each func(outboxsql.Row) error) error {
+	t := *f.sides[f.sideOf(name)].t
+	t.Spec = t.Within(maxPayload)
 	var addresses []outboxsql.Address
 	read := func() error {
-		if err := s.t.At(ctx, tx, addresses, func(row decoder.Tuple) error { return each(s.t.Binding, row) }); err != nil {
+		if err := t.At(ctx, tx, addresses, each); err != nil {
 			return fmt.Errorf("read missing rows of %s: %w", name, err)
 		}
 		addresses = addresses[:0]

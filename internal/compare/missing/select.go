@@ -18,7 +18,7 @@ func Select(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each fu
 	if err == nil {
 		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + s.selects() + " ORDER BY " + s.order.SQL()
 		var ev event.Event
-		err = outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		err = s.t.Rows(ctx, tx, sql, nil, 0, func(row decoder.Tuple, _ outboxsql.Omitted) error {
 			if !s.identify(&ev, row) {
 				return nil
 			}

@@ -37,7 +37,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	}
 	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", t.xmin, " + outboxsql.And(s.terms...) + ", " +
 		s.identity() + s.t.From() + where + " ORDER BY " + s.order.SQL()
-	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
+	return s.t.Rows(ctx, r.Tx, sql, nil, 6, func(row decoder.Tuple, _ outboxsql.Omitted) error {
 		rowNumber++
 		r.showProgress(doing, rowNumber, 0)
 		state := string(row[0].Data)

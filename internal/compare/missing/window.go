@@ -242,7 +242,7 @@ func (s *side) readOrderValues(ctx context.Context, tx pgx.Tx, id string, matche
 	keys := s.order.PublishingKeys()
 	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
 	var ev event.Event
-	err = outboxsql.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
+	err = s.t.Rows(ctx, tx, sql, []any{id}, len(keys), func(row decoder.Tuple, _ outboxsql.Omitted) error {
 		s.identify(&ev, row[len(keys):])
 		if matches != nil && !matches(ev.Key, ev.AggregateID) {
 			return nil

@@ -85,7 +85,10 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
 			return err
 		}
-		err := t.Sample(ctx, tx, outboxsql.Sample{Rows: sampleRows, Newest: newest, MaxRow: f.config.Publish.MaxRow}, func(r outboxsql.Row, large bool) error {
+		_, maxPayload := f.limitsOf(o.StreamName)
+		within := *t
+		within.Spec = t.Within(maxPayload)
+		err := within.Sample(ctx, tx, outboxsql.Sample{Rows: sampleRows, Newest: newest}, func(r outboxsql.Row, large bool) error {
 			s.add(r, f.refusal(ctx, o, r, large))
 			return nil
 		})
@@ -116,6 +119,9 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
 	if large {
 		return limitError{fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID), "raise publish.max_row"}
+	}
+	if err := read.Omitted.Err; err != nil {
+		return limitError{fmt.Errorf("row %.100q: %w", r.Event.ID, err), "shorten the row, or publish less with outboxes[].columns.payload or columns.headers"}
 	}
 	if o.Table.Kind == event.KindFeature {
 		return r.Unpublishable

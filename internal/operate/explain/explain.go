@@ -153,7 +153,7 @@ func (x *explaining) read(ctx context.Context) error {
 	if err := x.openStream(ctx); err != nil {
 		return err
 	}
-	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec(), []byte(x.out.ID), "")
+	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec().Within(x.maxPayload()), []byte(x.out.ID), "")
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
@@ -173,7 +173,7 @@ func (x *explaining) read(ctx context.Context) error {
 
 // build makes the message of a row of the table.
 func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
-	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values})
+	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values, Omitted: row.Omitted})
 	x.marked, x.pending, x.excluded = row.Done, row.Unpublished, !row.Ours
 	x.dueAt = row.NotBefore
 	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true

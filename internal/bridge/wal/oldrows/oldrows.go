@@ -35,13 +35,13 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
-			err := readAndUnlock(ctx, s, tx, o, func(b *event.Binding, row decoder.Tuple) error {
+			err := readAndUnlock(ctx, s, tx, o, func(row outboxsql.Row) error {
 				count++
 				if count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
-				samples[o].drop(b, row)
-				return c.publish(ctx, o, b, row)
+				samples[o].drop(row.Binding, row.Values)
+				return c.publish(ctx, o, row)
 			})
 			if warnIfRewritten(s.Log, err) { // the copy begins again, in a snapshot that lacks the deleted rows of every outbox
 				for other, left := range samples {
@@ -63,12 +63,12 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 
 // readAndUnlock reads an outbox within a savepoint, whose rollback releases the table's locks. Otherwise a migration of this table, and
 // every statement behind it, would wait until all other outboxes are copied.
-func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox, each func(*event.Binding, decoder.Tuple) error) error {
+func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox, each func(outboxsql.Row) error) error {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return err
 	}
-	if err := outboxsql.Read(ctx, savepoint, o.Spec(), each); err != nil {
+	if err := outboxsql.Read(ctx, savepoint, o.Spec().Within(s.Resources.Conn.MaxPayload()), each); err != nil {
 		return err
 	}
 	t := outboxsql.Table{Spec: o.Spec()}
@@ -103,13 +103,15 @@ type copier struct {
 	unnamed map[[sha256.Size]byte]int
 }
 
-func (c *copier) publish(ctx context.Context, o *source.Outbox, b *event.Binding, values decoder.Tuple) error {
-	r, err := c.session.NewOldRow(ctx, inflight.Record{Outbox: o, Binding: b, Values: values, Origin: inflight.Origin{Late: c.late}})
+func (c *copier) publish(ctx context.Context, o *source.Outbox, row outboxsql.Row) error {
+	r, err := c.session.NewOldRow(ctx, inflight.Record{
+		Outbox: o, Binding: row.Binding, Values: row.Values, Omitted: row.Omitted, Origin: inflight.Origin{Late: c.late},
+	})
 	if err != nil {
 		return err
 	}
 	if r.Event.ID == nil {
-		r.Unnamed = c.nameOf(o, values)
+		r.Unnamed = c.nameOf(o, row.Values)
 	}
 	c.session.PublishOld(r)
 	return nil

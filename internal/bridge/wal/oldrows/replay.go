@@ -8,12 +8,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -174,13 +174,13 @@ func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx
 	report := r.report(s)
 	c := copier{session: s, late: event.LateReplay}
 	for _, out := range s.Resources.Source.Kept() {
-		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
+		err := found.ReadMissing(ctx, tx, out.Table.Name, s.Resources.Conn.MaxPayload(), func(row outboxsql.Row) error {
 			count++
 			report(missing.Progress{Doing: "publishing", Done: count, Of: r.Missing})
 			if err := retry.AtRate(ctx, began, count-1, r.Rate); err != nil {
 				return err
 			}
-			return c.publish(ctx, out, b, row)
+			return c.publish(ctx, out, row)
 		})
 		if err != nil {
 			return err

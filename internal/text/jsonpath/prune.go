@@ -1,0 +1,158 @@
+package jsonpath
+
+import (
+	"encoding/json"
+	"io"
+	"slices"
+)
+
+// maxName is the length in bytes of the longest quoted name that is compared with a Step.
+const maxName = 64 << 10
+
+// Pruner cuts documents down to what some paths select.
+type Pruner struct {
+	// Paths may include the empty one, which selects the whole document.
+	Paths [][]Step
+	// Limit is the most bytes that the selected values may have together.
+	Limit int
+	// ToUTF8 converts the names of members. It is nil for a document in UTF-8.
+	ToUTF8 func(string) string
+}
+
+// Prune reads a document, and returns one that has the same JSON at each path, byte for byte. Its memory is proportional to Limit.
+// If the values exceed Limit, complete is false, and the ones that did not fit have only what longer paths select in them. doc is
+// nil if the input is not JSON.
+func (p Pruner) Prune(r io.Reader) (doc []byte, complete bool) {
+	s := pruning{Pruner: p, scanner: scanner{r: r, buf: make([]byte, 0, 32<<10)}, room: p.Limit}
+	doc, ok := s.value(p.Paths)
+	s.space()
+	if !ok || s.more() {
+		return nil, false
+	}
+	return doc, !s.cut
+}
+
+// pruning is the work on one document.
+type pruning struct {
+	Pruner
+	scanner
+	// room is what is left of Limit.
+	room int
+	// cut is set if a selected value did not fit.
+	cut bool
+}
+
+// value reads a value, and returns what is left of it. The paths begin at the value.
+func (s *pruning) value(paths [][]Step) (kept []byte, ok bool) {
+	s.space()
+	longer := slices.DeleteFunc(slices.Clone(paths), func(path []Step) bool { return len(path) == 0 })
+	if len(longer) == len(paths) {
+		return s.members(longer)
+	}
+	room := s.room
+	s.record(room)
+	kept, ok = s.members(longer)
+	whole, fits := s.recorded()
+	if !fits {
+		s.cut = true
+		return kept, ok
+	}
+	s.room = room - len(whole)
+	return whole, ok
+}
+
+// members reads a value, and returns it with only the members or elements that paths lead into. A scalar becomes an empty object,
+// which has no members either, and cannot be mistaken for a value.
+func (s *pruning) members(paths [][]Step) (kept []byte, ok bool) {
+	first := s.peek()
+	end := closing(first)
+	if end == 0 || len(paths) == 0 {
+		return []byte("{}"), s.skip()
+	}
+	s.at++
+	kept = []byte{first}
+	lastIndex := slices.MaxFunc(paths, func(a, b []Step) int { return a[0].Index - b[0].Index })[0].Index
+	for index := 0; !s.token(end); index++ {
+		if index > 0 && !s.token(',') {
+			return nil, false
+		}
+		var item []byte
+		if first == '{' {
+			item, ok = s.member(paths)
+		} else {
+			item, ok = s.element(paths, index, lastIndex)
+		}
+		if !ok {
+			return nil, false
+		}
+		kept = s.appendItem(kept, item)
+	}
+	return append(kept, end), true
+}
+
+// appendItem appends a member or element, unless it is nil. Repeated names could make the result grow without a bound.
+func (s *pruning) appendItem(kept, item []byte) []byte {
+	switch {
+	case item == nil:
+		return kept
+	case len(kept) > s.Limit+maxName:
+		s.cut = true
+		return kept
+	case len(kept) > 1:
+		kept = append(kept, ',')
+	}
+	return append(kept, item...)
+}
+
+// member reads a name and its value. It returns nil if no path leads there.
+func (s *pruning) member(paths [][]Step) (kept []byte, ok bool) {
+	s.space()
+	s.record(maxName)
+	ok = s.text()
+	quoted, fits := s.recorded()
+	if !ok || !s.token(':') {
+		return nil, false
+	}
+	if !fits {
+		return nil, s.skip()
+	}
+	name := s.unquote(quoted)
+	inside := follow(paths, func(step Step) bool { return step.Name == name })
+	if inside == nil {
+		return nil, s.skip()
+	}
+	value, ok := s.value(inside)
+	return slices.Concat(quoted, []byte{':'}, value), ok
+}
+
+// element reads an element of an array. One that no path leads to is replaced, so that those up to lastIndex keep their places.
+func (s *pruning) element(paths [][]Step, index, lastIndex int) (kept []byte, ok bool) {
+	if index > lastIndex {
+		return nil, s.skip()
+	}
+	return s.value(follow(paths, func(step Step) bool { return step.Index == index }))
+}
+
+// unquote returns the text of a valid JSON string.
+func (s *pruning) unquote(quoted []byte) string {
+	text := string(quoted)
+	if s.ToUTF8 != nil {
+		text = s.ToUTF8(text)
+	}
+	if !slices.Contains(quoted, '\\') {
+		return text[1 : len(text)-1]
+	}
+	var name string
+	_ = json.Unmarshal([]byte(text), &name) // it is valid
+	return name
+}
+
+// follow returns the rest of the paths whose first step matches.
+func follow(paths [][]Step, matches func(Step) bool) (rest [][]Step) {
+	for _, path := range paths {
+		if matches(path[0]) {
+			rest = append(rest, path[1:])
+		}
+	}
+	return rest
+}
