@@ -21,7 +21,7 @@ outboxes:
     columns: {aggregate_id: {column: payload, path: key}, payload: {column: payload, path: data}}
 `
 
-func TestALargeRowIsNeverHeldInMemory(t *testing.T) { checkHugeRows(t, 40_000_000, 96<<20) }
+func TestALargeRowIsNeverHeldInMemory(t *testing.T) { checkHugeRows(t, 60_000_000, 112<<20) }
 
 func TestAHugeRowStaysWithinTheDeployedMemory(t *testing.T) {
 	testkit.Long(t)
@@ -69,16 +69,16 @@ func checkHugeRows(t *testing.T, size int, limit int64) {
 			run("member", "explain", id(3))
 			run("column payload was not read", "parked", "list")
 			run("the row has", "parked", "retry", "--all")
-			run("outbox", "doctor")
-			run("outbox", "status")
-			run("outbox", "verify", "--aggregate", "boat/b")
-			run("", "recover")
-			run("", "maintain", "--dry-run")
-			run("", "replay", "--redeliver", "--aggregate", "boat/b", "--all")
+			run("would be parked", "doctor")
+			run("unpublished", "status")
+			run("stored once", "verify", "--aggregate", "boat/b")
+			run("No incident", "recover")
+			run("would be deleted", "maintain", "--dry-run")
+			run("rows again", "replay", "--redeliver", "--aggregate", "boat/b", "--all")
 
 			before := len(s.readStream(t, "OUTBOX"))
 			testkit.Exec(t, s.url, `UPDATE outbox SET payload = '{"key": "a", "data": "shortened"}' WHERE seq = 1`)
-			run("", "parked", "retry", "--all")
+			run("Published", "parked", "retry", "--all")
 			if got := s.bodies(t, uint64(before+2))[before:]; !slices.Equal(got, []string{"shortened", "waits"}) {
 				t.Errorf("stored %.100q after the retry", got)
 			}

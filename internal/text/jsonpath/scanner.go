@@ -1,6 +1,7 @@
 package jsonpath
 
 import (
+	"bytes"
 	"io"
 	"strings"
 )
@@ -20,8 +21,9 @@ type scanner struct {
 
 // recording is a copy of the input since a call of record.
 type recording struct {
-	data []byte
-	// from is the first byte of scanner.buf that data lacks.
+	// pieces are joined at the end, because a growing slice would leave several times its size as garbage.
+	pieces [][]byte
+	// from is the first byte of scanner.buf that they lack.
 	from int
 	// room is how many more bytes fit. It is negative if the recording was abandoned.
 	room int
@@ -30,10 +32,10 @@ type recording struct {
 func (r *recording) add(data []byte) {
 	r.room -= len(data)
 	if r.room < 0 {
-		r.data = nil
+		r.pieces = nil
 		return
 	}
-	r.data = append(r.data, data...)
+	r.pieces = append(r.pieces, bytes.Clone(data))
 }
 
 // record begins to copy up to limit bytes of the input.
@@ -47,7 +49,7 @@ func (s *scanner) recorded() (data []byte, fits bool) {
 	r := s.recordings[last]
 	s.recordings = s.recordings[:last]
 	r.add(s.buf[r.from:s.at])
-	return r.data, r.room >= 0
+	return bytes.Join(r.pieces, nil), r.room >= 0
 }
 
 // more reports whether there is another byte, and makes it available.
