@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	env "github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 const hugeRowsConfig = `
@@ -68,8 +70,13 @@ func checkHugeRows(t *testing.T, size int, limit int64) {
 			run("column payload was not read", "explain", id(1))
 			run("member", "explain", id(3))
 			run("column payload was not read", "parked", "list")
-			run("the row has", "parked", "retry", "--all")
-			run("would be parked", "doctor")
+			run("", "parked", "retry", "--all")
+			testkit.Eventually(t, time.Minute, func() bool {
+				return slices.ContainsFunc(env.Parked(t, s.nats.URL(), "app"), func(r *parking.Row) bool {
+					return r.State == parking.Parked && r.Revision != r.Queue
+				})
+			}, "the row is parked again")
+			run("rows public.outbox", "doctor")
 			run("unpublished", "status")
 			run("stored once", "verify", "--aggregate", "boat/b")
 			run("No incident", "recover")
@@ -78,7 +85,7 @@ func checkHugeRows(t *testing.T, size int, limit int64) {
 
 			before := len(s.readStream(t, "OUTBOX"))
 			testkit.Exec(t, s.url, `UPDATE outbox SET payload = '{"key": "a", "data": "shortened"}' WHERE seq = 1`)
-			run("Published", "parked", "retry", "--all")
+			run("", "parked", "retry", "--all")
 			if got := s.bodies(t, uint64(before+2))[before:]; !slices.Equal(got, []string{"shortened", "waits"}) {
 				t.Errorf("stored %.100q after the retry", got)
 			}
