@@ -2,9 +2,12 @@ package slot
 
 import (
 	"crypto/tls"
+	"encoding/binary"
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
 const (
@@ -14,12 +17,15 @@ const (
 	gatherBytes = 64 << 10
 	// gatherAfter is the number of consecutive reads, each within gatherFor of the one before, that make a stream busy.
 	gatherAfter = 16
+	// behindFrom is how long after its commit a change must be sent for the stream to be behind. A wait then adds at most a tenth.
+	behindFrom = 10 * gatherFor
 )
 
-// gather coalesces the reads of a busy stream. A walsender sends each change separately. If each one
+// gather coalesces the reads of a stream that is busy and behind. A walsender sends each change separately. If each one
 // were read at once, the walsender, this process and nats-server would all work row by row, which costs
-// several times as much. So between two reads of a busy stream, the kernel reports the socket as
-// readable only when gatherBytes have arrived, or gatherFor has passed. Other streams are read at once.
+// several times as much. So between two reads of such a stream, the kernel reports the socket as
+// readable only when gatherBytes have arrived, or gatherFor has passed. A stream that keeps up is read at once,
+// whatever its rate, because the wait would be most of its latency.
 type gather struct {
 	// raw is nil if the connection does not expose its socket.
 	raw syscall.RawConn
@@ -27,6 +33,8 @@ type gather struct {
 	last time.Time
 	// streak counts the consecutive reads that each came within gatherFor of the one before.
 	streak int
+	// sentAt is when the server sent the last change, in microseconds since postgresEpoch.
+	sentAt int64
 	// on is set while the socket's threshold is gatherBytes.
 	on bool
 }
@@ -46,8 +54,19 @@ func newGather(c net.Conn) gather {
 	return gather{raw: raw}
 }
 
-// heard records a read that returned data, and turns gathering on if the stream is busy.
-func (g *gather) heard(now time.Time) {
+// sent records the time in the header of a whole XLogData message.
+func (g *gather) sent(body []byte) {
+	g.sentAt = int64(binary.BigEndian.Uint64(body[wire.XLogHeader-8:])) //nolint:gosec // the protocol's times are signed
+}
+
+// heard records a read that returned data, and turns gathering on or off. committed is the commit time of the last change. Both times
+// are by the server's clock, so the distance to the server does not count.
+func (g *gather) heard(now, committed time.Time) {
+	if time.UnixMicro(postgresEpoch+g.sentAt).Sub(committed) < behindFrom {
+		g.end()
+		g.streak = 0
+		return
+	}
 	if g.raw == nil || g.on {
 		return
 	}

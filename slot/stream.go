@@ -128,6 +128,7 @@ func (s *Stream) change(h Handler, body []byte) error {
 	if err != nil {
 		return err
 	}
+	s.gather.sent(body)
 	if isStreamAbort(data) {
 		return nil
 	}
@@ -293,7 +294,7 @@ func (s *Stream) read() error {
 	if n > 0 {
 		now := time.Now()
 		s.clock.heard(now)
-		s.gather.heard(now)
+		s.gather.heard(now, s.begin.CommitTime)
 		return nil
 	}
 	switch {
