@@ -10,6 +10,7 @@ import (
 
 // dropRole returns the statements that drop role $1, or none if it may serve anything but the source with the tables $2: it has special
 // rights, members or other sessions, owns something, may insert as an application does, or has privileges elsewhere.
+// Before PostgreSQL 15, pg_shdepend has a row without an object for each built-in role, such as postgres.
 const dropRole = `
 WITH granted AS (
     SELECT DISTINCT o.identity, CASE classid WHEN 'pg_class'::regclass THEN 'TABLE' ELSE upper(o.type) END AS kind,
@@ -20,7 +21,7 @@ WITH granted AS (
                WHEN 'pg_proc'::regclass THEN o.schema = 'pg_catalog'
                ELSE o.type = 'schema' END, false) AS expected
       FROM pg_shdepend JOIN pg_database db ON datname = current_database()
-      LEFT JOIN LATERAL pg_identify_object(classid, CASE WHEN dbid IN (0, db.oid) THEN objid END, 0) AS o ON true
+      LEFT JOIN LATERAL pg_identify_object(classid, CASE WHEN dbid IN (0, db.oid) AND classid <> 0 THEN objid END, 0) AS o ON true
      WHERE refclassid = 'pg_authid'::regclass AND refobjid = (SELECT oid FROM pg_roles WHERE rolname = $1))
 SELECT coalesce((
     SELECT ARRAY(SELECT format('REVOKE ALL ON %s %s FROM %I', kind, string_agg(identity, ', ' ORDER BY identity), rolname) FROM granted GROUP BY kind ORDER BY kind DESC)

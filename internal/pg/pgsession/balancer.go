@@ -26,8 +26,10 @@ func refuseBalancer(ctx context.Context, pg *pgconn.PgConn, clientPort string) e
 	}
 	pg.CustomData()[proxiedKey] = true
 	// Pgpool-II balances only single statements without volatile functions. It can be set to choose a server for each of them.
+	// PostgreSQL 13 lacks in_hot_standby. There, a standby shows by a transaction that is read-only although no setting asks for that.
 	const (
-		probe         = "SELECT 1 WHERE pg_catalog.current_setting('in_hot_standby', true) = 'on'"
+		probe = `SELECT 1 WHERE coalesce(pg_catalog.current_setting('in_hot_standby', true) = 'on',
+			pg_catalog.current_setting('transaction_read_only') = 'on' AND pg_catalog.current_setting('default_transaction_read_only') = 'off')`
 		probes        = 8
 		queryCanceled = "57014"
 	)

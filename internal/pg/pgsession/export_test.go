@@ -1,0 +1,3 @@
+package pgsession
+
+var RefuseBalancer = refuseBalancer
