@@ -193,7 +193,8 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
 			return 0, false, err
 		}
-		if err := p.checkForeignRows(ctx, t, b.rows); err != nil {
+		safe, err := p.checkForeignRows(ctx, t, b.rows)
+		if !safe {
 			return 0, false, err
 		}
 	}

@@ -4,15 +4,37 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
-// checkForeignRows returns an error if marking or deleting the rows would also hit others.
+// ForeignFix is the advice for a foreign table that reads a table with partitions.
+const ForeignFix = "replace it with one foreign table for each partition of the remote table"
+
+// clashEvery is how often the clash of a stopped outbox is checked again.
+const clashEvery = 2 * time.Second
+
+// clash describes rows that cannot be marked or deleted without hitting others. It stops their outbox, and no other.
 //
-// postgres_fdw finds a remote row by its ctid alone, and each partition of the remote table can have a row with that ctid. It uses
-// one remote snapshot for the whole transaction, so the result holds until the commit.
-func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) error {
+// postgres_fdw finds a remote row by its ctid alone, and each partition of the remote table can have a row with that ctid.
+type clash struct {
+	// rows holds their relations and ctids, as the arguments of SharedCtid.
+	rows   []any
+	seenAt time.Time
+}
+
+func clashSeen(foreign string, marks bool) string {
+	return "the foreign table " + foreign + " reads a table with partitions, so PostgreSQL would also " + finishes(marks) + " unpublished rows"
+}
+
+// checkForeignRows reports whether marking or deleting the rows hits no others. If it would, it stops the outbox and ends the transaction.
+// postgres_fdw uses one remote snapshot for the whole transaction, so the result holds until the commit.
+func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) (safe bool, err error) {
 	var foreign []*row
 	for _, r := range rows {
 		if r.isForeign() {
@@ -20,23 +42,89 @@ func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) er
 		}
 	}
 	if len(foreign) == 0 {
-		return nil
+		return true, nil
 	}
-	relationsAndCtids := finishArgs(foreign)[:2]
+	found := &clash{rows: finishArgs(foreign)[:2], seenAt: time.Now()}
 	var name string
-	err := p.sql.QueryRow(ctx, t.sql.SharedCtid(), relationsAndCtids...).Scan(&name)
+	err = p.sql.QueryRow(ctx, t.sql.SharedCtid(), found.rows...).Scan(&name)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil
+		return true, nil
 	}
 	if err != nil {
-		return fmt.Errorf("check rows of foreign tables: %w", err)
+		return false, fmt.Errorf("check rows of foreign tables: %w", err)
 	}
-	problem := Problem{
-		Seen: "the foreign table " + name + " reads a table with partitions, so PostgreSQL would also " + finishes(t.described.Marks) + " unpublished rows",
-		Or:   "replace it with one foreign table for each partition of the remote table",
+	seen := clashSeen(name, t.described.Marks)
+	if t.clash.Swap(found) == nil {
+		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", ForeignFix)
 	}
-	return problem.refusal(t.Table.Name)
+	p.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+ForeignFix)
+	_, err = p.sql.Exec(ctx, "rollback")
+	return false, err
+}
+
+// showClash reports why an outbox is stopped. An empty reason ends the report.
+func (p *Poller) showClash(t *table, why string) {
+	p.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
+}
+
+// checkClashes lets each stopped outbox go on whose clash is gone. Only the first poller calls it.
+func (p *Poller) checkClashes(ctx context.Context) error {
+	for _, t := range p.tables {
+		was := t.clash.Load()
+		if was == nil || time.Since(was.seenAt) < clashEvery {
+			continue
+		}
+		gone, err := p.isGone(ctx, t, was)
+		if err != nil {
+			return fmt.Errorf("check rows of foreign tables of %s: %w", t.Table.Name, err)
+		}
+		if !gone {
+			t.clash.Store(&clash{rows: was.rows, seenAt: time.Now()})
+			continue
+		}
+		p.showClash(t, "") // first, so that the report of a new clash stays
+		t.clash.Store(nil)
+		p.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+	}
+	return nil
+}
+
+// isGone reports whether the rows of a clash are seen to share no ctid any more.
+func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
+	defer cancel()
+	if err := p.begin(ctx, yieldSoon); err != nil {
+		return false, err
+	}
+	found, err := p.sql.Exec(ctx, t.sql.SharedCtid(), c.rows...)
+	if err != nil && !isLockTimeout(err) {
+		return false, err
+	}
+	gone := err == nil && found.RowsAffected() == 0
+	_, err = p.sql.Exec(ctx, "rollback")
+	return gone, err
 }
 
 // isForeign reports whether the row was read through postgres_fdw, which gives it no xmin.
 func (r *row) isForeign() bool { return r.xmin == 0 }
+
+// ExamineForeign returns the names of an outbox's foreign tables, and the problem if one is seen to read a table with partitions. The catalog does not
+// show that, so it looks for rows with the same ctid in the first 100 pages. A nil problem therefore proves nothing.
+func ExamineForeign(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (names []string, found *Problem, err error) {
+	var oids []uint32
+	err = sql.QueryRow(ctx, `SELECT array_agg(ftrelid), array_agg((pg_identify_object('pg_class'::regclass, ftrelid, 0)).identity ORDER BY ftrelid)
+		FROM pg_foreign_table WHERE ftrelid IN (`+pgcatalog.Parts("$1::text::regclass")+`)`, t.Quoted()).Scan(&oids, &names)
+	if err != nil || len(oids) == 0 {
+		return nil, nil, err
+	}
+	var name string
+	err = sql.QueryRow(ctx, "SELECT (pg_identify_object('pg_class'::regclass, t.tableoid, 0)).identity"+t.From()+
+		" WHERE t.tableoid = ANY ($1::oid[]) AND t.ctid < '(100,0)' GROUP BY t.tableoid, t.ctid HAVING count(*) > 1 LIMIT 1", oids).Scan(&name)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return names, nil, nil
+	}
+	if err != nil {
+		return names, nil, err
+	}
+	return names, &Problem{Seen: clashSeen(name, t.Marks), Or: ForeignFix}, nil
+}

@@ -74,7 +74,8 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 		}
 	}
 	if len(rows) > 0 && len(parts) == partitions && t.agreed {
-		if err := p.checkForeignRows(ctx, t, rows); err != nil {
+		safe, err := p.checkForeignRows(ctx, t, rows)
+		if !safe {
 			return false, err
 		}
 		if _, err := p.finishRows(ctx, t.sql.Finish(), finishArgs(rows)...); err != nil {

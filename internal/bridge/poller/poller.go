@@ -190,6 +190,9 @@ func (p *Poller) loop(ctx context.Context) error {
 			if published, err = p.carryOutRequests(ctx); err != nil {
 				return fmt.Errorf("carry out requests of commands: %w", err)
 			}
+			if err := p.checkClashes(ctx); err != nil {
+				return err
+			}
 		}
 		tables := p.tables
 		if p.isFull() && !p.parked.retries() {
@@ -247,6 +250,9 @@ func (p *Poller) loop(ctx context.Context) error {
 // mayPoll reports whether this poller may begin a batch of a table now.
 func (p *Poller) mayPoll(t *table) bool {
 	if !t.agreed || t.paused || p.full.waits(t) {
+		return false
+	}
+	if t.clash.Load() != nil {
 		return false
 	}
 	// Only one poller reads a paged table, because each would have to skip the blocked rows for itself.
@@ -367,6 +373,9 @@ func (p *Poller) openTables(ctx context.Context) error {
 			return err
 		}
 		p.tables = append(p.tables, t)
+		if p.first { // a batch of this session finds a clash that has lasted
+			p.showClash(t, "")
+		}
 	}
 	return nil
 }

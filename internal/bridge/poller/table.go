@@ -128,4 +128,6 @@ type progress struct {
 	floor floor
 	// behindSince is when a batch first left rows behind, and nil once one has left none.
 	behindSince atomic.Pointer[time.Time]
+	// clash is nil unless the outbox is stopped because of a foreign table.
+	clash atomic.Pointer[clash]
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -30,7 +31,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 	if t := f.tables[name]; t == nil || !t.exists {
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}
-	_, _, problems, err := poller.Examine(ctx, f.sql, o)
+	described, _, problems, err := poller.Examine(ctx, f.sql, o)
 	if isTimeout(err) {
 		return one(unseen("whether it can be polled", err))
 	}
@@ -60,6 +61,9 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		}
 		all = append(all, found(level, p.Seen, fix...))
 	}
+	if Failed(all) == 0 {
+		all = append(all, f.foreignTables(ctx, described)...)
+	}
 	all = append(all, f.publishedToo(ctx, name)...)
 	if len(all) == 0 && o.Spec().Deletes {
 		return one(ok("it can be polled; with poll.published: delete, events that NATS loses cannot be published again"))
@@ -68,6 +72,23 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		return one(ok("it can be polled"))
 	}
 	return all
+}
+
+// foreignTables returns a finding if the outbox has a foreign table that reads a table with partitions, or may do so.
+func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding {
+	names, problem, err := poller.ExamineForeign(ctx, f.sql, t)
+	switch {
+	case err != nil:
+		return one(unseen("whether a foreign table of it reads a table with partitions", err))
+	case problem != nil:
+		finding := found(Fail, problem.Seen, step(Do, "%s", problem.Or))
+		finding.Why = "the bridge stops this outbox before that happens, and goes on with the others"
+		return one(finding)
+	case len(names) > 0:
+		return one(unseen("whether foreign table "+strings.Join(names, " or ")+" reads a table with partitions, which would stop this outbox", nil,
+			step(Do, "look on the remote server; if the table has partitions there, %s", poller.ForeignFix)))
+	}
+	return nil
 }
 
 // publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,

@@ -32,6 +32,7 @@ var titles = map[string]string{
 	health.ProblemRollback:   "Events may be missing since PostgreSQL was restored",
 	health.ProblemMapping:    "An outbox is not published as configured",
 	health.ProblemLock:       "An outbox is locked, so its rows wait",
+	health.ProblemForeign:    "An outbox is stopped, because a foreign table of it reads partitions",
 	health.ProblemRecord:     "A record in NATS is damaged",
 	health.ProblemCapture:    captureTitle,
 	health.ProblemTableCheck: "The bridge cannot check the published tables",
@@ -90,7 +91,7 @@ func restriction(p health.Problem) Finding {
 	found := reported(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p)
 	name, _, _ := strings.Cut(p.What, " ")
 	switch name {
-	case health.ProblemLock, health.ProblemMapping:
+	case health.ProblemLock, health.ProblemForeign, health.ProblemMapping:
 		found.Kind = RowsWait
 	case health.ProblemParked:
 		found.Command = "tidegate parked"

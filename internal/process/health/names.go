@@ -15,8 +15,8 @@ const (
 	ProblemSetup      = "setup"
 )
 
-// The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock and
-// ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is followed by its key.
+// The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock,
+// ProblemForeign and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is followed by its key.
 const (
 	ProblemGap        = "gap"
 	ProblemUnsent     = "unsent"
@@ -25,6 +25,7 @@ const (
 	ProblemRollback   = "restore"
 	ProblemMapping    = "mapping"
 	ProblemLock       = "lock"
+	ProblemForeign    = "foreign"
 	ProblemRecord     = "record"
 	ProblemCapture    = "capture"
 	ProblemTables     = "tables"
