@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -65,11 +66,20 @@ func Fatal(err error) error {
 	if slot.Transient(err) {
 		return nil
 	}
-	hint := slot.Explain(err)
+	hint := cmp.Or(slot.Explain(err), internalHint(err))
 	if hint != "" || is[*pgconn.PgError](err) {
 		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 	}
 	return &exitcode.Error{Code: exitcode.Unexpected, Err: err}
+}
+
+// internalHint returns the advice for an internal error of PostgreSQL, and "" for any other error.
+func internalHint(err error) string {
+	server, is := errors.AsType[*pgconn.PgError](err)
+	if !is || !strings.HasPrefix(server.Code, "XX") {
+		return ""
+	}
+	return "look in the log of PostgreSQL. If the error repeats with a slot, tidegate doctor checks whether PostgreSQL can still decode it"
 }
 
 // ToExit returns the error with which a command ends. A command does not retry, so transient errors get an exit code too.

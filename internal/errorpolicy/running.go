@@ -1,6 +1,7 @@
 package errorpolicy
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -178,5 +179,5 @@ func WaitingHint(err error) string {
 	case slot.Transient(err) && !pgsession.IsStandby(err):
 		return ""
 	}
-	return slot.Explain(err)
+	return cmp.Or(slot.Explain(err), internalHint(err))
 }

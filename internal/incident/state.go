@@ -47,7 +47,7 @@ const (
 	Held                // a bridge is running
 	Missing             // it does not exist
 	Lost                // the server has removed WAL that it needs
-	Stuck               // it cannot pass WAL that was written while the publication did not exist
+	Stuck               // it cannot pass some WAL: the server fails to decode that, or the publication did not exist then
 )
 
 // Phase is how far the checkpoint has come.

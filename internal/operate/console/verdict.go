@@ -99,7 +99,7 @@ func verdictOf(f *status.Facts) verdict {
 // partOf returns the part that a kind of finding concerns.
 func (out *statusJSON) partOf(kind status.Kind) *partJSON {
 	switch kind {
-	case status.PostgresDown, status.SlotLost, status.SlotMissing, status.SlotRetains, status.Drift, status.CaptureFails:
+	case status.PostgresDown, status.SlotLost, status.SlotUndecodable, status.SlotMissing, status.SlotRetains, status.Drift, status.CaptureFails:
 		return &out.Postgres
 	case status.GapOpen, status.StreamUnreadable, status.NATSDown, status.NotStored:
 		return &out.NATS.partJSON

@@ -134,7 +134,7 @@ func slotChecks() []check {
 			checkSame,
 		},
 		{
-			"slot", "whether the slot is usable: right plug-in and database, not lost, not read by another program", "a lost slot cannot be recovered; a slot of another plug-in or database cannot be read",
+			"slot", "whether the slot is usable: right plug-in and database, not lost, not read by another program; while it is free, whether PostgreSQL can decode a temporary copy of it", "a lost slot cannot be recovered; a slot of another plug-in or database cannot be read",
 			"another `slot.name`; or `tidegate recover`, which recreates the slot and publishes the rows that the streams lack",
 			[]need{withSlot(), sql, server},
 			checkSlot,
@@ -216,7 +216,7 @@ func tableChecks() []check {
 			checkPublication,
 		},
 		{
-			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, the index of unpublished rows, and whether a slot may publish the same table",
+			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, the index of unpublished rows, foreign tables that read partitions, and whether a slot may publish the same table",
 			"without them `tidegate run` does not start, or each batch reads the whole table; rows that a slot publishes too are stored twice",
 			"the SQL in the finding",
 			[]need{withPolling(), sql, server},

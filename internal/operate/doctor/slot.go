@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -34,6 +35,9 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 	}
 	if f.server.Slot.ActivePID != 0 {
 		return one(f.holder(ctx))
+	}
+	if why := source.Undecodable(ctx, f.config, gatherTimeout/2); why != "" {
+		return one(found(Fail, why, f.replaceSlot()...))
 	}
 	return one(ok("slot %s is free, confirmed up to LSN %s", name, f.server.Slot.Confirmed))
 }

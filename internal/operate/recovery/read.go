@@ -22,6 +22,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
+// decodeFor is how long PostgreSQL may take to show that it cannot decode the slot.
+const decodeFor = 30 * time.Second
+
 // Options are the operator's choices.
 type Options struct {
 	Dismiss bool          // do not publish rows that may have been published before
@@ -112,6 +115,11 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	s.Dismiss, s.All = r.o.Dismiss, r.o.All
 	if stuck && s.Slot == incident.Free {
 		s.Slot, s.SlotWhy = incident.Stuck, "it cannot pass the time in which the publication did not exist"
+	}
+	if s.Slot == incident.Free && s.Rival == "" {
+		if why := source.Undecodable(ctx, r.verifier.Source.Config, decodeFor); why != "" {
+			s.Slot, s.SlotWhy = incident.Stuck, why
+		}
 	}
 	if err := r.readOutboxes(ctx); err != nil {
 		return err

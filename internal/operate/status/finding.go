@@ -103,6 +103,7 @@ const (
 	CaptureFails
 	GapOpen
 	SlotLost
+	SlotUndecodable
 	SlotMissing
 	NotStarted // neither the slot nor a checkpoint exists
 	SlotRetains

@@ -29,6 +29,7 @@ type Facts struct {
 	Slot          *slotmonitor.Report  // nil with polling, and after PostgresErr
 	Backlog       *slotmonitor.Backlog // only with polling
 	PostgresErr   error
+	Undecodable   string // why PostgreSQL cannot decode the slot, if a trial has shown that
 	Tables        []changes.Status
 	TablesUnknown string
 	Captures      []string // what is wrong with each capture that has ended or fails
@@ -47,7 +48,7 @@ const runDoctor = "tidegate doctor"
 
 // Judge returns what is wrong. It is the only place that judges health, for tidegate status and for the console.
 func Judge(f *Facts) []Finding {
-	all := slices.Concat(f.stored(), f.servers(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
+	all := slices.Concat(f.stored(), f.servers(), f.decoding(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
 	f.adviseOnSymptoms(all)
 	return all
 }
@@ -85,6 +86,17 @@ func (f *Facts) servers() (all []Finding) {
 		all = append(all, down)
 	}
 	return all
+}
+
+// decoding judges a slot that PostgreSQL cannot decode.
+func (f *Facts) decoding() []Finding {
+	if f.Undecodable == "" {
+		return nil
+	}
+	return []Finding{{
+		Kind: SlotUndecodable, Level: slotmonitor.Critical, Reasons: []string{f.Undecodable + ": run " + incident.Command},
+		Title: "The slot cannot be read any further", Why: f.Undecodable, Command: incident.Command,
+	}}
 }
 
 // slot judges a slot that is lost, missing, retains too much WAL, or whose publication leaves rows out.

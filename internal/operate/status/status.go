@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -44,6 +46,9 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 		f := &st.Facts
 		f.Config, f.Bridge, f.Slot, f.PostgresErr = cfg, st.Bridge, st.Slot, st.Err
 		f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
+		if f.isSlotUnread() {
+			f.Undecodable = source.Undecodable(ctx, cfg, decodeFor)
+		}
 		st.summarize()
 	}()
 	defer st.readTables(ctx, cfg)
@@ -71,6 +76,21 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	}
 	st.Slot = &reports[0]
 	return st
+}
+
+// decodeFor is how long PostgreSQL may take to show that it cannot decode the slot.
+const decodeFor = 2 * time.Second
+
+// isSlotUnread reports whether a slot exists that no bridge reads, or whose bridge keeps failing although it has NATS.
+func (f *Facts) isSlotUnread() bool {
+	switch {
+	case f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost:
+		return false
+	case f.Bridge == nil:
+		return !f.Slot.Active
+	}
+	fails := slices.ContainsFunc(f.Bridge.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
+	return fails && f.Bridge.NATSDown == ""
 }
 
 // Ask returns what the bridge at an address reports. If it is not the configured bridge, Ask returns an error.

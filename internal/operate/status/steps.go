@@ -35,7 +35,7 @@ var causeSteps = map[slotmonitor.Kind]string{
 
 // adviseOnSymptoms gives retained WAL and an old backlog the step against their cause, whose own finding may be less urgent.
 func (f *Facts) adviseOnSymptoms(all []Finding) {
-	stopped := stepOf(all, Drift, NoBridge, BridgeWithoutNATS, NotStored, Problem)
+	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NotStored, Problem)
 	for i := range all {
 		found := &all[i]
 		switch {
