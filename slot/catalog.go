@@ -48,6 +48,9 @@ type catalogRow struct {
 // remote stands for the persistence of a foreign partition, and of a table that Citus distributes.
 const remote = "remote"
 
+// excepted stands for the persistence of a table that FOR ALL TABLES EXCEPT leaves out. Like an unlogged one, it keeps no trace of that.
+const excepted = "excepted"
+
 type catalogTable struct {
 	oid uint32
 	// persistence holds the relpersistence of the table, and of those partitions that are not permanent.
@@ -115,6 +118,8 @@ func (c *Catalog) Compare(now *Catalog) error {
 		switch {
 		case is == nil || is.oid != was.oid:
 			return drift(name, "it was replaced: dropped or renamed, then recreated")
+		case is.persistence != was.persistence && strings.Contains(was.persistence+is.persistence, excepted):
+			return drift(name, "the EXCEPT clause of publication "+now.name+" left it out for a time")
 		case is.persistence != was.persistence && strings.Contains(was.persistence+is.persistence, remote):
 			return drift(name, "it had a foreign partition, or Citus distributed it")
 		case is.persistence != was.persistence:
@@ -185,17 +190,18 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 // catalogSQL returns the query for the server's version. Publications can include schemas from PostgreSQL 15 on.
 func catalogSQL(conn *pgx.Conn) string {
 	sharded := pgcatalog.Sharded("wanted.oid")
+	omitted := pgcatalog.Excepted("pub", "wanted.oid")
 	if major := majorVersion(conn.PgConn()); major > 0 && major < 15 {
-		return fmt.Sprintf(catalogQuery, sharded, "")
+		return fmt.Sprintf(catalogQuery, sharded, omitted, "")
 	}
-	return fmt.Sprintf(catalogQuery, sharded, catalogSchemas)
+	return fmt.Sprintf(catalogQuery, sharded, omitted, catalogSchemas)
 }
 
 // catalogQuery selects the rows with their versions. If a transaction has replaced, deleted or locked a row, or tried to,
 // xmax holds its ID. The query asks the server for the outcome of that transaction, because the ID may be a subtransaction's.
 const catalogQuery = `
 WITH RECURSIVE pub AS (
-	SELECT oid, xmin, xmax FROM pg_publication WHERE pubname = $1
+	SELECT oid, xmin, xmax, puballtables FROM pg_publication WHERE pubname = $1
 ), wanted AS (
 	SELECT w.schema || '.' || w.name AS name, c.oid, c.xmax, c.relpersistence, c.relnamespace, c.relkind = 'r' AND c.relhassubclass AS inherited
 	  FROM unnest($2::text[], $3::text[]) AS w(schema, name)
@@ -227,8 +233,10 @@ WITH RECURSIVE pub AS (
 	UNION ALL
 	SELECT 'part', name, oid, '0', '0', '` + remote + `' FROM wanted WHERE %s
 	UNION ALL
+	SELECT 'part', name, wanted.oid, '0', '0', '` + excepted + `' FROM wanted, pub WHERE %s
+	UNION ALL
 	SELECT 'cover', r.name, pr.oid, pr.xmin, pr.xmax, ''
-	  FROM roots r JOIN pg_publication_rel pr ON pr.prrelid = r.oid JOIN pub ON pub.oid = pr.prpubid %s
+	  FROM roots r JOIN pg_publication_rel pr ON pr.prrelid = r.oid JOIN pub ON pub.oid = pr.prpubid AND NOT pub.puballtables %s
 )
 SELECT kind, name, oid, xmin::text, xmax::text, detail,
        CASE WHEN xmax::text = '0' THEN '' ELSE coalesce(pg_xact_status((base - ((base - xmax::text::bigint) & 4294967295))::text::xid8), '') END

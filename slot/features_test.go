@@ -18,6 +18,27 @@ func ensureFeatures(t testing.TB, c Config, create bool) error {
 }
 
 // A table is refused exactly if PostgreSQL would reject its updates and deletes once it is published.
+func TestExceptedFeatureTableIsNotPublished(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, "CREATE TABLE piers (id int PRIMARY KEY)")
+	create := "CREATE PUBLICATION features" // the nearest that older servers have
+	if testkit.Value[bool](t, url, "SELECT current_setting('server_version_num')::int >= 190000") {
+		create += " FOR ALL TABLES EXCEPT (TABLE piers)"
+	}
+	testkit.Exec(t, url, create)
+	conn := testkit.Connect(t, url)
+	c := Config{Publication: "outboxes", Features: "features", FeatureTables: []string{"public.piers"}}
+	_, err := EnsureFeatures(t.Context(), conn, c, false)
+	drift, is := errors.AsType[*DriftError](err)
+	if !is {
+		t.Fatalf("got %v, want drift", err)
+	}
+	testkit.Exec(t, url, drift.Fix)
+	if _, err := EnsureFeatures(t.Context(), conn, c, false); err != nil {
+		t.Errorf("after %s: %v", drift.Fix, err)
+	}
+}
+
 func TestFeaturesPublicationNeverBreaksUpdates(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	for name, tc := range map[string]struct {

@@ -204,6 +204,9 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		filter, ok := published[table]
 		switch {
 		case !ok:
+			if err := checkExcepted(ctx, conn, name, table, tables); err != nil {
+				return err
+			}
 			return notPublished(ctx, conn, name, table, root)
 		case filter != "":
 			return errkind.FixIsSQL.Mark(&DriftError{
@@ -213,6 +216,23 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		}
 	}
 	return nil
+}
+
+// checkExcepted returns a *DriftError if the publication's EXCEPT clause leaves a table out. Its fix serves all the tables.
+func checkExcepted(ctx context.Context, conn *pgx.Conn, name, table string, tables []string) error {
+	var fix string
+	err := conn.QueryRow(ctx, pgcatalog.EndExceptions(), name, quoteTables([]string{table})).Scan(&fix)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	if err == nil {
+		err = conn.QueryRow(ctx, pgcatalog.EndExceptions(), name, quoteTables(tables)).Scan(&fix)
+	}
+	if err != nil {
+		return err
+	}
+	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table + ", because of its EXCEPT clause", Fix: fix, Overwrites: true}
+	return errkind.Excepted.Mark(errkind.FixIsSQL.Mark(e))
 }
 
 // notPublished returns a *DriftError that says why the publication does not yield a table under its own name.

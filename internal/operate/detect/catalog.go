@@ -159,7 +159,8 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
 func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) error {
 	const query = `SELECT name, listed AND (NOT indexed OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput')), indexed
   FROM (SELECT n.nspname || '.' || c.relname AS name,
-    EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND (p.pubname = 'tidegate' OR NOT p.pubupdate)) AS listed,
+    EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND NOT p.puballtables
+      AND (p.pubname = 'tidegate' OR NOT p.pubupdate)) AS listed,
     EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid
       AND (x.relname ~ '_polling_idx$' OR x.relname ~ '_unpublished_idx$' AND i.indkey[0] = 0)) AS indexed
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')) AS s WHERE listed OR indexed`

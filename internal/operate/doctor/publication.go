@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,9 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -91,6 +94,9 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 	)
 	switch {
 	case errors.As(err, &drift):
+		if errkind.Excepted.Is(err) {
+			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)
+		}
 		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), f.driftFix("slot.publication", drift)...)
 	case errors.As(err, &refused):
 		return notChecked(refused.Seen + " (table)")
@@ -110,6 +116,19 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 		return finding
 	}
 	return ok("every insert is published")
+}
+
+// endExceptions returns the statements that end the exceptions of all outboxes, or "" if they cannot be read. Each statement replaces the
+// whole EXCEPT clause, so the fix for one outbox alone would undo that for another.
+func (f *Facts) endExceptions(ctx context.Context) (fix string) {
+	var quoted []string
+	for _, table := range f.slot.Tables {
+		quoted = append(quoted, pgquote.Table(table))
+	}
+	if err := f.sql.QueryRow(ctx, pgcatalog.EndExceptions(), f.slot.Publication, quoted).Scan(&fix); err != nil {
+		return ""
+	}
+	return fix
 }
 
 // driftFix returns the fix for the publication named by key.

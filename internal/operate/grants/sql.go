@@ -201,13 +201,16 @@ BEGIN
     %[2]s;
   END IF;
   FOREACH wanted IN ARRAY ARRAY[%[3]s]::regclass[] LOOP
-    IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
+    IF EXISTS (SELECT FROM pg_publication p WHERE pubname = %[1]s AND %[5]s) THEN
+      RAISE WARNING '%% is not published: the EXCEPT clause of publication %% leaves it out', wanted, %[1]s USING HINT = 'tidegate doctor shows the fix.';
+    ELSIF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
          (SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = wanted))
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
       EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
     END IF;
   END LOOP;%[4]s
-END`, pgquote.Literal(name), create(name, tables), each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then)
+END`, pgquote.Literal(name), create(name, tables), each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then,
+		pgcatalog.Excepted("p", "wanted"))
 }
 
 func (s *script) monitoring() {

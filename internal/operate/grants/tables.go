@@ -32,7 +32,7 @@ END`, pgquote.Literal(name), pgquote.Ident(name))
 		s.privileged(publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
 			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
 			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"),
-			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"))
+			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"))
 	}
 }
 
@@ -112,6 +112,8 @@ BEGIN
   END LOOP;
   IF other IS NOT NULL THEN
     RAISE WARNING '%% is not added: publication %% sends other columns of it, which would stop the slot', wanted, other USING HINT = 'tidegate doctor shows the fix.';
+  ELSIF EXISTS (SELECT FROM pg_publication p WHERE pubname = %[5]s AND %[15]s) THEN
+    RAISE WARNING '%% is not published: the EXCEPT clause of publication %% leaves it out', wanted, %[5]s USING HINT = 'tidegate doctor shows the fix.';
   ELSIF NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[5]s AND r.prrelid = wanted) THEN
     ALTER PUBLICATION %[6]s ADD TABLE ONLY %[2]s;
   END IF;

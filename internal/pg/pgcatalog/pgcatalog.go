@@ -17,18 +17,19 @@ func schemas(publication string) string {
 
 // Holds returns the condition that a publication has a table, by itself or as a partition.
 func Holds(publication, oid string) string {
-	return `(` + publication + `.puballtables OR EXISTS (SELECT FROM pg_class up
+	return `(CASE WHEN ` + publication + `.puballtables THEN NOT ` + Excepted(publication, oid) + ` ELSE EXISTS (SELECT FROM pg_class up
       WHERE up.oid = ANY (` + oid + `::oid || ARRAY(SELECT pg_partition_ancestors(` + oid + `)::oid))
-        AND (up.oid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid) OR up.relnamespace IN (` + schemas(publication) + `))))`
+        AND (up.oid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid) OR up.relnamespace IN (` + schemas(publication) + `))) END)`
 }
 
-// Held returns a query for the OIDs of the tables that a publication has, and of their partitions.
+// Held returns a query for the OIDs of the tables that a publication has, and of their partitions. What a publication of all tables lists are its exceptions.
 func Held(publication string) string {
 	return `WITH RECURSIVE held(id) AS (
-      SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid
-      UNION SELECT oid FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND oid >= 16384
+      SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid AND NOT ` + publication + `.puballtables
+      UNION SELECT oid FROM pg_class candidate WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND oid >= 16384
         AND (` + publication + `.puballtables OR EXISTS (` + schemas(publication) + `))
         AND (` + publication + `.puballtables OR relnamespace IN (` + schemas(publication) + `))
+        AND NOT ` + Excepted(publication, "candidate.oid") + `
       UNION SELECT inhrelid FROM held JOIN pg_inherits ON inhparent = id WHERE (SELECT relispartition FROM pg_class WHERE oid = inhrelid)
     ) SELECT id FROM held`
 }

@@ -3,6 +3,7 @@ package pgcatalog_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
@@ -30,6 +31,12 @@ func TestStreamedTablesAreThoseThatPostgreSQLLists(t *testing.T) {
 			for _, i := range random.Perm(len(members))[:random.IntN(4)] {
 				sql += "ALTER PUBLICATION p ADD " + members[i] + ";"
 			}
+		}
+		if version >= 19 && n%3 == 2 {
+			roots := []string{"TABLE ONLY plain", "TABLE child", "TABLE s.own", "TABLE root"}
+			random.Shuffle(len(roots), func(i, j int) { roots[i], roots[j] = roots[j], roots[i] })
+			sql = fmt.Sprintf("CREATE PUBLICATION p FOR ALL TABLES EXCEPT (%s) WITH (publish_via_partition_root = %v);",
+				strings.Join(roots[:1+random.IntN(3)], ", "), n%2 == 0)
 		}
 		testkit.Exec(t, url, "DROP PUBLICATION IF EXISTS p;"+sql)
 		// Older servers also list a partition whose changes they send as those of an ancestor.

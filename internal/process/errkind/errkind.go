@@ -21,6 +21,8 @@ const (
 	NoReplicaIdentity
 	// NoPostGIS marks a database without the extension, or the failure to create it there.
 	NoPostGIS
+	// Excepted marks a publication of all tables whose EXCEPT clause leaves a table out.
+	Excepted
 )
 
 // Marks is embedded in public error types, under an unexported name. Such an error is marked in place, because a caller may assert its

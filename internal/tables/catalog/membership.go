@@ -50,8 +50,8 @@ WITH RECURSIVE roots AS (
 ), parts(oid) AS (%s), covers AS (
 	SELECT p.pubname, p.pubviaroot, c.oid AS rel, x.* FROM pg_publication p, roots JOIN pg_class c USING (oid), LATERAL (
 		SELECT r.oid || '/' || r.xmin::text AS version, true AS named, coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL AS partial
-		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid
-		UNION ALL SELECT 'all', false, false WHERE p.puballtables %s) x
+		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid AND NOT p.puballtables
+		UNION ALL SELECT 'all', false, false WHERE p.puballtables AND NOT %s %s) x
 	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
 ), own AS (SELECT * FROM covers WHERE pubname = $2
 ), columns AS (SELECT attname, attnum, atttypid, xmin AS version FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)
@@ -89,10 +89,14 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		parts, numbers, versions string
 		file                     uint32
 	)
-	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema, pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
+	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), pgcatalog.Excepted("p", "c.oid"), bySchema,
+		pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
 	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
 		Scan(&facts.exists, &facts.hasTable, &facts.partial, &facts.sendsAll, &facts.parent, &m.Signature.Member, &parts, &file, &facts.disagrees,
 			&numbers, &versions, &m.Signature.File, &m.Signature.Labels)
+	if err == nil && !facts.hasTable {
+		facts.endException, err = endException(ctx, sql, publication, shape.Name)
+	}
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
@@ -106,6 +110,15 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	return m, err
 }
 
+// endException returns the statements that take a table out of a publication's EXCEPT clause, or "" if it is not there.
+func endException(ctx context.Context, sql *pgx.Conn, publication, table string) (fix string, err error) {
+	err = sql.QueryRow(ctx, pgcatalog.EndExceptions(), publication, []string{outboxsql.Quote(table)}).Scan(&fix)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", nil
+	}
+	return fix, err
+}
+
 // publicationFacts is what the catalog says about a publication and one table.
 type publicationFacts struct {
 	exists, hasTable bool
@@ -117,6 +130,8 @@ type publicationFacts struct {
 	parent string
 	// disagrees names another publication of the slot that sends other columns of the table, if there is one.
 	disagrees string
+	// endException is the fix if the publication's EXCEPT clause leaves the table out.
+	endException string
 }
 
 // judge records the first problem that the facts show, and its fix.
@@ -145,6 +160,11 @@ func (m *Membership) judge(facts publicationFacts, publication, table string, ma
 	case wrongOptions:
 		m.Seen = "publication " + publication + " does not send all its changes"
 		m.Fix = "ALTER PUBLICATION " + pub + " SET (" + options + ")"
+		m.Remedy = Alter
+		m.Overwrites = true
+	case facts.endException != "":
+		m.Seen = "the EXCEPT clause of publication " + publication + " leaves it out"
+		m.Fix = facts.endException
 		m.Remedy = Alter
 		m.Overwrites = true
 	case !facts.hasTable:
