@@ -60,6 +60,7 @@ test_postgres() {
 		run internal/geo/lookup
 	fi
 	run internal/pg/pgcatalog
+	run internal/pg/pgsession -test.run TestBalancer
 	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
 	run internal/bridge/unsent
 	run test/versions

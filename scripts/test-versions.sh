@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests whose result can depend on a server's version on every version in versions.txt. Builds them once, and lets
 # test-version.sh run as many versions at once as there are cores (AT_ONCE). ONLY='13 nats-2.9.10' selects versions.
+# If POSTGRES_BIN has a major version that versions.txt lacks, such as 19, that is tested too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -18,7 +19,20 @@ chosen() {
 	done < <(grep -v '^#' scripts/versions.txt)
 }
 
-versions=$(chosen | scripts/part.sh)
+# unlisted prints such a line for the PostgreSQL in POSTGRES_BIN, unless versions.txt has its major version.
+unlisted() {
+	[ -n "${POSTGRES_BIN:-}" ] || return 0
+	local major
+	major=$("$POSTGRES_BIN/postgres" --version | sed -E 's/^[^0-9]*([0-9]+).*/\1/')
+	if grep -q "^postgres $major\." scripts/versions.txt; then
+		return 0
+	fi
+	if [ -z "${ONLY:-}" ] || [[ " $ONLY " == *" $major "* ]]; then
+		printf 'postgres %s %s\n' "$major" "$(dirname "$POSTGRES_BIN")"
+	fi
+}
+
+versions=$({ chosen && unlisted; } | scripts/part.sh)
 unset PART # the tests of a version run whole
 if [ -z "$versions" ]; then
 	echo "test-versions: no version is called ${ONLY:-}" >&2
@@ -30,6 +44,6 @@ mkdir -p "$LOGS"
 PROGRAMS=$(mktemp -d)
 trap 'trap "" INT TERM; rm -rf "$PROGRAMS"' EXIT
 
-go test -c -o "$PROGRAMS/" ./decoder ./event ./slot ./publish ./publish/ordered ./internal/slotmonitor ./internal/operate/grants ./internal/geo/lookup ./internal/pg/pgcatalog ./internal/bridge/unsent ./internal/bridge/relay ./test/versions ./test/faults ./test/chaos
+go test -c -o "$PROGRAMS/" ./decoder ./event ./slot ./publish ./publish/ordered ./internal/slotmonitor ./internal/operate/grants ./internal/geo/lookup ./internal/pg/pgcatalog ./internal/pg/pgsession ./internal/bridge/unsent ./internal/bridge/relay ./test/versions ./test/faults ./test/chaos
 go build -o "$PROGRAMS/nats-server" ./internal/testkit/natsd
 xargs -L 1 -P "${AT_ONCE:-$(nproc)}" scripts/test-version.sh <<<"$versions"
