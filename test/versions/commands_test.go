@@ -47,11 +47,11 @@ func damageWAL(t *testing.T, s *env.System) (repair func()) {
 	t.Helper()
 	testkit.Exec(t, s.URL, "SELECT pg_switch_wal()")
 	insert(t, s, 10)
-	inside := testkit.Value[string](t, s.URL, "SELECT (pg_logical_emit_message(true, 'other', repeat('x', 500)) - 200)::text")
+	inside := lsn(t, s, "SELECT pg_logical_emit_message(true, 'other', repeat('x', 500))::text") - 200
 	insert(t, s, 10)
 	testkit.Exec(t, s.URL, "SELECT pg_switch_wal()")
 	testkit.Exec(t, s.URL, "CHECKPOINT")
-	place := " FROM pg_walfile_name_offset('" + inside + "')"
+	place := " FROM pg_walfile_name_offset('" + inside.String() + "')"
 	path := filepath.Join(s.PG.DataDir(), "pg_wal", testkit.Value[string](t, s.URL, "SELECT file_name"+place))
 	offset := testkit.Value[int64](t, s.URL, "SELECT file_offset::int8"+place)
 	flip := func() {
@@ -105,7 +105,6 @@ func TestSlotIsKeptIfDecodingFailsOnlyForAMoment(t *testing.T) {
 	s := env.New(t, env.Options{})
 	env.Stop(t, s.Start(t))
 	repair := damageWAL(t, s)
-	confirmed := lsn(t, s, confirmedFlush)
 	watcher := testkit.Connect(t, s.URL)
 	p := s.Program.Start(t, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config})
 	testkit.Eventually(t, timeout, func() (failed bool) {
@@ -113,7 +112,7 @@ func TestSlotIsKeptIfDecodingFailsOnlyForAMoment(t *testing.T) {
 		return watcher.QueryRow(t.Context(), query).Scan(&failed) == nil && failed
 	}, "the first trial fails")
 	repair()
-	if code := p.Wait(t, timeout); code != 0 || lsn(t, s, confirmedFlush) != confirmed {
+	if code := p.Wait(t, timeout); code != 0 || strings.Contains(p.Log(), undecodable) {
 		t.Fatalf("recover ended with %d, or has replaced the slot:\n%s", code, p.Log())
 	}
 	s.Start(t)
