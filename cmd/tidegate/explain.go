@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,10 +40,11 @@ func newExplainCmd(s *settings) *cobra.Command {
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}
-		src, err := source.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned error
+		src, err := source.New(cfg, s.logger(cmd, cfg.Log))
 		if err != nil {
 			return err
 		}
+		src.OnlyReads = true
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
 		end := s.working("searching the table, the stream and the parked rows")

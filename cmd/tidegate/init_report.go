@@ -94,6 +94,9 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 	if err == nil {
 		src, err = source.New(cfg, slog.New(slog.DiscardHandler))
 	}
+	if err == nil {
+		src.OnlyReads = true
+	}
 	for _, found := range [][]foundOutbox{r.Outboxes, r.Tables} {
 		for i := range found {
 			switch o := &found[i]; {

@@ -87,6 +87,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
+		v.Source.OnlyReads = f.polls // a slot's progress can be read only on the primary
 		return compared(v.Verify(ctx, o))
 	})
 	if err != nil {

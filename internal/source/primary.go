@@ -10,9 +10,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// ConnectSQL is ConnectPrimary for the source's database.
+// ConnectSQL is ConnectPrimary for the source's database. With OnlyReads, a standby gets only a warning.
 func (s *Source) ConnectSQL(ctx context.Context, purpose string) (*pgx.Conn, error) {
-	return ConnectPrimary(ctx, s.Slot, purpose)
+	if !s.OnlyReads {
+		return ConnectPrimary(ctx, s.Slot, purpose)
+	}
+	sql, err := slot.ConnectSQL(ctx, s.Slot, purpose)
+	if err == nil && pgsession.Standby(sql.PgConn()) {
+		s.Log.Warn("PostgreSQL is a standby, so its rows may be out of date", "hint", "name the primary in postgres.url before you act on this result")
+	}
+	return sql, err
 }
 
 // ConnectPrimary is slot.ConnectSQL, but returns pgsession.ErrStandby for a standby. Its rows and slots may be out of date, and a

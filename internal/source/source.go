@@ -32,6 +32,8 @@ import (
 type Source struct {
 	// Shared is the connection of the recurring checks. It is nil except in a running bridge with a slot.
 	Shared *pgsession.Shared
+	// OnlyReads lets ConnectSQL accept a standby. A command sets it if nothing is changed because of what it reads.
+	OnlyReads bool
 
 	Config   *config.Config
 	Log      *slog.Logger

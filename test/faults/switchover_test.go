@@ -144,5 +144,10 @@ func wantStandbyNamed(tr *testRun) {
 		if !strings.Contains(words, "is a standby") && !strings.Contains(words, "standby mode") {
 			tr.Errorf("tidegate %s ends with %d, and does not name the standby", command, code)
 		}
+		polledVerify := command == "verify" && tr.Mode.Polls()
+		onlyReads := polledVerify || command == "explain 1"
+		if onlyReads && code == 5 {
+			tr.Errorf("tidegate %s refuses the standby: %s", command, out)
+		}
 	}
 }
