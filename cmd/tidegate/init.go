@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
@@ -29,8 +30,10 @@ type initFlags struct {
 	force, sql, nats, namesSlot, annotated                  bool
 	// mayBeAway is set if url is that of --postgres-url, with which a file can also be written for a database that cannot be searched.
 	mayBeAway bool
-	// former is the source kind of the file that --force overwrites, or "".
-	former string
+	// former is what the file says that --force overwrites.
+	former config.Former
+	// given holds all flags, among them those that say where NATS is.
+	given *pflag.FlagSet
 	// name is the value for source.name, or "".
 	name string
 }
@@ -58,6 +61,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	}
 	s.addFlags(cmd)
 	flags := cmd.Flags()
+	f.given = flags
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
 	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox, or of all tables of 'schema.*'; may be repeated")
@@ -151,11 +155,11 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	_, missing := os.Lstat(r.File)
 	refused := missing == nil && r.File != "-" && !f.force // no answer is asked for a file that will not be written
 	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON || refused)
-	if f.force && f.kind == "" && r.File != "-" {
-		f.former = config.SourceKindIn(r.File)
+	if f.force && r.File != "-" {
+		f.former = config.ReadFormer(r.File)
 	}
-	if f.former == "poll" {
-		f.kind = f.former
+	if f.kind == "" && f.former.Kind == "poll" {
+		f.kind = f.former.Kind
 		given.Notes = append(given.Notes, "The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
 	}
 	d, err := f.draft(cmd.Context(), ask, r)

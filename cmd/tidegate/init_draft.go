@@ -61,11 +61,13 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	if i := slices.IndexFunc(seen.finds, func(o detect.Find) bool { return o.Queue }); i >= 0 && f.mayBeAway {
 		return config.Draft{}, fmt.Errorf("%s is a job queue", seen.finds[i].Table)
 	}
+	f.skipStores(&seen)
+	f.settleSubjects(ctx, seen.finds)
 	f.provider = cmp.Or(f.provider, seen.signs.Provider())
 	polls, why := f.withoutSlot(seen.signs)
 	if !polls && f.kind == "" {
 		f.keepSlot(seen.finds)
-		polls, why = seen.holdRows(why, f.former == "")
+		polls, why = seen.holdRows(why, f.former.Kind == "")
 	}
 	for i := range seen.finds {
 		seen.finds[i] = seen.finds[i].For(polls)
@@ -132,11 +134,21 @@ func (s *seen) addTables(d *config.Draft, polls bool) error {
 	return nil
 }
 
+// skipStores skips the event stores beside an outbox, unless the user has named the tables.
+func (f *initFlags) skipStores(s *seen) {
+	if len(f.outboxes) > 0 {
+		return
+	}
+	var stores []detect.Skipped
+	s.finds, stores = detect.WithoutStores(s.finds, func(table string) bool { return f.former.Subjects[table] != "" })
+	s.skipped = append(s.skipped, stores...)
+}
+
 // keepSlot counts the outboxes as streamed if init runs with --force, unless they are polled already. A script may write its file at each
 // start, and must not begin to mark or delete rows by itself.
 func (f *initFlags) keepSlot(finds []detect.Find) {
 	polled := func(o detect.Find) bool { return o.Polled && o.Waits != "" }
-	if !f.force || f.former == "" && slices.ContainsFunc(finds, polled) {
+	if !f.force || f.former.Kind == "" && slices.ContainsFunc(finds, polled) {
 		return
 	}
 	for i, o := range finds {

@@ -90,22 +90,6 @@ func FlagValues(flags *pflag.FlagSet) (map[string]string, error) {
 	return values, nil
 }
 
-// SourceKindIn returns the source.kind of a file, also of one that is incomplete. It returns "" unless name is a regular file with YAML keys.
-func SourceKindIn(name string) string {
-	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
-		return ""
-	}
-	l := newLoader()
-	l.addFile(name, "")
-	if len(l.values) == 0 {
-		return ""
-	}
-	if kind, _ := l.values["source.kind"].raw.(string); cleanValue(l.keys["source.kind"], kind) == "poll" {
-		return "poll"
-	}
-	return "wal"
-}
-
 func newLoader() *loader {
 	return &loader{keys: keysByPath(), values: map[string]value{}, items: map[string]int{}, failed: map[string]bool{}}
 }

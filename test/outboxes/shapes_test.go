@@ -122,7 +122,7 @@ var shapes = []shape{
 	{
 		file: "prisma", name: "Prisma schemas", table: `"OutboxMessage"`, quick: "poll",
 		ids: "cmkf000010000abcd1234efgh|cmkf000020000abcd1234efgh|cmkf000030000abcd1234efgh", keys: orders,
-		subjects: "outbox.order.placed|outbox.order.paid|outbox.order.placed",
+		subjects: "outbox.Order.4711|outbox.Order.4711|outbox.Order.4712",
 		headers:  map[string]string{contentType: isJSON, "correlationId": "c-4711|c-4711|"},
 		bodies:   jsonbBodies, finished: `status = 'PUBLISHED' AND "publishedAt" IS NOT NULL`,
 	},

@@ -31,6 +31,10 @@ type Find struct {
 	Deletes  bool // the table shows that its own relay deletes published rows
 	// Streamed and Polled show how tidegate publishes the table already, as far as a publication or an index tells.
 	Streamed, Polled bool
+	// Published means that the database shows either of the two.
+	Published bool
+	// FormerSubject is the template that releases up to 0.6.0 gave the table, if it gets the default now and may not have then.
+	FormerSubject string
 	// Queue means that the table is a job queue, and was taken only because one of its queues is named outbox.
 	Queue bool
 	// Inherited means that other tables inherit from it. Only polling reads their rows as its own.
@@ -48,6 +52,8 @@ type Find struct {
 	forSlot, forPolling []config.Question
 	dueNote             string // applies only where Due does
 	hasUnknown          bool   // some of Keys are unknownColumn
+	lacksAggregate      bool   // no column has the aggregate's type, or none its id
+	keeps               bool   // see keepsEvents
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
@@ -86,6 +92,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	for _, g := range taken {
 		g.findZone(ctx, conn)
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // if that is unknown, init says more
+		g.keeps = g.keepsEvents()
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
@@ -100,6 +107,7 @@ func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
 		return unique
 	}
 	g.Streamed, g.Polled = t.streamed, t.polled
+	g.Published = t.streamed || t.polled
 	return g
 }
 

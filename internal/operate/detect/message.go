@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
 // field is a value under columns or headers that is more than a column's name.
@@ -215,11 +217,15 @@ func (g *guess) subject() {
 	}
 	typ, _ := g.Keys["columns.event_type"].(field)
 	typeIsMember := typ.Path != "" && g.Framework == ""
+	g.lacksAggregate = g.aggregateType == nil || g.aggregateID == nil
 	switch {
 	case g.Keys["subject"] != nil:
 	case usable(g.topic):
 		g.routeByTopic(g.topicToken())
-	case g.aggregateType != nil && g.aggregateID != nil && !g.typeIsTopic():
+	case !g.lacksAggregate:
+		if g.eventType.name() == "eventType" {
+			g.FormerSubject = g.formerSubject(usable(g.eventType) || typeIsMember)
+		}
 	case g.aggregateType != nil && (usable(g.eventType) || typeIsMember) && g.aggregateID == nil:
 		g.Keys["subject"] = "outbox.{aggregate_type...}.{event_type...}"
 	case usable(g.eventType) && g.eventType.NotNull:
@@ -231,13 +237,19 @@ func (g *guess) subject() {
 	}
 }
 
-// typeIsTopic reports whether the event type serves as the topic, as in Prisma and TypeORM applications. An action alone cannot.
-func (g *guess) typeIsTopic() bool {
-	if g.eventType.name() != "eventType" {
-		return false
-	}
+// formerSubject returns the template that releases up to 0.6.0 gave a table with an aggregate and a column eventType. They took the
+// event type for the topic, unless it was an action alone. typed is set if rows have an event type.
+func (g *guess) formerSubject(typed bool) string {
 	values := g.sample(g.eventType, documentRows)
-	return len(values) == 0 || len(among(values, bareActions)) < len(values)
+	switch {
+	case len(values) > 0 && len(among(values, bareActions)) == len(values):
+		return config.DefaultSubject
+	case g.eventType.NotNull:
+		return "outbox.{column:eventType...}"
+	case typed:
+		return "outbox.{event_type...}"
+	}
+	return "outbox.{aggregate_type}"
 }
 
 // topicToken returns the token for the topic's column. If a row can lack the topic, its event type takes the place.

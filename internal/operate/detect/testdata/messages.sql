@@ -17,7 +17,7 @@ CREATE TABLE published ("Id" bigint PRIMARY KEY, "Name" text NOT NULL, "Content"
 -- op_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: table_name | event_type: op
 CREATE TABLE op_outbox (id serial PRIMARY KEY, table_name text NOT NULL, op text NOT NULL, payload jsonb);
 
--- verb_outbox: empty subject: outbox.{column:eventType...}
+-- verb_outbox: !subject
 CREATE TABLE verb_outbox (id serial PRIMARY KEY, "aggregateType" text NOT NULL, "aggregateId" text NOT NULL, "eventType" text NOT NULL, payload jsonb);
 
 -- null_topic_outbox: subject: outbox.{topic:topic...} | !Run init again
