@@ -84,6 +84,8 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 			sentences = append(sentences, "First make sure that the consumer works.")
 		}
 		advice, command = from.restore(c.LostSince)
+	case c.mismatch != "":
+		advice = "Correct the consumer's filter, or the outbox's subject in the configuration. Stored messages keep their subjects."
 	case c.used(now) > warnAt:
 		advice = "Raise the stream's max_age to gain time, and look at the consumer's oldest event."
 	case c.Failing > 0:

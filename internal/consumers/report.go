@@ -97,6 +97,8 @@ type Consumer struct {
 
 	after   uint64 // no message up to this stream sequence is unread
 	unknown string // why its position cannot be judged
+	// mismatch says why its filters can match no message, or is "".
+	mismatch string
 	// finished is the sequence of the last message that an inbox has applied or parked.
 	finished uint64
 	durable  *jetstream.ConsumerInfo
@@ -141,6 +143,8 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 		return Critical, "unread events will expire before its pause ends"
 	case c.used(now) > criticalAt && !c.CatchingUp:
 		return Critical, "unread events are about to expire"
+	case c.mismatch != "":
+		return Warn, c.mismatch
 	case c.GivenUp > 0:
 		return Warn, fmt.Sprintf("NATS has given up at least %d of its events after max_deliver attempts", c.GivenUp)
 	case c.Dropped > 0:
