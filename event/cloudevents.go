@@ -1,6 +1,7 @@
 package event
 
-// HeaderCloudEventsID is the id of a CloudEvent in binary mode. Its value is the Nats-Msg-Id, encoded by AppendAttribute.
+// HeaderCloudEventsID is the id of a CloudEvent in binary mode. With the format cloudevents, its value is the Nats-Msg-Id,
+// encoded by AppendAttribute.
 const HeaderCloudEventsID = "ce-id"
 
 // AppendAttribute appends v to dst, encoded as the header value of a CloudEvents attribute: space, '"', '%' and all bytes outside

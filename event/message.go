@@ -15,11 +15,12 @@ type Message struct {
 // Reset empties m and keeps its memory.
 func (m *Message) Reset() { *m = Message{Headers: m.Headers[:0], Body: m.Body[:0]} }
 
-// SetID replaces the Nats-Msg-Id, which is the first header, and the id of a CloudEvent.
+// SetID replaces the Nats-Msg-Id, which is the first header, and a ce-id that repeats it. The application's own ce-id stays.
 func (m *Message) SetID(id string) {
+	former := m.Headers[0].Value
 	m.ID, m.Headers[0].Value = id, id
 	for i := range m.Headers {
-		if m.Headers[i].Name == HeaderCloudEventsID {
+		if m.Headers[i].Name == HeaderCloudEventsID && m.Headers[i].Value == string(AppendAttribute(nil, []byte(former))) {
 			m.Headers[i].Value = string(AppendAttribute(nil, []byte(id)))
 		}
 	}

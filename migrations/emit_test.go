@@ -69,7 +69,7 @@ func TestEmitRefusesTheHeadersThatTheBridgeParks(t *testing.T) {
 	up(t, url, migrations.Options{})
 	conn := connect(t, url)
 	table := &event.Table{Name: "public.outbox", Kind: event.KindEvent}
-	route, err := router.New(router.Config{Source: "app", Table: table, Subject: "a"})
+	route, err := router.New(router.Config{Source: "app", Table: table, Subject: "a", Format: "cloudevents"}) // emit does not know the format
 	if err != nil {
 		t.Fatal(err)
 	}

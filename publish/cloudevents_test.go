@@ -17,3 +17,12 @@ func TestCloudEventsAttributesDoNotMakeADuplicateAnotherEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestTheApplicationsCloudEventsIDTellsEventsApart(t *testing.T) {
+	r := &Row{Msg: event.Message{ID: "s/t/1", Headers: []event.Header{{Name: event.HeaderMsgID, Value: "s/t/1"}, {Name: "ce-id", Value: "e1"}}}}
+	for id, want := range map[string]bool{"e1": true, "s/t/1": true, "e2": false} {
+		if got := r.isIn(&Message{Header: nats.Header{event.HeaderMsgID: {"s/t/1"}, "ce-id": {id}}}); got != want {
+			t.Errorf("stored with ce-id %s: the same event is %t", id, got)
+		}
+	}
+}

@@ -69,6 +69,9 @@ func (s *Stream) isRerouted(r *Row, stored *Message) bool {
 // headers that may differ, and the body if that varies.
 func (r *Row) isIn(stored *Message) bool {
 	m := r.Outgoing()
+	if r.isOtherCloudEvent(stored) {
+		return false
+	}
 	// same counts the compared headers of m. The stored message must have no others.
 	same := 0
 	for _, h := range m.Headers {
@@ -88,12 +91,32 @@ func (r *Row) isIn(stored *Message) bool {
 	return same == 0 && (r.Varies || bytes.Equal(stored.Data, m.Body))
 }
 
+// isOtherCloudEvent reports whether the application has given r and a stored message different values of ce-id.
+func (r *Row) isOtherCloudEvent(stored *Message) bool {
+	isOwn := func(id, msgID string) bool {
+		return id != "" && id != string(event.AppendAttribute(nil, []byte(msgID)))
+	}
+	m := r.Outgoing()
+	for _, h := range m.Headers {
+		if strings.EqualFold(h.Name, event.HeaderCloudEventsID) && !r.varies(h.Name) {
+			other := stored.Header.Get(h.Name)
+			return other != h.Value && isOwn(h.Value, m.ID) && isOwn(other, stored.MsgID())
+		}
+	}
+	return false
+}
+
 // mayDiffer reports whether a header is ignored when r is compared with a stored message.
 func (r *Row) mayDiffer(header string) bool {
-	if strings.HasPrefix(header, "ce-") { // derived from the others, and absent before a change of the format
+	if strings.HasPrefix(header, "ce-") { // they come and go with a change of the format
 		return true
 	}
-	return varyingHeaders[header] || slices.ContainsFunc(r.VaryingHeaders, func(h event.HeaderField) bool { return strings.EqualFold(h.Name, header) })
+	return varyingHeaders[header] || r.varies(header)
+}
+
+// varies reports whether a header is one of r.VaryingHeaders.
+func (r *Row) varies(header string) bool {
+	return slices.ContainsFunc(r.VaryingHeaders, func(h event.HeaderField) bool { return strings.EqualFold(h.Name, header) })
 }
 
 // varyingHeaders holds the headers in which two messages of one row may differ. They depend on when and from where the row was

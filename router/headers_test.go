@@ -68,10 +68,9 @@ func TestReservedOrInvalidHeadersArePoison(t *testing.T) {
 	mapped := *outbox
 	mapped.Columns.Headers = "meta"
 	for _, c := range []struct{ headers, reason string }{
-		{`{"Nats-Rollup":"all"}`, `"Nats-Rollup" is not allowed: names that begin with Nats-, Tidegate- or ce- are reserved`},
+		{`{"Nats-Rollup":"all"}`, `"Nats-Rollup" is not allowed: names that begin with Nats- or Tidegate- are reserved`},
 		{`{"a":"1","nATS-Msg-Id":"x"}`, `"nATS-Msg-Id" is not allowed`},
 		{`{"tidegate-id":"x"}`, `"tidegate-id" is not allowed`},
-		{`{"CE-type":"x"}`, `"CE-type" is not allowed`},
 		{`{"N\u0061ts-Rollup":"sub"}`, `"Nats-Rollup" is not allowed`},
 		{`{"a b":"x"}`, `"a b" is not a valid header name`},
 		{`{"a:b":"x"}`, `"a:b" is not a valid header name`},

@@ -129,3 +129,20 @@ func FuzzTemplate(f *testing.F) {
 		}
 	})
 }
+
+func TestOwnCloudEventsHeadersAreKeptUnlessTheFormatSetsThem(t *testing.T) {
+	ev := order()
+	ev.Headers = []byte(`{"CE-type":"paid","ce-id":"e1"}`)
+	m := fill(t, newRoute(t, outbox, "e"), ev, nil)
+	m.SetID(m.ID + ";at=1")
+	if header(m, "CE-type") != "paid" || header(m, "ce-id") != "e1" {
+		t.Errorf("headers %v", m.Headers)
+	}
+	r, err := New(Config{Source: "app", Table: outbox, Subject: "e", Format: "cloudevents"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Fill(new(event.Message), ev, nil); err == nil || !strings.Contains(err.Error(), `"CE-type" is not allowed with format`) {
+		t.Errorf("with the format: %v", err)
+	}
+}

@@ -113,7 +113,7 @@ func New(c Config) (*Route, error) {
 	}
 	r.openPrefix = r.open && (r.filter[0] == '*' || r.filter[0] == '>')
 	for _, h := range c.Table.Headers {
-		if err := checkName([]byte(h.Name)); err != nil {
+		if err := r.checkName([]byte(h.Name)); err != nil {
 			return nil, fmt.Errorf("route outbox %s: headers: %w", c.Table.Name, err)
 		}
 	}

@@ -15,7 +15,10 @@ import (
 const maxRowHeaders = 65535
 
 // reserved holds the prefixes of header names that a row must not use: they control the server, or are the bridge's own.
-var reserved = []string{"nats-", "tidegate-", "ce-"}
+var reserved = []string{"nats-", "tidegate-"}
+
+// cloudPrefix begins the headers of CloudEvents. They are the bridge's own only if the outbox has that format.
+const cloudPrefix = "ce-"
 
 // rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text, and null is left
 // out. A row may override traceparent, tracestate and Content-Type.
@@ -62,7 +65,7 @@ func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error
 	if bytes.IndexByte(name, '\\') >= 0 { // Symfony names headers after PHP classes
 		name = bytes.ReplaceAll(name, []byte(`\`), []byte("%5C"))
 	}
-	if err := checkName(name); err != nil {
+	if err := r.checkName(name); err != nil {
 		return r.badHeaders(ev, "%v", err)
 	}
 	f := field{nameFrom: len(r.text)}
@@ -104,16 +107,24 @@ func (r *Route) badHeaders(ev *event.Event, format string, args ...any) error {
 }
 
 // checkName returns an error if the name of a header is invalid or reserved.
-func checkName(name []byte) error {
+func (r *Route) checkName(name []byte) error {
 	if !isToken(name) {
 		return fmt.Errorf("%.100q is not a valid header name", name)
 	}
 	for _, prefix := range reserved {
-		if len(name) >= len(prefix) && strings.EqualFold(string(name[:len(prefix)]), prefix) {
-			return fmt.Errorf("%.100q is not allowed: names that begin with Nats-, Tidegate- or ce- are reserved", name)
+		if hasPrefix(name, prefix) {
+			return fmt.Errorf("%.100q is not allowed: names that begin with Nats- or Tidegate- are reserved", name)
 		}
 	}
+	if r.config.Format == "cloudevents" && hasPrefix(name, cloudPrefix) {
+		return fmt.Errorf("%.100q is not allowed with format: cloudevents, which sets the ce- headers: remove the header or the format", name)
+	}
 	return nil
+}
+
+// hasPrefix reports whether name begins with prefix, in any case.
+func hasPrefix(name []byte, prefix string) bool {
+	return len(name) >= len(prefix) && strings.EqualFold(string(name[:len(prefix)]), prefix)
 }
 
 // isToken reports whether name is a valid header name. Source: RFC 9110, section 5.6.2.

@@ -16,7 +16,8 @@ func (l *loader) checkMapping(path string, o Outbox) {
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		child, lower := path+"headers."+shorten(name), strings.ToLower(name)
 		l.require(matches("^[\\w!#$%&'*+.^`|~-]+$", name), child, "is not a valid header name", "use letters, digits, _ and -")
-		l.require(!matches(`^(nats|tidegate|ce)-`, lower), child, "is reserved", "write a name that does not begin with Nats-, Tidegate- or ce-")
+		l.require(!matches(`^(nats|tidegate)-`, lower), child, "is reserved", "write a name that does not begin with Nats- or Tidegate-")
+		l.require(o.Format != "cloudevents" || !strings.HasPrefix(lower, "ce-"), child, "is reserved with format: cloudevents", "remove the header or the format")
 		l.require(!seen[lower], child, "differs from another header only in case", "keep one of the two")
 		seen[lower] = true
 	}

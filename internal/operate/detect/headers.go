@@ -70,7 +70,7 @@ func (g *guess) tryHeaders() {
 	g.Keys["columns.headers"] = ""
 	var refused []string
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if !isHeaderName(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
+		if !headerName.MatchString(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
 			refused = append(refused, name)
 		} else if !g.hasHeader(name) {
 			header := c.member(name, "")

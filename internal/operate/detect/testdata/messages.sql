@@ -76,7 +76,7 @@ CREATE TABLE watermill_freight_forwarders (LIKE watermill_forwarder_topic INCLUD
 CREATE TABLE pairs_outbox (id bigserial PRIMARY KEY, topic text NOT NULL, payload jsonb, headers jsonb, sent_at timestamptz);
 -- relayed_outbox: rows Tenant | rows invalid name: Nats-Msg-Id, a b.
 CREATE TABLE relayed_outbox (LIKE pairs_outbox INCLUDING ALL);
--- wrapped_relay_outbox: rows headers.Tenant | rows invalid name: ce-id.
+-- wrapped_relay_outbox: rows headers.Tenant | rows ce-id: { | rows invalid name: Nats-Msg-Id.
 CREATE TABLE wrapped_relay_outbox (id bigserial PRIMARY KEY, payload jsonb, sent_at timestamptz);
 
 -- Rows
@@ -97,4 +97,4 @@ INSERT INTO watermill_events (uuid, payload) VALUES ('a', '{"destination_topic":
 INSERT INTO watermill_freight_forwarders (uuid, payload) VALUES ('a', '{"payload": "20 t"}');
 INSERT INTO pairs_outbox (topic, payload, headers) VALUES ('a', '{}', '[]'), ('a', '{}', '{}'), ('a', '{}', 'null'), ('a', '{}', '[{"key": "k"}]');
 INSERT INTO relayed_outbox (topic, payload, headers) VALUES ('a', '{}', '{"Nats-Msg-Id": "1", "a b": 1}'), ('a', '{}', '{"Tenant": "acme"}');
-INSERT INTO wrapped_relay_outbox (payload) VALUES ('{"topic": "a", "payload": {"n": 1}, "headers": {"ce-id": "1", "Tenant": "acme"}}');
+INSERT INTO wrapped_relay_outbox (payload) VALUES ('{"topic": "a", "payload": {"n": 1}, "headers": {"Nats-Msg-Id": "1", "ce-id": "1", "Tenant": "acme"}}');
