@@ -20,8 +20,9 @@ const (
 	ownHeaders = 1024
 )
 
-// check returns why the event could not be stored or published, as the bridge would park its row. limit is the server's max_payload.
-func (e *Event) check(payload []byte, limit int) error {
+// check returns why the event could not be stored or published, as the bridge would park its row. size is that of the body,
+// and limit is the server's max_payload.
+func (e *Event) check(size, limit int) error {
 	if e.ID != "" && !isUUID(e.ID) {
 		return fmt.Errorf("the id %q is not a uuid such as 3f9c7a52-0c1e-4b7d-9a70-5d2f6c1b8e43: leave it empty for a random one", e.ID)
 	}
@@ -45,12 +46,11 @@ func (e *Event) check(payload []byte, limit int) error {
 	if headers > maxHeaders {
 		return fmt.Errorf("the headers have %d bytes, the limit is %d: move data to the payload", headers, maxHeaders)
 	}
-	size, err := checkPayload(payload)
-	if err == nil && headers+size > limit {
+	if headers+size > limit {
 		return fmt.Errorf("the message has %d bytes, the limit is %d (max_payload of the NATS server): store large data elsewhere and refer to it",
 			headers+size, limit)
 	}
-	return err
+	return nil
 }
 
 // checkText returns why a text that identifies or names something cannot be used.
@@ -76,8 +76,8 @@ func checkHeader(name, value string) error {
 	switch {
 	case name == SchemaVersionHeader:
 		return errors.New("set SchemaVersion instead of the header " + SchemaVersionHeader)
-	case strings.HasPrefix(lower, "nats-"), strings.HasPrefix(lower, "tidegate-"), strings.HasPrefix(lower, "ce-"):
-		return fmt.Errorf("the header %q is reserved: use a name that does not begin with Nats-, Tidegate- or ce-", name)
+	case strings.HasPrefix(lower, "nats-"), strings.HasPrefix(lower, "tidegate-"):
+		return fmt.Errorf("the header %q is reserved: use a name that does not begin with Nats- or Tidegate-", name)
 	case name == "" || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }):
 		return fmt.Errorf("%q is not a valid header name: use letters, digits and hyphens", name)
 	}
@@ -112,7 +112,7 @@ func notJSON(text []byte) error {
 	if err := json.Unmarshal(text, new(json.RawMessage)); err != nil && strings.Contains(err.Error(), "exceeded max depth") {
 		return errors.New("the payload is nested deeper than the limit of 10000 levels: flatten it, or pass it as a string")
 	}
-	return errors.New("the payload is not JSON: pass a value that encoding/json can convert, or valid JSON as json.RawMessage")
+	return errors.New("the payload is not JSON: pass a value that encoding/json can convert, or valid JSON as json.RawMessage; other formats need Outbox.Binary")
 }
 
 // checkPayload returns the length of a payload as PostgreSQL prints it from jsonb, which is how it is published, or why jsonb cannot

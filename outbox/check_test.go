@@ -85,7 +85,6 @@ func TestWriteRefusesExactlyTheEventsThatTheBridgeWouldPark(t *testing.T) {
 		"usual":                              orderPaid(func(*outbox.Event) {}),
 		"reserved header":                    withHeader("nats-x", ""),
 		"header of the bridge":               withHeader("TIDEGATE-ID", ""),
-		"CloudEvents header":                 withHeader("Ce-id", ""),
 		"similar names":                      withHeader("Natsy", "x"),
 		"empty name":                         withHeader("", "x"),
 		"space in a name":                    withHeader("a b", "x"),

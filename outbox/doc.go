@@ -9,7 +9,7 @@
 //	})
 //
 // [Write] inserts events that carry their payload into public.outbox. [WriteFeature] announces the change of a PostGIS feature in
-// public.feature_outbox. `tidegate migrate up` creates both tables.
+// public.feature_outbox. `tidegate migrate up` creates both tables. An [Outbox] names another table, such as one for binary payloads.
 //
 // An event that could never be published is refused before anything is sent to the database, so the transaction can continue.
 package outbox

@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,13 +23,14 @@ type Event struct {
 	Type          string // such as "OrderPaid"
 
 	// Payload is the message's body. A json.RawMessage or []byte must be JSON and is stored as it is. Everything else, also a string,
-	// is converted by encoding/json. Nil is an empty body, a tombstone.
+	// is converted by encoding/json. Nil is an empty body, a tombstone. For other formats, see Outbox.Binary.
 	Payload any
 
 	AggregateVersion int64 // lets consumers discard older states; 0: none
 	SchemaVersion    int   // of the payload, published as the header Schema-Version; 0: 1
 
-	// Headers are added to the message. Names that begin with Nats-, Tidegate- or ce- are reserved.
+	// Headers are added to the message. Names that begin with Nats- or Tidegate- are reserved. The bridge parks an event with
+	// a ce- header if its outbox has the format cloudevents.
 	Headers map[string]string
 }
 
@@ -40,6 +42,9 @@ type Outbox struct {
 	Table string // schema.table
 	// MaxPayload is the max_payload of the NATS server in bytes; 0: 1 MiB, the server's default. A larger message is refused.
 	MaxPayload int
+	// Binary says that the table's column payload is a bytea. A Payload of type []byte is then stored as it is, in any format, which the
+	// event's header Content-Type names. An empty or nil []byte is an empty message, and no tombstone. Other values are stored as JSON.
+	Binary bool
 }
 
 // Write inserts events into public.outbox, in the given order and in one round trip. tx is the transaction in which the application
@@ -60,7 +65,7 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 	rows := make([]row, len(events))
 	for i := range events {
 		e := &events[i]
-		if rows[i], err = e.tracedRow(ctx, cmp.Or(o.MaxPayload, 1<<20)); err != nil {
+		if rows[i], err = e.tracedRow(ctx, o); err != nil {
 			return fmt.Errorf("write event %d of %d (%.100q of %.100s %.100q): %w", i+1, len(events), e.Type, cmp.Or(e.AggregateType, "aggregate"), e.AggregateID, err)
 		}
 	}
@@ -72,7 +77,12 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 		return fmt.Errorf("write events: %w", err)
 	}
 	table := qualified(o.Table, "public.outbox")
-	if err := t.exec(ctx, strings.Replace(insert, "{table}", quote(table), 1), string(text), orNull(traceparent(ctx))); err != nil {
+	payload := "payload::jsonb"
+	if o.Binary {
+		payload = "decode(payload, 'base64')"
+	}
+	statement := strings.NewReplacer("{table}", quote(table), "{payload}", payload).Replace(insert)
+	if err := t.exec(ctx, statement, string(text), orNull(traceparent(ctx))); err != nil {
 		return fmt.Errorf("write events to %s: %w", table, err)
 	}
 	return nil
@@ -80,7 +90,7 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 
 // insert is the same for any number of events, so drivers prepare it once.
 const insert = `INSERT INTO {table} (id, aggregate_type, aggregate_id, event_type, aggregate_version, payload, headers, traceparent)
-SELECT coalesce(id, gen_random_uuid()), aggregate_type, aggregate_id, event_type, aggregate_version, payload::jsonb, headers, $2
+SELECT coalesce(id, gen_random_uuid()), aggregate_type, aggregate_id, event_type, aggregate_version, {payload}, headers, $2
   FROM ROWS FROM (json_to_recordset($1) AS (id uuid, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint,
                                             payload text, headers jsonb)) WITH ORDINALITY AS e
  ORDER BY ordinality`
@@ -92,44 +102,57 @@ type row struct {
 	AggregateID      string            `json:"aggregate_id"`
 	Type             string            `json:"event_type"`
 	AggregateVersion int64             `json:"aggregate_version,omitempty"`
-	Payload          *string           `json:"payload"` // JSON in a string, because a bare null would become SQL NULL
+	Payload          *string           `json:"payload"` // base64, or JSON in a string, because a bare null would become SQL NULL
 	Headers          map[string]string `json:"headers"`
 }
 
-// row returns the event's row, or why it could not be published. limit is the server's max_payload.
-func (e *Event) row(limit int) (row, error) {
+// row returns the event's row in o, or why it could not be published.
+func (e *Event) row(o Outbox) (row, error) {
 	r := row{ID: e.ID, AggregateType: e.AggregateType, AggregateID: e.AggregateID, Type: e.Type, AggregateVersion: e.AggregateVersion}
 	r.Headers = map[string]string{SchemaVersionHeader: strconv.Itoa(cmp.Or(e.SchemaVersion, 1))}
 	maps.Copy(r.Headers, e.Headers)
-	payload, err := e.payload()
+	text, size, err := e.encode(o, r.Headers)
 	if err != nil {
 		return r, err
 	}
 	if e.Payload != nil {
-		text := string(payload)
 		r.Payload = &text
 	}
-	return r, e.check(payload, limit)
+	return r, e.check(size, cmp.Or(o.MaxPayload, 1<<20))
+}
+
+// encode returns the payload as insert reads it for o, and the size of the message's body. It may add the content type to headers.
+func (e *Event) encode(o Outbox, headers map[string]string) (text string, size int, err error) {
+	if o.Binary {
+		payload, err := e.binaryPayload(headers)
+		return base64.StdEncoding.EncodeToString(payload), len(payload), err
+	}
+	payload, err := e.payload()
+	if err != nil {
+		return "", 0, err
+	}
+	size, err = checkPayload(payload)
+	return string(payload), size, err
 }
 
 // tracedRow is row with the tracestate of ctx as a header, unless the event has a trace context of its own or no room for it.
-func (e *Event) tracedRow(ctx context.Context, limit int) (row, error) {
+func (e *Event) tracedRow(ctx context.Context, o Outbox) (row, error) {
 	span := trace.SpanContextFromContext(ctx)
 	if !span.IsValid() || span.TraceState().Len() == 0 {
-		return e.row(limit)
+		return e.row(o)
 	}
 	traced := *e
 	traced.Headers = map[string]string{"tracestate": span.TraceState().String()}
 	for name, value := range e.Headers {
 		if strings.EqualFold(name, "traceparent") || strings.EqualFold(name, "tracestate") {
-			return e.row(limit)
+			return e.row(o)
 		}
 		traced.Headers[name] = value
 	}
-	if r, err := traced.row(limit); err == nil {
+	if r, err := traced.row(o); err == nil {
 		return r, nil
 	}
-	return e.row(limit)
+	return e.row(o)
 }
 
 // payload returns the payload as JSON, or nil if there is none.

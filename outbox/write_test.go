@@ -199,3 +199,17 @@ func TestEventsCanBeWrittenToAnotherTable(t *testing.T) {
 
 // sqlTx is a *sql.Tx.
 type sqlTx = *sql.Tx
+
+func TestABinaryOutboxRefusesWhatConsumersCouldNotRead(t *testing.T) {
+	t.Parallel()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	for want, payload := range map[string]any{"the limit is 2000": make([]byte, 2000), "pass the []byte": struct{}{}, "is not JSON": json.RawMessage("x")} {
+		e := outbox.Event{AggregateType: "order", AggregateID: "1", Type: "e", Payload: payload, Headers: map[string]string{"content-type": "application/protobuf"}}
+		inTx(t, url, "", false, func(tx any) error {
+			if err := (outbox.Outbox{Binary: true, MaxPayload: 2000}).Write(t.Context(), tx, e); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("error %v, want %s", err, want)
+			}
+			return nil
+		})
+	}
+}
