@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -129,6 +130,32 @@ func New(c Config) (*Route, error) {
 
 // Subjects returns the wildcard subject that covers every subject of the template, such as "outbox.*.*".
 func (r *Route) Subjects() string { return r.filter }
+
+// AggregateSubjects returns the wildcard subject that covers the subjects of one aggregate's events, such as "outbox.order.1001". own is
+// false if it does not name the aggregate's id, so that it covers the events of other aggregates too.
+func (r *Route) AggregateSubjects(typ, id string) (subject string, own bool) {
+	subject = r.filterOf(typ, id, hash([]byte(id)))
+	return subject, subject != r.filterOf(typ, id+"x", hash([]byte(id))) // a wildcard may have replaced the id's token
+}
+
+// filterOf returns the wildcard subject of the template with an aggregate's type, id and hash filled in.
+func (r *Route) filterOf(typ, id string, idHash uint64) string {
+	elements := make([]element, len(r.subject))
+	for i := range r.subject {
+		e := &r.subject[i]
+		switch e.token {
+		case aggregateType:
+			elements[i].text = string(e.appendValue(nil, []byte(typ)))
+		case aggregateID:
+			elements[i].text = string(e.appendValue(nil, []byte(id)))
+		case partition:
+			elements[i].text = strconv.FormatUint(idHash%e.modulo, 10)
+		default:
+			elements[i] = element{token: e.token, text: e.text, dots: e.dots}
+		}
+	}
+	return filter(elements, r.config.H3Resolution)
+}
 
 // Open reports whether the template names a column of an outbox, or keeps the dots of a value. Rows then choose their destination, and a
 // stream may take only a part of Subjects.

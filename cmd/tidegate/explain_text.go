@@ -34,6 +34,16 @@ func printExplained(out *screen.Screen, x *explain.Explanation, shown int) {
 	if !out.IsTerminal() {
 		facts.Add("state", "%s", x.State)
 	}
+	addFinds(&facts, x)
+	addMessage(&facts, x, shown)
+	out.Facts("", facts)
+	if p := x.Parked; p != nil && p.State.Unresolved() {
+		out.Next(fmt.Sprintf("tidegate parked show %d", p.Queue))
+	}
+}
+
+// addFinds adds the stored messages, the parked row and the notes.
+func addFinds(facts *screen.Facts, x *explain.Explanation) {
 	for _, c := range x.Copies {
 		facts.Add("stored", "%s sequence %d at %s, subject %s%s", c.Stream, c.Seq, render.Time(c.At), screen.Printable(c.Subject), lateText(c))
 	}
@@ -42,11 +52,6 @@ func printExplained(out *screen.Screen, x *explain.Explanation, shown int) {
 	}
 	for _, note := range x.Notes {
 		facts.Add("note", "%s", note)
-	}
-	addMessage(&facts, x, shown)
-	out.Facts("", facts)
-	if p := x.Parked; p != nil && p.State.Unresolved() {
-		out.Next(fmt.Sprintf("tidegate parked show %d", p.Queue))
 	}
 }
 
@@ -95,7 +100,7 @@ func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes [
 	var table [][]string
 	for _, f := range x.Consumers {
 		if full || len(table) < shownFates {
-			table = append(table, []string{f.Name, f.Kind, strings.ReplaceAll(f.State, "_", " "), cmp.Or(f.Error, f.Detail)})
+			table = append(table, []string{f.Name, f.Kind, spaced(f.State), cmp.Or(f.Error, f.Detail)})
 		}
 	}
 	if len(table) > 0 {

@@ -13,11 +13,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Event is a message that was published. Seq is 0 if its stream no longer has it.
+// Event is a message that was published. Seq is 0 if its stream no longer has it, or if it was not searched.
 type Event struct {
-	Stream, Subject, ID string
-	Seq                 uint64
-	At                  time.Time
+	Subject, ID string
+	Seq         uint64
+	At          time.Time
+	NotSearched bool
 }
 
 // What a consumer has made of an event.
@@ -38,10 +39,18 @@ type Fate struct {
 	ParkedID int64  `json:"parked_id,omitempty"`
 }
 
-// Follow returns what each consumer of its stream has made of an event. Those that are not done with it come first.
-func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, e Event) ([]Fate, []Unseen) {
-	s := r.list(ctx, conn, e.Stream)
+// Follow returns, for each of some events of a stream, what each consumer has made of it. Those that are not done with it come first.
+func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, stream string, events []Event) ([][]Fate, []Unseen) {
+	s := r.list(ctx, conn, stream)
 	defer Close(ctx, s.databases)
+	fates := make([][]Fate, len(events))
+	for i, e := range events {
+		fates[i] = s.fatesOf(ctx, e)
+	}
+	return fates, s.Unseen
+}
+
+func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 	fates := make([]Fate, len(s.Consumers))
 	for i, c := range s.Consumers {
 		f := &fates[i]
@@ -57,7 +66,7 @@ func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, e Event) ([]Fat
 	slices.SortStableFunc(fates, func(a, b Fate) int {
 		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Name, b.Name))
 	})
-	return fates, s.Unseen
+	return fates
 }
 
 // recall sets the state of an event if an inbox has a record of it, or if its records cannot be read.
@@ -94,6 +103,8 @@ func (c *Consumer) byPosition(e Event) (state, detail string) {
 	switch {
 	case c.unknown != "":
 		return undecided, c.unknown
+	case e.NotSearched:
+		return undecided, "the event's message was not searched"
 	case e.Seq == 0:
 		return undecided, "the stream no longer has the event"
 	case !c.takes(e.Subject):

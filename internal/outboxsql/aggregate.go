@@ -1,6 +1,7 @@
 package outboxsql
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -87,9 +88,14 @@ func (t *Table) Identity(parts bool) string {
 	if !parts && (!whole(typ) || !whole(id)) {
 		typ, id = event.Field{}, event.Field{}
 	}
+	return t.keyAnd(typ.Column, id.Column)
+}
+
+// keyAnd returns a list for SELECT like All, with NULL for all columns but these and those of the key.
+func (t *Table) keyAnd(columns ...string) string {
+	columns = append(columns, t.IDName(), t.CreatedName())
 	return List(t.names(), func(name string) string {
-		switch name {
-		case t.IDName(), t.CreatedName(), typ.Column, id.Column:
+		if slices.Contains(columns, name) {
 			return Column(name)
 		}
 		return "NULL"

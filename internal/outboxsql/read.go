@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -83,11 +82,7 @@ func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
 
 func last(ctx context.Context, conn *pgx.Conn, s Spec, where func(*Table) string) (Row, error) {
 	return one(ctx, conn, s, "", nil, func(t *Table) string {
-		descending := " DESC, "
-		if t.order.Nullable {
-			descending = " DESC NULLS LAST, "
-		}
-		return " WHERE " + where(t) + " ORDER BY " + strings.Join(t.order.Keys(), descending) + descending + "t.ctid DESC LIMIT 1"
+		return " WHERE " + where(t) + " ORDER BY " + t.lastFirst() + " LIMIT 1"
 	})
 }
 
@@ -107,7 +102,7 @@ func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, wh
 		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
 		r.Binding = t.Binding
 		var found event.Event
-		sql := "SELECT " + t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.notBefore() + ", " + t.All() + t.From() + where(t)
+		sql := "SELECT " + t.standing() + ", " + t.All() + t.From() + where(t)
 		return t.Rows(ctx, tx, sql, args, 4, func(row decoder.Tuple, omitted Omitted) error {
 			if r.Values != nil && (key == "" || string(found.Key) == key) {
 				return nil

@@ -33,6 +33,9 @@ func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 		if len(all) > 1 {
 			return nil, nameTable(all, "several tables may have this key")
 		}
+		if x.msgID != "" {
+			return x.out, x.explainChange(ctx)
+		}
 		return x.out, x.explainKey(ctx)
 	}
 	var read []*explaining
@@ -86,8 +89,12 @@ func nameTable(of []*explaining, why string) error {
 	if of[0].outbox.Changes != nil {
 		hint = "write schema.table:key; the tables are "
 	}
+	hint += strings.Join(tables, ", ")
+	if strings.Contains(of[0].out.ID, "/") {
+		hint += "; " + AggregateHint(of[0].out.ID)
+	}
 	return &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: %s", of[0].out.ID, why),
-		Hint: hint + strings.Join(tables, ", "),
+		Hint: hint,
 	}
 }

@@ -1,4 +1,4 @@
-// Package explain finds out what happened to one row of an outbox or of a published table.
+// Package explain finds out what happened to one row of an outbox or of a published table, or to the events of an aggregate.
 package explain
 
 import (
@@ -76,12 +76,14 @@ type explaining struct {
 	dueAt    string          // the time for which it waits, or ""
 	as       missing.PublishedAs
 	seen     map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
+	// msgID is the Nats-Msg-Id by which the row was named, and key is the key in it. Both are "" if it was named by its id.
+	msgID, key string
 	// blocked is set if the parked rows show why the row is not published.
 	blocked bool
 }
 
 // Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if
-// several outboxes have the id, or "schema.table:key" for a published table.
+// several outboxes have the id, or "schema.table:key" for a published table, or a Nats-Msg-Id.
 // It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error.
 // A row that is found nowhere is not an error. inboxes are the URLs of consumers' databases.
 func Row(ctx context.Context, src *source.Source, ref string, inboxes ...string) (*Explanation, error) {
@@ -96,15 +98,21 @@ func Row(ctx context.Context, src *source.Source, ref string, inboxes ...string)
 	}
 	defer conn.Close()
 	outboxes, id := candidates(src, ref)
+	var msgID, key string
+	if m, ok := parseMsgID(src, ref); ok {
+		outboxes, id = []*source.Outbox{src.Outbox(m.Table)}, event.KeyID(m.Key)
+		msgID, key = ref, m.Key
+	}
 	var all []*explaining
 	for _, o := range outboxes {
 		x := newExplaining(src, sql, o)
 		x.conn, x.out.ID = conn, id
+		x.msgID, x.key = msgID, key
 		all = append(all, x)
 	}
 	out, err := choose(ctx, all)
 	if err == nil {
-		out.follow(ctx, &consumers.Reader{Source: src, URLs: inboxes}, conn)
+		out.follow(ctx, &consumers.Reader{Source: src, URLs: inboxes}, conn, msgID)
 	}
 	return out, errorpolicy.ToExit(err)
 }
@@ -153,13 +161,13 @@ func (x *explaining) read(ctx context.Context) error {
 	if err := x.openStream(ctx); err != nil {
 		return err
 	}
-	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec().Within(x.maxPayload()), []byte(x.out.ID), "")
+	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec().Within(x.maxPayload()), []byte(x.out.ID), x.key)
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
 			return &exitcode.Error{
 				Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid id for %s: %s", x.out.ID, x.out.Table, pg.Message),
-				Hint: "give the id of the outbox row (outboxes[].columns.id). To follow an aggregate, such as an order, select the ids of its rows from " + x.out.Table,
+				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(x.out.ID),
 			}
 		case pg.Code == "42501":
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.Spec().Quoted() + " TO the bridge's role; if the table has row security, the role must see every row"}
@@ -168,17 +176,26 @@ func (x *explaining) read(ctx context.Context) error {
 	if err != nil || row.Values == nil {
 		return err
 	}
+	if x.isOtherRow(ctx, row) {
+		return nil
+	}
 	return x.build(ctx, row)
+}
+
+// take notes what the table says about the row.
+func (x *explaining) take(row outboxsql.Row, ev event.Event) {
+	x.marked, x.pending = row.Done, row.Unpublished
+	x.excluded, x.dueAt = !row.Ours, row.NotBefore
+	x.event = ev
+	x.out.InTable, x.out.ID = true, string(ev.ID)
+	x.out.MsgID = string(event.AppendMsgID(nil, x.Source.Config.Source.Name, x.out.Table, ev.Key, ""))
 }
 
 // build makes the message of a row of the table.
 func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values, Omitted: row.Omitted})
-	x.marked, x.pending, x.excluded = row.Done, row.Unpublished, !row.Ours
-	x.dueAt = row.NotBefore
 	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true
-	x.event, x.out.InTable, x.out.ID = r.Event, true, string(r.Event.ID)
-	x.out.MsgID = string(event.AppendMsgID(nil, x.Source.Config.Source.Name, x.out.Table, x.event.Key, ""))
+	x.take(row, r.Event)
 	if x.excluded {
 		x.out.Refused = "outboxes[].only excludes the row"
 		return nil

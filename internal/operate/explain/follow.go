@@ -9,18 +9,27 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// follow adds what the consumers have made of the row's message. For a key of a published table, that is its newest one.
-func (x *Explanation) follow(ctx context.Context, r *consumers.Reader, conn *publish.Conn) {
-	e := consumers.Event{Stream: x.Stream, ID: x.MsgID}
-	switch {
-	case len(x.Copies) > 0:
-		m := x.Copies[0]
-		if x.IsKey {
-			m = slices.MaxFunc(x.Copies, func(a, b *publish.Message) int { return cmp.Compare(a.Seq, b.Seq) })
-		}
-		e = consumers.Event{Stream: m.Stream, Subject: m.Subject, ID: m.MsgID(), Seq: m.Seq, At: m.At}
-	case x.State != StateGone || x.MsgID == "":
-		return
+// follow adds what the consumers have made of the row's message.
+func (x *Explanation) follow(ctx context.Context, r *consumers.Reader, conn *publish.Conn, msgID string) {
+	if e, ok := x.consumed(msgID); ok {
+		fates, unseen := r.Follow(ctx, conn, x.Stream, []consumers.Event{e})
+		x.Consumers, x.Unseen = fates[0], unseen
 	}
-	x.Consumers, x.Unseen = r.Follow(ctx, conn, e)
+}
+
+// consumed returns the message that consumers are asked about: the one with msgID, which may be "", or else the row's first. For a key
+// of a published table, it is the newest. ok is false if no consumer can have got the row.
+func (x *Explanation) consumed(msgID string) (e consumers.Event, ok bool) {
+	if len(x.Copies) == 0 {
+		mayBeSent := x.State == StateGone || x.State == StateNotSearched
+		e = consumers.Event{ID: cmp.Or(msgID, x.MsgID), NotSearched: x.State == StateNotSearched}
+		return e, mayBeSent && e.ID != ""
+	}
+	m := x.Copies[0]
+	if i := slices.IndexFunc(x.Copies, func(c *publish.Message) bool { return c.MsgID() == msgID }); i >= 0 {
+		m = x.Copies[i]
+	} else if x.IsKey {
+		m = slices.MaxFunc(x.Copies, func(a, b *publish.Message) int { return cmp.Compare(a.Seq, b.Seq) })
+	}
+	return consumers.Event{Subject: m.Subject, ID: m.MsgID(), Seq: m.Seq, At: m.At}, true
 }

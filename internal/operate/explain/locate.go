@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -25,11 +27,7 @@ func (x *explaining) locate(ctx context.Context) error {
 		defer x.noteDue()
 		return x.locatePolled(ctx)
 	}
-	var visible string // an LSN after the row's commit
-	if err := x.sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&visible); err != nil {
-		return err
-	}
-	behind, err := decoder.ParseLSN(visible)
+	behind, err := insertLSN(ctx, x.sql)
 	if err != nil {
 		return err
 	}
@@ -53,12 +51,29 @@ func (x *explaining) locate(ctx context.Context) error {
 	}
 }
 
-// locatePolled does the same for a polling source, whose table shows whether a row is published.
+// insertLSN returns an LSN after the commit of every row that is visible.
+func insertLSN(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
+	var text string
+	if err := sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&text); err != nil {
+		return 0, err
+	}
+	return decoder.ParseLSN(text)
+}
+
+// locatePolled is locate for a polling source, whose table shows whether a row is published.
 func (x *explaining) locatePolled(ctx context.Context) error {
 	known, err := x.find(ctx)
-	switch {
-	case err != nil || known:
+	if err != nil || known {
 		return err
+	}
+	return x.concludePolled(ctx)
+}
+
+const pendingDetail = "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
+
+// concludePolled is conclude for a polling source.
+func (x *explaining) concludePolled(ctx context.Context) error {
+	switch {
 	case !x.out.InTable:
 		x.conclude(nil, false)
 	case x.marked:
@@ -68,7 +83,7 @@ func (x *explaining) locatePolled(ctx context.Context) error {
 	case !x.pending:
 		x.out.State, x.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
 	default:
-		x.out.State, x.out.Detail = StateWaiting, "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
+		x.out.State, x.out.Detail = StateWaiting, pendingDetail
 	}
 	return nil
 }
@@ -87,24 +102,38 @@ func (x *explaining) find(ctx context.Context) (known bool, err error) {
 	if err := x.findCopies(ctx); err != nil {
 		return false, err
 	}
-	switch {
-	case len(x.out.Copies) > 0:
-		first := x.out.Copies[0]
-		x.out.MsgID = first.MsgID()
-		x.out.State = StatePublished
-		x.out.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
-	case x.out.Parked != nil:
-		x.out.State = string(x.out.Parked.State)
-		x.out.Detail = x.out.Parked.Reason
-		if x.out.Parked.State == parking.Waiting {
-			x.out.Detail = "it waits behind a parked row of its aggregate"
-		}
-	case x.excluded:
-		x.out.State, x.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+x.out.Stream+" does not have it"
-	default:
-		return x.findDoneBefore(ctx)
+	if x.out.concludeFromFinds() {
+		return true, nil
 	}
-	return true, nil
+	if x.excluded {
+		x.concludeExcluded()
+		return true, nil
+	}
+	return x.findDoneBefore(ctx)
+}
+
+// concludeFromFinds sets the state of a row that has a message or is parked, and reports whether it has done so.
+func (x *Explanation) concludeFromFinds() bool {
+	switch {
+	case len(x.Copies) > 0:
+		first := x.Copies[0]
+		x.MsgID = first.MsgID()
+		x.State = StatePublished
+		x.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
+	case x.Parked != nil:
+		x.State = string(x.Parked.State)
+		x.Detail = x.Parked.Reason
+		if x.Parked.State == parking.Waiting {
+			x.Detail = "it waits behind a parked row of its aggregate"
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (x *explaining) concludeExcluded() {
+	x.out.State, x.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+x.out.Stream+" does not have it"
 }
 
 // findCopies searches the row's present subject, and then the whole stream: the feature may have moved, the template may have changed,
@@ -179,9 +208,20 @@ func (x *explaining) blocksAggregate(r *parking.Row) bool {
 // isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
 // have had too.
 func (x *explaining) isCopy(m *publish.Message) bool {
+	if x.msgID != "" && m.MsgID() == x.msgID {
+		return true
+	}
 	id, ok := m.ID(x.Source.Config.Source.Name)
+	if x.isOtherKey(id.Key) {
+		return false
+	}
 	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
 		(x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
+}
+
+// isOtherKey reports whether a key differs from that in the message id of a row that is not in its table.
+func (x *explaining) isOtherKey(key string) bool {
+	return x.key != "" && !x.out.InTable && key != x.key
 }
 
 // findParked looks for the row in the bucket of parked rows.
@@ -197,6 +237,7 @@ func (x *explaining) findParked(ctx context.Context) error {
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
 		return r.State == parking.Released || x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key) && (r.Key != undated || !r.State.Unresolved())
 	})
+	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool { return x.isOtherKey(r.Key) })
 	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
 	markedSince := x.Source.Polls() && x.marked // a restored bucket may still list such a row
 	x.blocked = waitsInTable || (isUnpublished(x.out.Parked) && !markedSince)

@@ -1,0 +1,138 @@
+package explain
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// outboxEvents joins an aggregate's rows, messages and parked rows of one outbox.
+type outboxEvents struct {
+	outbox  *source.Outbox
+	as      missing.PublishedAs
+	allRows bool     // the whole table was searched
+	events  []*Event // the rows in the table's order, and then the others
+	byID    map[string][]*Event
+}
+
+func (f *outboxEvents) add(e *Event) {
+	f.events = append(f.events, e)
+	f.byID[e.ID] = append(f.byID[e.ID], e)
+}
+
+// addWithoutRow adds an event whose row was not found.
+func (f *outboxEvents) addWithoutRow(source, key, eventType string) *Event {
+	table := f.outbox.Table.Name
+	x := &Explanation{Table: table, ID: event.KeyID(key), Stream: f.outbox.StreamName, MsgID: string(event.AppendMsgID(nil, source, table, []byte(key), ""))}
+	e := &Event{Explanation: x, Type: eventType, RowUnknown: !f.allRows}
+	f.add(e)
+	return e
+}
+
+// find returns the event that has a key or, failing that, the row that has had it. Ids can be reused, so the id alone does not tell.
+func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
+	same := f.byID[event.KeyID(key)]
+	for _, e := range same {
+		if id, _ := event.ParseMsgID(e.MsgID); id.Key == key {
+			return e
+		}
+	}
+	for _, e := range same {
+		if e.InTable && had(&e.row.event) {
+			return e
+		}
+	}
+	return nil
+}
+
+// addMessages gives each event its messages, with those of replays.
+func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
+	for _, m := range messages {
+		id, ok := m.ID(source)
+		if !ok || id.Table != f.outbox.Table.Name || id.Left {
+			continue
+		}
+		e := f.find(id.Key, func(row *event.Event) bool { return f.as.IsOf(m, id.Key, row) })
+		another := e != nil && id.Reused && len(e.Copies) > 0
+		if e == nil || another {
+			eventType, _ := event.DecodeHeaderValue(m.Header.Get(event.HeaderEventType))
+			e = f.addWithoutRow(source, id.Key, eventType)
+		}
+		e.Copies = append(e.Copies, m)
+	}
+}
+
+// addParked gives each event its parked row. Such a row may exist nowhere else.
+func (f *outboxEvents) addParked(rows []*parking.Row, typ, id string) {
+	table := f.outbox.Table.Name
+	aggregate := parking.AggregateOf(event.AggregateKey(nil, table, []byte(typ), []byte(id)))
+	for _, r := range rows {
+		if r.Table != table || r.State == parking.Released {
+			continue
+		}
+		undated := r.State.Unresolved() && r.Key == string(event.AppendKey(nil, []byte(event.KeyID(r.Key)), event.Undated))
+		e := f.find(r.Key, func(row *event.Event) bool { return undated || f.as.MayHaveHad(string(row.Key), r.Key) })
+		named := r.AggregateType == typ && r.AggregateID == id
+		if e == nil && !named && r.Aggregate != aggregate {
+			continue
+		}
+		if e == nil || r.Key == "" {
+			e = f.addWithoutRow(r.Source, r.Key, r.EventType)
+		}
+		if e.Parked == nil || r.State.Unresolved() {
+			e.Parked = r
+		}
+	}
+}
+
+// inOrder returns the events in the order of the stream. One that is still to be published comes last, and any other without a message
+// follows the row before it.
+func (f *outboxEvents) inOrder() []*Event {
+	type place struct{ seq, queue uint64 }
+	places := map[*Event]place{}
+	lastStored := -1 // index of the last row with a message
+	for i, e := range f.events {
+		if e.InTable && len(e.Copies) > 0 {
+			lastStored = i
+		}
+	}
+	var previous uint64
+	for i, e := range f.events {
+		switch {
+		case len(e.Copies) > 0:
+			previous = e.Copies[0].Seq
+			places[e] = place{previous, 0}
+		case e.Parked != nil && e.Parked.State.Unresolved():
+			places[e] = place{math.MaxUint64, e.Parked.Queue}
+		case e.State == StateWaiting:
+			places[e] = place{math.MaxUint64, math.MaxUint64}
+		case !e.InTable:
+			places[e] = place{f.storedBefore(e.Parked.ParkedAt), 1}
+		case i > lastStored: // messages of deleted rows may come before it
+			previous = max(previous, f.storedBefore(e.CreatedAt))
+			places[e] = place{previous, 1}
+		default:
+			places[e] = place{previous, 1}
+		}
+	}
+	return slices.SortedStableFunc(slices.Values(f.events), func(a, b *Event) int {
+		return cmp.Or(cmp.Compare(places[a].seq, places[b].seq), cmp.Compare(places[a].queue, places[b].queue))
+	})
+}
+
+// storedBefore returns the stream sequence of the last event that was stored before a time, or 0.
+func (f *outboxEvents) storedBefore(at time.Time) (seq uint64) {
+	for _, e := range f.events {
+		if len(e.Copies) > 0 && e.Copies[0].At.Before(at) {
+			seq = max(seq, e.Copies[0].Seq)
+		}
+	}
+	return seq
+}

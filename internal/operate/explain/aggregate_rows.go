@@ -1,0 +1,97 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+)
+
+// readRows returns the aggregate's rows in an outbox, or nil if all its aggregates are of another type.
+func (t *tracing) readRows(ctx context.Context, o *source.Outbox) *outboxEvents {
+	found := &outboxEvents{outbox: o, byID: map[string][]*Event{}}
+	if o.Changes != nil {
+		if !slices.ContainsFunc(o.Changes.Outboxes(), func(c config.Outbox) bool { return c.EventTable().Collection == t.typ }) {
+			return nil
+		}
+		t.notSearched("table %s, which holds rows and no events, and the markers of its copies and truncations", o.Table.Name)
+		return found
+	}
+	otherType := false
+	err := outboxsql.Reading(ctx, t.sql, func(tx pgx.Tx) error {
+		table, err := outboxsql.OpenToRead(ctx, tx, o.Spec().Within(t.conn.MaxPayload()))
+		if err != nil {
+			return err
+		}
+		condition, exact := table.OfAggregate(t.typ, t.id)
+		otherType = condition == "false"
+		if otherType {
+			return nil
+		}
+		return t.readTable(ctx, tx, table, found, condition, exact)
+	})
+	switch {
+	case otherType:
+		return nil
+	case outboxsql.NotOfType(err) && len(found.events) == 0:
+		found.allRows = true
+		t.searched("table %s, whose columns cannot hold this aggregate: %v", o.Table.Name, errors.Unwrap(err))
+	case err != nil:
+		t.notSearched("table %s: %v", o.Table.Name, err)
+	case len(found.events) > 0:
+		found.as, _ = records.Of(t.src, t.conn).CurrentIDs(ctx, t.sql, o) // without the record, only equal keys match
+	}
+	return found
+}
+
+// readTable adds those rows that meet a condition and belong to the aggregate. exact is as in outboxsql.Table.OfAggregate.
+func (t *tracing) readTable(ctx context.Context, tx pgx.Tx, table *outboxsql.Table, found *outboxEvents, condition string, exact bool) error {
+	limit := t.bounds.Rows
+	if exact && t.bounds.Events > 0 {
+		limit = t.bounds.Events + 1
+	}
+	read, spelling := 0, ""
+	err := table.LastRows(ctx, tx, condition, limit, func(row outboxsql.Row) {
+		read++
+		var ev event.Event
+		_ = row.Binding.Fill(&ev, row.Values) // the other columns are NULL
+		if name := string(ev.AggregateType) + "/" + string(ev.AggregateID); name == t.out.Aggregate {
+			found.add(t.eventOf(found.outbox, row, ev))
+		} else if exact {
+			spelling = name
+		}
+	})
+	if err != nil {
+		return err
+	}
+	found.allRows = limit == 0 || read < limit
+	if found.allRows {
+		t.searched("table %s", table.Name)
+	} else {
+		t.out.Bounded = true
+		t.searched("table %s, the last %d rows that may belong to the aggregate", table.Name, limit)
+		t.notSearched("earlier rows of table %s", table.Name)
+	}
+	if spelling != "" {
+		t.out.Notes = append(t.out.Notes, fmt.Sprintf("table %s has rows that spell the aggregate as %s; they are listed under that name", table.Name, spelling))
+	}
+	if _, err := table.Order(); err != nil && len(found.events) > 1 {
+		t.out.Notes = append(t.out.Notes, "no column defines the order of "+table.Name+", so the place of a row without a message is a guess")
+	}
+	return nil
+}
+
+func (t *tracing) eventOf(o *source.Outbox, row outboxsql.Row, ev event.Event) *Event {
+	x := newExplaining(t.src, t.sql, o)
+	x.conn = t.conn
+	x.take(row, ev)
+	return &Event{Explanation: x.out, Type: string(ev.EventType), CreatedAt: ev.CreatedAt, row: x}
+}

@@ -1,0 +1,60 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// parseMsgID parses a reference that is the Nats-Msg-Id of a configured source and table. Any other text may be a row's id.
+func parseMsgID(src *source.Source, ref string) (id event.MsgID, ok bool) {
+	id, ok = event.ParseMsgID(ref)
+	ours := id.Source == src.Config.Source.Name && src.Outbox(id.Table) != nil
+	return id, ok && ours && id.Key != ""
+}
+
+// isOtherRow reports whether a row has only reused the id of the row that a message id names.
+func (x *explaining) isOtherRow(ctx context.Context, row outboxsql.Row) bool {
+	var ev event.Event
+	_ = row.Binding.Fill(&ev, row.Values) // a row that cannot be published has a key too
+	if x.key == "" || x.key == string(ev.Key) {
+		return false
+	}
+	as, _ := records.Of(x.Source, x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
+	return !as.MayHaveHad(string(ev.Key), x.key)
+}
+
+// explainChange explains the key that a message of a published table is about. Only the message itself names that key.
+func (x *explaining) explainChange(ctx context.Context) error {
+	err := x.search(ctx, ">")
+	if _, lost := errors.AsType[*publish.LostError](err); err != nil && !lost {
+		return errorpolicy.FromNATS(err)
+	}
+	if len(x.out.Copies) == 0 {
+		x.out.State = StateNowhere
+		x.out.Detail = "stream " + x.out.Stream + " has no message with this id, and only the message tells which key has changed"
+		return nil
+	}
+	m := x.out.Copies[0]
+	if m.Header.Get(event.HeaderMarker) != "" {
+		x.out.concludeFromFinds()
+		return nil
+	}
+	_, x.out.ID, _ = m.Aggregate()
+	x.out.Copies = nil
+	if err := x.explainKey(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(x.out.Copies, func(c *publish.Message) bool { return c.Seq == m.Seq }) {
+		x.out.Copies = slices.Insert(x.out.Copies, 0, m)
+	}
+	x.out.Notes = append(x.out.Notes, "the consumers are shown for the message "+m.MsgID())
+	return nil
+}

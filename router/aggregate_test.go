@@ -1,0 +1,29 @@
+package router
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+func TestAggregateSubjectsNameAllThatIsKnown(t *testing.T) {
+	for _, tt := range []struct {
+		template, id, want string
+		own                bool
+	}{
+		{"o.{aggregate_type}.{aggregate_id}", "7", "o.order.7", true},
+		{"o.{aggregate_id}.{event_type}", "a.*>", "o." + string(AppendToken(nil, []byte("a.*>"))) + ".*", true},
+		{"o.{aggregate_id...}", "a.b", "o.a.b", true},
+		{"o.{partition:1}.{aggregate_type}", "7", "o.0.order", false},
+		{"o.{event_type}-{aggregate_id}", "7", "o.*", false},
+		{"o.{event_type...}.{aggregate_id}", "7", "o.>", false},
+	} {
+		r, err := New(Config{Source: "app", Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}, Subject: tt.template})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, own := r.AggregateSubjects("order", tt.id); got != tt.want || own != tt.own {
+			t.Errorf("%s: got %s, %t; want %s, %t", tt.template, got, own, tt.want, tt.own)
+		}
+	}
+}
