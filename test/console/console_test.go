@@ -88,18 +88,16 @@ func TestOverviewTellsParkedRowsFromWaitingOnes(t *testing.T) {
 	b.await(timeout, shows("1 row is parked, and 1 waits behind it")+` && /\b1\s*parked, 1 waiting/.test(document.querySelector('main').innerText)`)
 }
 
-func TestNoticeOfTheMapCoversNoControl(t *testing.T) {
-	testkit.Long(t)
+func TestShopSeesNoMapButItsRateAndAnOrdersEvents(t *testing.T) {
 	s := newSystemWith(t, regexp.MustCompile(`.*kind: feature.*\n`).ReplaceAllString(config, ""))
+	s.insertOrder(t, "4711", "OrderPlaced", `{}`)
+	s.insertOrder(t, "4711", "OrderScanned", `"`+strings.Repeat("x", maxMessage)+`"`)
 	b := openBrowser(t, s.address)
-	b.open("Map")
-	b.await(timeout, shows("events have no place")+" && document.querySelector('.leaflet-control-zoom')")
-	for _, width := range []int64{width, 400} {
-		do(b, chromedp.EmulateViewport(width, height))
-		b.await(time.Second, `[...document.querySelectorAll('.leaflet-control')].every((control) => {
-			const a = control.getBoundingClientRect(), b = document.querySelector('.over').getBoundingClientRect();
-			return a.top >= b.bottom || a.bottom <= b.top || a.left >= b.right || a.right <= b.left;
-		})`)
+	b.await(timeout, `/Events per second\s*0\.02/i.test(document.querySelector('main').innerText) && !document.querySelector("nav a[href='#map']")`)
+	for _, query := range []string{"q=order/4711", "aggregate=order/4711"} {
+		b.open("Overview")
+		b.await(timeout, fmt.Sprintf("(location.hash = %q) !== ''", "#events?"+query))
+		b.await(timeout, shows("2 events of order/4711")+" && "+shows("Show the parked row")+" && "+shows("sequences 1 to 1, all subjects"))
 	}
 }
 

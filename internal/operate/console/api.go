@@ -175,6 +175,20 @@ func (s *Server) explain(r *http.Request) (any, error) {
 	return out, nil
 }
 
+// aggregate returns what happened to the events of an aggregate.
+func (s *Server) aggregate(r *http.Request) (any, error) {
+	h, err := explain.Aggregate(r.Context(), s.src, r.FormValue("name"), explain.DefaultBounds(), s.Inboxes...)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range h.Events {
+		for i := range e.Consumers {
+			s.hideError(&e.Consumers[i].Error)
+		}
+	}
+	return render.Traced(h), nil
+}
+
 // rows returns the parked rows in all states.
 func (s *Server) rows(ctx context.Context) (*publish.Conn, []*parking.Row, error) {
 	conn, err := s.nats.get(ctx)

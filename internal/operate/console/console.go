@@ -8,6 +8,7 @@
 //	verdict.go what is wrong, and what to run
 //	history.go the last hour of the charts
 //	tail.go    the newest events, sampled
+//	rate.go    the rate of rare events
 //	api.go     single requests
 package console
 
@@ -123,6 +124,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/live", s.live)
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
 		"GET /api/event":       s.event,
+		"GET /api/aggregate":   s.aggregate,
 		"GET /api/explain":     s.explain,
 		"GET /api/consumers":   s.consumers,
 		"GET /api/parked":      s.parked,

@@ -5,8 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
 // pages passes messages to all open pages. While no page is open, only the samples for the history are read.
@@ -117,16 +122,50 @@ type helloOutbox struct {
 	Kind  string `json:"kind"`
 }
 
-func (s *Server) hello() hello {
+func (s *Server) hello(ctx context.Context) hello {
 	c := s.config
 	h := hello{Version: s.Version, Source: c.Source.Name, Polls: c.Polls(), ReadOnly: s.ReadOnly, Payloads: !s.NoPayloads}
 	for _, o := range c.Outboxes {
 		h.Outboxes = append(h.Outboxes, helloOutbox{o.Table, o.Kind})
 	}
+	plain := s.plainTables(ctx)
 	for _, t := range c.Tables {
-		h.Outboxes = append(h.Outboxes, helloOutbox{t.Table, t.Outboxes()[0].Kind})
+		kind := t.Outboxes()[0].Kind
+		if plain[t.Table] {
+			kind = t.Outbox(false).Kind
+		}
+		h.Outboxes = append(h.Outboxes, helloOutbox{t.Table, kind})
 	}
 	return h
+}
+
+// helloTimeout is how long a new page waits for the checkpoint.
+const helloTimeout = time.Second
+
+// plainTables returns the tables that do not set tables[].geometry, and that the checkpoint records without a geometry. It returns none
+// if the checkpoint cannot be read.
+func (s *Server) plainTables(ctx context.Context) map[string]bool {
+	open := slices.DeleteFunc(slices.Clone(s.config.Tables), func(t config.Table) bool { return t.Geometry != "" })
+	if len(open) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	conn, err := s.nats.get(ctx)
+	if err != nil {
+		return nil
+	}
+	ledger, err := records.Of(s.src, conn).ReadLedger(ctx)
+	if err != nil {
+		return nil
+	}
+	plain := map[string]bool{}
+	for _, t := range open {
+		geometry := ledger.Tables[t.Table].Signature.Geometry
+		hasNone := geometry == "" || geometry == config.NoGeometry
+		plain[t.Table] = hasNone && ledger.Status(t.Table).State == changes.Streaming
+	}
+	return plain
 }
 
 // writeTimeout is how long a page may take to read a message.
@@ -143,7 +182,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // a proxy must not collect messages
 	connection := http.NewResponseController(w)
-	for m, open := message("hello", s.hello()), true; open; {
+	for m, open := message("hello", s.hello(r.Context())), true; open; {
 		if connection.SetWriteDeadline(time.Now().Add(writeTimeout)) != nil {
 			return
 		}

@@ -118,6 +118,9 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	both.Wait()
 	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
+	if f.Bridge != nil {
+		f.Bridge.Rate = slotmonitor.Number(t.rare.steady(out.At, float64(f.Bridge.Rate)))
+	}
 	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f, s.Options.Bridge)
 	out.judgeParts(&f)
 	out.Sample = sampleOf(out.At, &f)

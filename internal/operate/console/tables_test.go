@@ -2,9 +2,11 @@ package console_test
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/console"
@@ -67,4 +69,27 @@ func startBridge(t *testing.T, settings, db string) *config.Config {
 	cfg.HTTP.Listen = fmt.Sprintf("127.0.0.1:%d", port)
 	runBridge(t, cfg)
 	return cfg
+}
+
+func TestConsoleListsTheChangesOfAKey(t *testing.T) {
+	db := testkit.Postgres(t).PlainDatabase(t)
+	testkit.Exec(t, db, "CREATE TABLE piers (id int PRIMARY KEY, name text, cost bigint)")
+	b := open(t, startBridge(t, layerSettings, db), console.Options{})
+	p := b.watch(t)
+	p.awaitHealthy(t)
+	testkit.Exec(t, db, "INSERT INTO piers VALUES (7), (8); DELETE FROM piers WHERE id = 7")
+	var history struct {
+		Events []struct {
+			MsgID string `json:"msg_id"`
+		}
+	}
+	testkit.Eventually(t, 20*time.Second, func() bool {
+		b.call(t, "api/aggregate?name=piers/7", nil, &history)
+		return len(history.Events) == 2
+	}, "both changes are listed")
+	var shown struct{ ID, State string }
+	b.call(t, "api/explain?id="+url.QueryEscape(history.Events[0].MsgID), nil, &shown)
+	if shown.ID != "7" || shown.State != "published" {
+		t.Errorf("the first message is explained as %+v", shown)
+	}
 }

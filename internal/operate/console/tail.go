@@ -54,6 +54,7 @@ type tail struct {
 	seen   map[string]uint64 // by stream: the last sequence when it was last read
 	counts []count
 	rate   float64 // as it was last sent
+	rare   trickle
 
 	mu      sync.Mutex
 	latency []latency
@@ -99,13 +100,21 @@ func (t *tail) next(ctx context.Context) *batch {
 			continue
 		}
 		t.seen[st.Name] = state.LastSeq
+		for _, e := range events {
+			if known {
+				t.rare.add(time.Now()) // the server's clock may differ
+			} else {
+				t.rare.add(e.StoredAt)
+			}
+		}
 		b.Events, b.Skipped = append(b.Events, events...), b.Skipped+skipped
 	}
 	slices.SortStableFunc(b.Events, func(a, b *Event) int { return a.StoredAt.Compare(b.StoredAt) })
 	all := len(b.Events)
 	b.Events = newest(b.Events, limit)
 	b.Skipped += uint64(all - len(b.Events))
-	b.Rate = t.measure(time.Now(), stored)
+	now := time.Now()
+	b.Rate = t.rare.steady(now, t.measure(now, stored))
 	t.addLatency(b.Events)
 	if len(b.Events) == 0 && b.Skipped == 0 && b.Rate == t.rate {
 		return nil

@@ -1,9 +1,10 @@
 // Requests to the console's server. An error has the server's text, and its hint if it sent one.
 
 export class APIError extends Error {
-  constructor(message, hint) {
+  constructor(message, hint, status) {
     super(message);
     this.hint = hint;
+    this.status = status;
   }
 }
 
@@ -16,7 +17,9 @@ async function request(path, options) {
     throw new APIError("The console does not answer.", "Check that tidegate console is still running.");
   }
   const answer = await response.json().catch(() => null);
-  if (!response.ok) throw new APIError(answer?.error ?? `The console answered with status ${response.status}.`, answer?.hint);
+  if (!response.ok) {
+    throw new APIError(answer?.error ?? `The console answered with status ${response.status}.`, answer?.hint, response.status);
+  }
   return answer;
 }
 

@@ -2,6 +2,7 @@
 import { get } from "./api.js";
 import { Fates } from "./consumers.tsx";
 import { bytes, millis } from "./format.js";
+import { History, isAggregate } from "./history.jsx";
 import { live } from "./live.js";
 import { Copy, Failure, Fields, Level, Time, useLoad } from "./parts.jsx";
 import { link } from "./route.js";
@@ -142,6 +143,10 @@ const states = {
 // Explain shows what happened to a row, named as schema.table:id. brief leaves out what the event next to it shows.
 export function Explain({ id, brief }) {
   const { data: x, error, loading } = useLoad((signal) => get("api/explain", { id }, signal), [id]);
+  const table = live.hello?.outboxes?.find((o) => id.startsWith(`${o.table}:`))?.table;
+  const text = table && id.slice(table.length + 1);
+  const noRow = error?.status === 400 || x?.state === "nowhere";
+  if (noRow && !brief && isAggregate(text)) return <History name={text} />;
   if (error) return <Failure error={error} />;
   if (!x) return <p class="empty">{loading && "Looking in the table, the stream and the parked rows…"}</p>;
   const [level, answer] = states[x.state] ?? ["unknown", x.state];

@@ -2,12 +2,16 @@
 import { useMemo, useRef, useState } from "preact/hooks";
 import { aggregate, EventDetail, Explain } from "./detail.jsx";
 import { bytes, count, millis, rate } from "./format.js";
+import { History, isAggregate } from "./history.jsx";
 import { keyOf, outage, useLive } from "./live.js";
 import { Panel, Time } from "./parts.jsx";
 import { link, setParams } from "./route.js";
 
 const shownRows = 200;
 const newRows = 12; // at once: more cannot be read, and would keep the browser busy
+
+const noMatch =
+  "No recent event matches the filters. New ones appear here. Older events are searched only for an aggregate, such as order/1001.";
 
 // matchSubject reports whether a subject matches a NATS filter, or contains a text without wildcards.
 function matchSubject(filter, subject) {
@@ -76,13 +80,14 @@ export function Events({ params }) {
       />
     </label>
   );
+  const sought = [of, q].map((text) => text?.trim()).find(isAggregate);
   const close = () => setParams({ e: "", id: "" });
   return (
     <div class="split">
       <div class="list">
         <h1 class="unseen">Events</h1>
         <div class="tools">
-          {filter("q", "Search", "Any text  /", { "data-search": true })}
+          {filter("q", "Search", "Any text, or type/id  /", { "data-search": true })}
           {filter("subject", "Subject", "orders.* or a part")}
           {filter("type", "Type", "OrderPaid")}
           {filter("aggregate", "Aggregate", "order/1001")}
@@ -128,7 +133,7 @@ export function Events({ params }) {
           </table>
           {!list.length && (
             <p class="empty">
-              {filtered ? "No recent event matches the filters. New ones appear here." : "No events yet. New ones appear here."}
+              {filtered ? noMatch : "No events yet. New ones appear here."}
             </p>
           )}
           {list.length === shownRows && <p class="empty">The newest {shownRows} are shown.</p>}
@@ -141,6 +146,10 @@ export function Events({ params }) {
       ) : params.e ? (
         <Panel title="Event" onClose={close}>
           <EventDetail name={params.e} />
+        </Panel>
+      ) : sought ? (
+        <Panel title="Events of the aggregate" onClose={() => setParams({ q: "", aggregate: "" })}>
+          <History name={sought} />
         </Panel>
       ) : null}
     </div>
@@ -192,7 +201,9 @@ function WentOut() {
     event.preventDefault();
     const { id, table } = event.target.elements;
     const text = id.value.trim();
-    if (text) setParams({ id: tables.some((t) => text.startsWith(`${t}:`)) ? text : `${table?.value ?? tables[0]}:${text}`, e: "" });
+    const namesTable = tables.some((t) => text.startsWith(`${t}:`));
+    const isMessageID = text.startsWith(`${hello?.source}/`) && text.split("/").length > 2;
+    if (text) setParams({ id: namesTable || isMessageID ? text : `${table?.value ?? tables[0]}:${text}`, e: "" });
   };
   return (
     <form class="wentout" onSubmit={ask}>
@@ -206,7 +217,7 @@ function WentOut() {
               ))}
             </select>
           )}
-          <input name="id" placeholder="Id or key of the row" spellcheck={false} autocomplete="off" />
+          <input name="id" placeholder="Id, key or message id" spellcheck={false} autocomplete="off" />
           <button>Look</button>
         </span>
       </label>

@@ -4,13 +4,15 @@ export const unknown = "–";
 
 const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const fine = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 
 export function count(n) {
   return n == null ? unknown : grouped.format(n);
 }
 
 export function rate(n) {
-  return n == null ? unknown : n >= 100 ? grouped.format(n) : short.format(n);
+  if (n == null) return unknown;
+  return (n >= 100 ? grouped : n >= 1 ? short : fine).format(n);
 }
 
 export function bytes(n) {

@@ -11,7 +11,7 @@ import { Parked } from "./parked.jsx";
 import { watchConsumers, withConsumers } from "./report.ts";
 import { link, useRoute } from "./route.js";
 
-const views = [
+const allViews = [
   ["overview", "Overview", Overview],
   ["events", "Events", Events],
   ["map", "Map", MapLoader],
@@ -19,6 +19,12 @@ const views = [
   ["checks", "Checks", Checks],
   ["consumers", "Consumers", Consumers],
 ];
+
+// shownViews leaves out the map unless the source may have geometries.
+function shownViews() {
+  const hasPlaces = live.hello?.outboxes?.some((o) => o.kind === "feature") || live.features.length > 0;
+  return allViews.filter(([name]) => name !== "map" || hasPlaces);
+}
 
 // MapLoader loads the map, its libraries and the outlines of the countries when the map is first opened.
 let LoadedMap;
@@ -89,6 +95,7 @@ function Theme() {
 function App() {
   const { view, params } = useRoute();
   const { hello, status, link: state } = useLive();
+  const views = shownViews();
   const [, title, View] = views.find(([name]) => name === view) ?? views[0];
   const parked = status?.bridge?.parked;
   return (
@@ -124,10 +131,11 @@ function App() {
   );
 }
 
-// Keys: 1 to 6 switch the views, / focuses the search, Esc closes.
+// Keys: digits switch the views, / focuses the search, Esc closes.
 addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
   const typing = event.target.matches("input, textarea, select");
+  const views = shownViews();
   if (event.key === "Escape") {
     if (typing) return event.target.blur();
     const opener = document.querySelector("main [aria-current=true]");

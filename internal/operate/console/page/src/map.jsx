@@ -121,9 +121,6 @@ export function MapView({ params }) {
         </div>
         <div class={`frame ${drawing && "drawing"}`}>
           <div class="map" ref={box} aria-label="Map of events" />
-          {hello && !outboxes.length && !features.length && (
-            <p class="over">No layer and no outbox of kind feature is configured, so events have no place.</p>
-          )}
         </div>
       </div>
       {params.e ? (
