@@ -26,7 +26,7 @@ demo: ## watch events go from a throwaway PostgreSQL to JetStream; the console n
 
 EXAMPLES := ./examples ./test/recipes
 
-examples: programs ## run the examples and the recipes, in Go, TypeScript and Python (FLAGS=-short)
+examples: programs $(PROMTOOL) ## run the examples and the recipes, in Go, TypeScript and Python (FLAGS=-short)
 	@scripts/setup.sh examples
 	$(GOTEST) $(FLAGS) $(EXAMPLES)
 

@@ -15,8 +15,7 @@ func TestConsumersFailWhenTheirConnectionIsClosedForGood(t *testing.T) {
 	testkit.Long(t)
 	bin := t.TempDir()
 	build(t, ".", "go", "build", "-o", bin, "./tiles")
-	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-	build(t, "typescript", "npm", "run", "build")
+	buildTypeScript(t)
 	server := testkit.NATS(t)
 	stream := server.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>", "geo.>"}})
 	env := []string{"NATS_URL=" + server.URL()}

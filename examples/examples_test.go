@@ -83,7 +83,7 @@ func (d *demo) start(t *testing.T, command []string) *testkit.Process {
 }
 
 // build runs a command that prepares an example, in its folder.
-func build(t *testing.T, folder, program string, args ...string) {
+func build(t testing.TB, folder, program string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Dir = folder
@@ -92,7 +92,20 @@ func build(t *testing.T, folder, program string, args ...string) {
 	}
 }
 
-func absolute(t *testing.T, path string) string {
+// buildTypeScript compiles the examples in TypeScript, once for all tests.
+func buildTypeScript(t testing.TB) {
+	t.Helper()
+	if !typeScriptBuilt {
+		build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
+		build(t, "typescript", "npm", "run", "build")
+		typeScriptBuilt = true
+	}
+}
+
+// typeScriptBuilt belongs to tests that do not run in parallel.
+var typeScriptBuilt bool
+
+func absolute(t testing.TB, path string) string {
 	t.Helper()
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -105,8 +118,7 @@ func absolute(t *testing.T, path string) string {
 func TestEveryOrderIsBilledAndSentOnceAndInOrder(t *testing.T) {
 	bin := t.TempDir()
 	build(t, ".", "go", "build", "-o", bin, "./shop/...")
-	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-	build(t, "typescript", "npm", "run", "build")
+	buildTypeScript(t)
 	d := startDemo(t)
 
 	consumers := map[string][]string{

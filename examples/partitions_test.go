@@ -21,8 +21,7 @@ const rightParcels = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS
 
 func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 	testkit.Long(t)
-	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-	build(t, "typescript", "npm", "run", "build")
+	buildTypeScript(t)
 	sharePartitions(t, []string{"node", absolute(t, "typescript/dist/producer.js")}, []string{"node", absolute(t, "typescript/dist/consumer.js")})
 }
 

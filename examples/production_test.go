@@ -15,8 +15,7 @@ import (
 
 func TestTypeScriptConsumerInProduction(t *testing.T) {
 	testkit.Long(t)
-	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-	build(t, "typescript", "npm", "run", "build")
+	buildTypeScript(t)
 	copied := copyAsReturns(t, "typescript/dist/consumer.js", "typescript/package.json")
 	if err := os.Symlink(absolute(t, "typescript/node_modules"), filepath.Join(copied, "node_modules")); err != nil {
 		t.Fatal(err)
@@ -37,7 +36,7 @@ func copyAsReturns(t *testing.T, files ...string) string {
 	return folder
 }
 
-func readText(t *testing.T, file string) string {
+func readText(t testing.TB, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -25,8 +25,7 @@ func copyWith(t *testing.T, folder, file, after, code string) string {
 
 // The copies catch an SQL error. PostgreSQL then answers COMMIT with ROLLBACK, and not with an error.
 func TestTypeScriptNoticesARollback(t *testing.T) {
-	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-	build(t, "typescript", "npm", "run", "build")
+	buildTypeScript(t)
 	url, server, _ := startShop(t)
 	folder := copyAsReturns(t, "typescript/package.json")
 	if err := os.Symlink(absolute(t, "typescript/node_modules"), filepath.Join(folder, "node_modules")); err != nil {
