@@ -28,7 +28,7 @@ type sender struct {
 
 func buildSender(t testing.TB) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "tidegate-http")
+	program := absolute(t, "../bin/test/tidegate-http") // linked again only after a change
 	build(t, ".", "go", "build", "-ldflags=-s", "-o", program, "./http")
 	return program
 }
@@ -77,12 +77,12 @@ func recordingEndpoint(t *testing.T, url string) string {
 		await db.query("SELECT 1 / (count(*) - 1) FROM poison WHERE aggregate = $1 AND step = $2", effect).catch(() => {});`)
 }
 
-func TestThroughHTTPEachEventTakesEffectOnceAndInOrder(t *testing.T) { throughHTTP(t, 1, 0) }
-
 func TestThroughHTTPWithManyKillsAndAnOutageOfAMinute(t *testing.T) {
 	testkit.Long(t)
 	throughHTTP(t, 3, time.Minute)
 }
+
+func TestThroughHTTPEachEventTakesEffectOnceAndInOrder(t *testing.T) { throughHTTP(t, 1, 0) }
 
 func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 	t.Helper()

@@ -52,7 +52,8 @@ func run(ctx context.Context, s *settings) error {
 	if err != nil {
 		return err
 	}
-	pauses := &pauser{app: app, log: log.With("consumer", s.inbox.Name)}
+	named := log.With("consumer", s.inbox.Name) // the inbox adds the name to its own records
+	pauses := &pauser{app: app, log: named}
 	pool, err := connectPostgres(ctx, s, pauses)
 	if err != nil {
 		return err
