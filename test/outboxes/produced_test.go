@@ -58,7 +58,6 @@ func TestBinaryPayloadsAndOwnCloudEventsHeadersArriveUnchanged(t *testing.T) {
 			s.messages(len(cases))
 			write(len(cases))
 			stored := s.messages(2 * len(cases))
-			s.stop(bridge)
 			for n := range 2 * len(cases) {
 				c, m := cases[n%len(cases)], stored[id(n)]
 				if !bytes.Equal(m.Data, c.body) {
@@ -71,6 +70,7 @@ func TestBinaryPayloadsAndOwnCloudEventsHeadersArriveUnchanged(t *testing.T) {
 				}
 			}
 			s.verify(2 * len(cases))
+			s.stop(bridge)
 		})
 	}
 }
