@@ -35,9 +35,11 @@ func (s *setup) useFrameworkTable(keys string) {
 func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 	pg, nats := testkit.SharedPostgres(t), testkit.NATS(t)
 	database := pg.PlainDatabase(t)
+	const tooLarge = `UPDATE outbox SET "Content" = jsonb_build_object('Value', repeat('x', 1100000))`
 	for i, c := range []struct {
 		keys, sql   string
 		stream      string // the subjects of an existing stream, after the first token
+		only        string // the source kind, if the other one differs
 		check, seen string
 		// key is what the fix names if all rows would be parked.
 		key string
@@ -58,7 +60,8 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 			sql:   `INSERT INTO outbox ("Added") SELECT '2020-01-01' FROM generate_series(1, 200); INSERT INTO outbox ("Content") VALUES ('{'), ('{}')`,
 			check: "rows", seen: "2 of 100 sampled rows would be parked",
 		},
-		{sql: `UPDATE outbox SET "Content" = repeat('x', 1100000)`, check: "rows", seen: "larger than publish.max_row", key: "publish.max_row"},
+		{sql: tooLarge, only: "wal", check: "rows", seen: "larger than publish.max_row", key: "publish.max_row"},
+		{sql: tooLarge, only: "poll", check: "rows", seen: "would be parked", key: "max_payload"},
 		{sql: `UPDATE outbox SET "Name" = 'billing.paid'`, check: "rows", seen: `"billing.paid" is outside stream`, key: "streams[].subjects"},
 		{stream: ".invoice.>", check: "rows", seen: `.order.placed" is outside stream`, key: "streams[].subjects"},
 		{sql: `UPDATE outbox SET "Content" = '{'`, check: "rows", seen: "all of the newest", key: "outboxes[0].columns.payload"},
@@ -88,6 +91,9 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 			kinds := []string{"wal", "poll"}
 			if testing.Short() && c.check != "order" {
 				kinds = kinds[i%2:][:1]
+			}
+			if c.only != "" {
+				kinds = []string{c.only}
 			}
 			for _, kind := range kinds {
 				s.set("source.kind", kind)
