@@ -61,7 +61,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 			check: "rows", seen: "2 of 100 sampled rows would be parked",
 		},
 		{sql: tooLarge, only: "wal", check: "rows", seen: "larger than publish.max_row", key: "publish.max_row"},
-		{sql: tooLarge, only: "poll", check: "rows", seen: "would be parked", key: "max_payload"},
+		{sql: tooLarge, only: "poll", check: "rows", seen: "max_payload", key: "that limit in NATS"},
 		{sql: `UPDATE outbox SET "Name" = 'billing.paid'`, check: "rows", seen: `"billing.paid" is outside stream`, key: "streams[].subjects"},
 		{stream: ".invoice.>", check: "rows", seen: `.order.placed" is outside stream`, key: "streams[].subjects"},
 		{sql: `UPDATE outbox SET "Content" = '{'`, check: "rows", seen: "all of the newest", key: "outboxes[0].columns.payload"},
