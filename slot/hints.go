@@ -115,7 +115,7 @@ var serverHints = []serverHint{
 	{"42501", "walsender", fixReplication},
 	{"42501", "WAL sender", fixReplication},
 	{"42501", "replication slots", fixReplication},
-	{"42501", "", "the role lacks a privilege; it needs LOGIN, REPLICATION, CONNECT, and SELECT on feature tables (with slot.snapshot: publish also on outboxes); tidegate init --sql prints the statements"},
+	{"42501", "", "the role lacks a privilege: run the output of tidegate init --sql, which grants what this source needs"},
 	{"53400", "", "raise max_replication_slots, or find out whether the owner of a slot in pg_replication_slots still needs it: an inactive slot may only wait for its reader"},
 	{"53300", "max_wal_senders", "raise max_wal_senders, or stop unused replication clients"},
 	{"53300", "", "raise max_connections, or the role's CONNECTION LIMIT"},

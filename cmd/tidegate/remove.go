@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/remove"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -76,7 +77,8 @@ func newRemoveCmd(s *settings) *cobra.Command {
 
 func nextOfRemoval(p *remove.Plan) string {
 	if len(p.Risks) > 0 {
-		return "if this is production, or events matter, use tidegate recover. Otherwise tidegate remove --help says how to accept the risks"
+		return "if this is production, or events matter, use tidegate recover. After a reset in development, run the script in " + incident.AfreshGuide +
+			". Otherwise tidegate remove --help says how to accept the risks"
 	}
 	return "repeat this command with --yes " + p.Source
 }
@@ -87,7 +89,8 @@ func judgeRemoval(p *remove.Plan, yes, acted bool) error {
 	case yes && !acted:
 		return usage("remove: nothing was removed, because the plan has risks", nextOfRemoval(p))
 	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
-		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: `do the steps marked "you" as an administrator`}
+		hint := `do the steps marked "you" as an administrator. For resets in development, ` + incident.AfreshGuide + " has a script that leaves no step in PostgreSQL"
+		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: hint}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -30,6 +31,8 @@ type Problem struct {
 	AddsColumn bool
 	// denied is set if a grant fixes the problem.
 	denied bool
+	// ungranted is set if the role may neither read nor write the table, as after a reset that has created it again.
+	ungranted bool
 }
 
 func (p *Problem) hint() string {
@@ -47,7 +50,11 @@ func (p *Problem) hint() string {
 }
 
 func (p *Problem) refusal(table string) error {
-	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: p.hint(), Denied: p.denied}
+	hint := p.hint()
+	if p.ungranted {
+		hint += incident.AfterReset
+	}
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: hint, Denied: p.denied}
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one with other columns than configured an *event.SchemaError.
@@ -85,7 +92,10 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		return nil, a, nil, err
 	}
 	if !a.Reads || !a.Writes {
-		found = append(found, &Problem{Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role), denied: true})
+		found = append(found, &Problem{
+			Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role),
+			denied: true, ungranted: !a.Reads && !a.Writes,
+		})
 	}
 	if a.RowSecurity {
 		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}, denied: true})
