@@ -1,4 +1,4 @@
-// Package recipes_test follows the guides in docs/recipes with real servers, while an application writes. The SQL and the
+// Package recipes_test follows the guides in docs/recipes, and similar pages, with real servers. The code, the commands and the
 // configurations are those of the pages.
 package recipes_test
 

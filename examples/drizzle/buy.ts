@@ -1,0 +1,6 @@
+// buy.ts
+import { pay, place } from "./orders.js";
+
+const id = Number(process.argv[2]);
+await place(id, 4999);
+await pay(id);
