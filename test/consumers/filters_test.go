@@ -40,7 +40,7 @@ func TestAFilterThatCanMatchNothingIsNotOK(t *testing.T) {
 		t.Helper()
 		all := s.show(code, "consumers")
 		for name, level := range levels {
-			if got := string(all[name].Level); got != level {
+			if got := all[name].Level; got != level {
 				t.Errorf("%s is %q, want %s", name, got, level)
 			}
 		}

@@ -35,7 +35,7 @@ func (p *Poller) followAddress(ctx context.Context) error {
 	}
 	fresh, err := p.res.Source.ConnectSQL(ctx, "address")
 	if err != nil {
-		return nil //nolint:nilerr // the open connections still work, and nothing shows that they are wrong
+		return nil // the open connections still work, and nothing shows that they are wrong
 	}
 	defer source.CloseSQL(ctx, fresh)
 	there, err := p.res.Source.ReadServer(ctx, fresh)
