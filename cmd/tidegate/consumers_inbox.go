@@ -108,6 +108,9 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 func (c *inboxCmd) show(ctx context.Context) error {
 	out, first := c.settings.out, fmt.Sprint(c.events[0].ID)
 	next := "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, *c.urls, first)
+	if c.inbox.RetryDenied(ctx) {
+		next = "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, nil, first) + " --inbox-url URL # of a role that may write the inbox's tables"
+	}
 	if len(c.ids) == 0 {
 		printInboxEvents(out, c.events)
 		if explain := c.reader.ExplainCommand(c.events[0].Event, ""); explain != "" {

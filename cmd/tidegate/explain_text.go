@@ -79,7 +79,11 @@ func addMessage(facts *screen.Facts, x *explain.Explanation, shown int) {
 
 // lateText returns the Tidegate-Late header of a stored message.
 func lateText(c *publish.Message) string {
-	if late := c.Header.Get(event.HeaderLate); late != "" {
+	late := c.Header.Get(event.HeaderLate)
+	if late == event.LateInitial {
+		return ", late: initial (the row is older than the first start)"
+	}
+	if late != "" {
 		return ", late: " + screen.Printable(late)
 	}
 	return ""

@@ -95,7 +95,7 @@ func (db *Database) recall(ctx context.Context, f *Fate, id string) {
 	case parked != nil:
 		f.State, f.Detail, f.ParkedID = Waiting, "behind a parked event", *parked
 	case at != nil:
-		f.State, f.Detail = Done, "received at "+at.UTC().Format(time.RFC3339)+", and applied or discarded"
+		f.State, f.Detail = Done, "first received at "+at.UTC().Format(time.RFC3339)+", and applied (unless an operator has discarded it)"
 	}
 }
 

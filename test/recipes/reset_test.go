@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -64,6 +65,11 @@ func followStartAfresh(t *testing.T, kind, dropped string) {
 	if !strings.Contains(hint, "docs/development.md#start-afresh") || strings.Contains(hint, "feature") {
 		t.Errorf("the hint does not lead to the script, or mentions features:\n%s", refused.Log())
 	}
+	testkit.Exec(t, url, inbox.Schema)
+	testkit.Exec(t, url, "INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers) VALUES ('shipping', 'order/1', 'old', 'outbox.order.1', '{}')")
 	sh.run("sh afresh.sh")
+	if testkit.Value[bool](t, url, "SELECT EXISTS (TABLE tidegate_inbox.parked)") {
+		t.Error("an event from before the reset is still parked")
+	}
 	publishSeed()
 }

@@ -103,3 +103,9 @@ func holdsUp(parked, other string) bool {
 	}
 	return parked == other
 }
+
+// RetryDenied reports whether the connected role is known to lack the privilege that Retry needs.
+func (in *Inbox) RetryDenied(ctx context.Context) (denied bool) {
+	err := in.pool.QueryRow(ctx, "SELECT NOT has_column_privilege('tidegate_inbox.parked', 'retry_at', 'UPDATE')").Scan(&denied)
+	return err == nil && denied
+}
