@@ -326,7 +326,7 @@ func (w *watched) fillStream() {
 		want["Gaps and other restrictions"] = between(0, 1)
 		want["Problems and restrictions over time/B"] = orNothing(exactly(1))
 	}
-	want["Rows in flight and waiting"] = w.either(exactly(rows), between(0, rows)) // a poller gives up a batch that is refused
+	want["Rows in flight and waiting"] = w.either(exactly(rows), between(0, rows)) // a poller abandons a batch that is refused
 	want["Memory of rows in flight"] = w.either(between(rows*1000, rows*8000), between(0, rows*8000))
 	w.expect("the stream is full", want)
 	w.limitStream(-1)

@@ -25,7 +25,7 @@ const (
 // were read at once, the walsender, this process and nats-server would all work row by row, which costs
 // several times as much. So between two reads of such a stream, the kernel reports the socket as
 // readable only when gatherBytes have arrived, or gatherFor has passed. A stream that keeps up is read at once,
-// whatever its rate, because the wait would be most of its latency.
+// at any rate, because the wait would be most of its latency.
 type gather struct {
 	// raw is nil if the connection does not expose its socket.
 	raw syscall.RawConn

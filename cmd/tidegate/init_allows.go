@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// addAllowed adds what an outbox's table allows, and the change that gives the rest. r may be nil.
+// addAllowed adds what an outbox's table allows, and the fix for what it lacks. r may be nil.
 func addAllowed(facts *screen.Facts, r *capability.Report) {
 	if r == nil {
 		return

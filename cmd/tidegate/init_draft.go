@@ -148,7 +148,8 @@ func (f *initFlags) skipStores(s *seen) {
 // start, and must not begin to mark or delete rows by itself.
 func (f *initFlags) keepSlot(finds []detect.Find) {
 	polled := func(o detect.Find) bool { return o.Polled && o.Waits != "" }
-	if !f.force || f.former.Kind == "" && slices.ContainsFunc(finds, polled) {
+	polledBefore := f.former.Kind == "" && slices.ContainsFunc(finds, polled)
+	if !f.force || polledBefore {
 		return
 	}
 	for i, o := range finds {

@@ -16,7 +16,7 @@ import (
 const fetchWait = 2 * time.Second
 
 // fetch returns the next messages of a consumer: at most batch, and fewer if the server is slow or refuses. The client's own function
-// gives up at a subject that an older server has cut.
+// fails at a subject that an older server has cut.
 func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, batch int) ([]*nats.Msg, error) {
 	nc := s.conn.NATS()
 	replies := make(chan *nats.Msg, batch+1)

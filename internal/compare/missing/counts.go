@@ -56,7 +56,7 @@ type Counts struct {
 
 // Clean reports whether nothing is wrong with the table.
 func (c *Counts) Clean() bool {
-	return c.Missing == 0 && c.Extra == 0 && c.Duplicated == 0 && c.OutOfOrder == 0
+	return c.Missing+c.Extra+c.Duplicated+c.OutOfOrder == 0
 }
 
 // Add adds the numbers of another result. Suspect keeps its first reason.

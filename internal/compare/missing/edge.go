@@ -83,7 +83,10 @@ func (s *side) isAtEdge(p *pair) bool {
 		return oldEnough
 	}
 	within := p.rowNumber < e.end && (p.rowNumber > e.start || s.t.Due == "")
-	return (within || !s.sentInOrder()) && (oldEnough || p.rowNumber < e.lastPeer)
+	if s.sentInOrder() && !within {
+		return false
+	}
+	return oldEnough || p.rowNumber < e.lastPeer
 }
 
 // sentInOrder reports whether rows of different aggregates are sent roughly in the table's order.

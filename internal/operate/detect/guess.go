@@ -143,9 +143,10 @@ func (g *guess) order() {
 	if counter == g.id && !idOrders {
 		counter = nil
 	}
+	hasNoRival := func(c *column) bool { return counter == nil || counter == c }
 	switch seq := t.column("seq"); {
-	case g.Keys["order_by"] != nil, seq != nil && (seq.Counted || counter == nil || counter == seq):
-	case seq == nil && idOrders && (counter == nil || counter == g.id):
+	case g.Keys["order_by"] != nil, seq != nil && (seq.Counted || hasNoRival(seq)):
+	case seq == nil && idOrders && hasNoRival(g.id):
 	case counter != nil:
 		g.Keys["order_by"] = counter.Name
 	case g.created != nil && g.numbersEvents():

@@ -9,15 +9,21 @@ import (
 
 // keepsEvents reports whether the table is an event store, or a log of events with no sign that a relay reads it.
 func (g *guess) keepsEvents() bool {
-	relayed := g.t.isNamedOutbox() || g.Framework != "" || g.Own || g.mark.Column != "" || g.Deletes
-	return g.store || g.Kind == "event" && !relayed && len(g.forSlot)+len(g.forPolling) == 0
+	switch {
+	case g.store:
+		return true
+	case g.t.isNamedOutbox(), g.Framework != "", g.Own, g.mark.Column != "", g.Deletes:
+		return false
+	}
+	return g.Kind == "event" && len(g.forSlot)+len(g.forPolling) == 0
 }
 
 // WithoutStores skips the event stores beside an outbox, because an application usually writes each event to both. A store stays,
 // with a note, if tidegate publishes it already, or if listed reports that the configuration has it.
 func WithoutStores(finds []Find, listed func(table string) bool) (rest []Find, skipped []Skipped) {
 	i := slices.IndexFunc(finds, func(f Find) bool {
-		return f.Kind == "event" && !f.keeps && !f.Unlogged && !strings.Contains(f.Table, `"`)
+		publishable := !f.Unlogged && !strings.Contains(f.Table, `"`)
+		return f.Kind == "event" && !f.keeps && publishable
 	})
 	if i < 0 {
 		return finds, nil

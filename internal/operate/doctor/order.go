@@ -6,7 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 )
 
-// checkOrder says for each outbox what its table allows, and prints the change that gives the rest.
+// checkOrder says for each outbox what its table allows, and prints the fix for what it lacks.
 func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]

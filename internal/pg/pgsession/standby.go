@@ -16,7 +16,7 @@ const standbyKey = "tidegate.standby"
 // connection to a standby, the prelude makes every statement fail.
 func Standby(pg *pgconn.PgConn) bool { return pg.CustomData()[standbyKey] != nil }
 
-// IsStandby reports whether a connection was given up because it has reached a standby, by this program or by target_session_attrs.
+// IsStandby reports whether a connection was closed because it has reached a standby, by this program or by target_session_attrs.
 func IsStandby(err error) bool {
 	return errors.Is(err, ErrStandby) || errors.Is(err, pgconn.ErrStandbyConnection)
 }
