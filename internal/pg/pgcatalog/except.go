@@ -18,7 +18,9 @@ func root(oid string) string {
 // The removal of an exception leaves no trace in the catalog. So the second statement sets an option to its present value, which shows
 // every later check that rows may be missing.
 func EndExceptions() string {
-	return `WITH wanted(id) AS (SELECT ` + root("to_regclass(name)") + ` FROM unnest($2::text[]) name WHERE to_regclass(name) IS NOT NULL)
+	// to_regclass would need a privilege on the schema.
+	return `WITH wanted(id) AS (SELECT ` + root("c.oid") + ` FROM unnest($2::text[]) name, parse_ident(name) parts, pg_namespace n, pg_class c
+      WHERE n.nspname = parts[1]::name AND c.relnamespace = n.oid AND c.relname = parts[2]::name)
     SELECT format('ALTER PUBLICATION %1$I SET ALL TABLES%2$s%3$s; ALTER PUBLICATION %1$I SET (publish_via_partition_root = %4$s)', p.pubname,
         (SELECT ' EXCEPT (' || string_agg('TABLE ONLY ' || (pg_identify_object('pg_class'::regclass, prrelid, 0)).identity, ', ' ORDER BY prrelid) || ')'
            FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid NOT IN (TABLE wanted)),
