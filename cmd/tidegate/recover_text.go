@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -42,7 +43,15 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 		out.Heading("Steps:")
 	default:
 		printSteps(out, "Nothing was changed. These steps lead back:", r.Steps)
+		if slices.ContainsFunc(r.Happened, mayBeReset) {
+			out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
+		}
 	}
+}
+
+// mayBeReset reports whether an ORM's reset of the database causes such an incident.
+func mayBeReset(i incident.Incident) bool {
+	return i.Kind == incident.PublicationAltered || i.Kind == incident.OtherDatabase
 }
 
 // printNoIncident says how much a comparison has seen that has found nothing.

@@ -65,6 +65,13 @@ func followStartAfresh(t *testing.T, kind, dropped string) {
 	if !strings.Contains(hint, "docs/development.md#start-afresh") || strings.Contains(hint, "feature") {
 		t.Errorf("the hint does not lead to the script, or mentions features:\n%s", refused.Log())
 	}
+	if kind == "wal" && dropped == "schema" {
+		const leadsThere = " >out 2>&1 || cat out; grep -q start-afresh out"
+		sh.run("tidegate doctor" + leadsThere)
+		testkit.Exec(t, url, "GRANT USAGE ON SCHEMA public TO tidegate; GRANT SELECT ON outbox TO tidegate")
+		sh.run("tidegate recover" + leadsThere)
+		testkit.Exec(t, url, "REVOKE USAGE ON SCHEMA public FROM tidegate; REVOKE SELECT ON outbox FROM tidegate")
+	}
 	testkit.Exec(t, url, inbox.Schema)
 	testkit.Exec(t, url, "INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers) VALUES ('shipping', 'order/1', 'old', 'outbox.order.1', '{}')")
 	sh.run("sh afresh.sh")

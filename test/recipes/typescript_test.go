@@ -115,7 +115,7 @@ func TestTypeScriptPageWorksAsPrinted(t *testing.T) {
 
 	failing := page.commands(t, "When an event fails", 3)
 	await("SELECT count(*) = 2 FROM tidegate_inbox.parked")
-	want(failing[0], "500")
+	want(failing[0], "(?s)500.*retry shipping \\d+ --inbox-url")
 	testkit.Exec(t, url, "UPDATE tidegate_inbox.parked SET retry_at = NULL WHERE error IS NOT NULL") // as after the last attempt
 	testkit.Exec(t, url, "ALTER TABLE parcels DROP CONSTRAINT unlucky")
 	sh.run(failing[1])

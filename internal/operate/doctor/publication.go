@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
@@ -42,13 +43,14 @@ func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
 	if drifted == nil || f.server.Slot == nil || f.lost() != nil {
 		return tables
 	}
+	fix := append(f.recover(), step(Do, "or, after a reset in development, start afresh instead: see %s", incident.AfreshGuide))
 	for i := len(tables) - 1; i >= 0; i-- {
 		if tables[i].Level == Fail {
-			tables[i].Fix = append(tables[i].Fix, f.recover()...)
+			tables[i].Fix = append(tables[i].Fix, fix...)
 			return tables
 		}
 	}
-	return append(tables, found(Fail, oneLine(drifted), f.recover()...))
+	return append(tables, found(Fail, oneLine(drifted), fix...))
 }
 
 // noPublication returns the finding for a missing publication. run creates it together with the slot, if it may.
