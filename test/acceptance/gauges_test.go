@@ -22,6 +22,7 @@ import (
 var ownGauges = []string{
 	"tidegate_active", "tidegate_build_info", "tidegate_problem", "tidegate_restriction", "tidegate_in_flight_events", "tidegate_in_flight_bytes",
 	"tidegate_checkpoint_age_seconds", "tidegate_guard_last_look_timestamp_seconds", "tidegate_verified_timestamp_seconds", "tidegate_unverified",
+	"tidegate_connection_fault",
 }
 
 // knownGauges returns the gauges of a process that have a number, with their largest values.

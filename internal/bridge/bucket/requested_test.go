@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -26,10 +27,10 @@ func TestRequestedRowsAreReadInPortions(t *testing.T) {
 source: {name: app}
 postgres: {url: "{{.PG}}"}
 slot: {name: unused}
-nats: {url: "nats://127.0.0.1:1"}
+nats: {url: "{{.NATS}}"}
 streams: [{name: OUTBOX}]
 outboxes: [{table: public.notes}]
-`, map[string]string{"PG": url})})
+`, map[string]string{"PG": url, "NATS": testkit.NATS(t).URL()})})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,6 +39,11 @@ outboxes: [{table: public.notes}]
 		t.Fatal(err)
 	}
 	b, request := instance.NewResources(src), &parking.Request{Table: "public.notes"}
+	b.Conn, err = src.DialNATS(t.Context(), publish.Hooks{}) // its max_payload limits what is read of a row
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
 	reader := NewReader(b)
 	defer reader.SQL.Close(t.Context())
 	rows, refused, err := reader.ReadRequested(t.Context(), request, keys)
