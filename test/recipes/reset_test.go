@@ -43,6 +43,9 @@ func followStartAfresh(t *testing.T, kind, dropped string) {
 	publishSeed := func() {
 		bridge := sh.start("exec tidegate run")
 		bridge.WaitLog(t, time.Minute, "tidegate explain ID")
+		if kind == "wal" { // an interrupted first start begins again, and does not notice the reset
+			bridge.WaitLog(t, time.Minute, "initial copy complete")
+		}
 		got := messages(t, server.JetStream(t), "OUTBOX", 1)[0].Data()
 		if want := testkit.Value[string](t, url, "SELECT payload::text FROM outbox"); string(got) != want {
 			t.Errorf("the stream has %s, and the outbox %s", got, want)
