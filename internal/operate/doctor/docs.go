@@ -12,7 +12,7 @@ func Markdown() string {
 	var b strings.Builder
 	b.WriteString(docsHead)
 	for _, c := range checks() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", c.name, cell(c.checks), cell(c.fix))
+		fmt.Fprintf(&b, "| `%s` | %s |\n", c.name, cell(c.checks))
 	}
 	return b.String()
 }
@@ -54,6 +54,6 @@ could harm another slot, its reader or another session, the doctor proposes anot
 The doctor needs only the permissions that ` + "`tidegate init`" + ` prints. With ` + "`pg_monitor`" + ` it also sees what other sessions do. Only the monitoring port
 of nats-server shows ` + "`sync_interval`" + `: pass its URL with ` + "`--nats-monitor`" + `. With ` + "`source.kind: poll`" + ` the checks of slots are left out.
 
-| Check | What is checked | Fix |
----|---|---|
+| Check | What is checked |
+|---|---|
 `

@@ -30,7 +30,7 @@ func TestEveryCheckIsExplained(t *testing.T) {
 	name := regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`)
 	seen := map[string]bool{}
 	for _, c := range checks() {
-		if !name.MatchString(c.name) || seen[c.name] || c.checks == "" || c.why == "" || c.fix == "" || c.run == nil {
+		if !name.MatchString(c.name) || seen[c.name] || c.checks == "" || c.why == "" || c.run == nil {
 			t.Errorf("check %q: duplicate or invalid name, or no explanation", c.name)
 		}
 		seen[c.name] = true

@@ -66,10 +66,10 @@ type Finding struct {
 // check is one check of the doctor, with its documentation.
 type check struct {
 	name string
-	// checks and fix are for the documentation. why is used for findings that have none of their own.
-	checks, why, fix string
-	needs            []need
-	run              func(context.Context, *Facts) []Finding
+	// checks is for the documentation. why is used for findings that have none of their own.
+	checks, why string
+	needs       []need
+	run         func(context.Context, *Facts) []Finding
 }
 
 // need is a precondition of a check.
