@@ -155,9 +155,10 @@ func TestTableBeforeTheRunbooksListsEveryAlert(t *testing.T) {
 	for _, group := range document[ruleFile](t, "deploy/"+rulesFile).Groups {
 		for _, rule := range group.Rules {
 			_, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "#")
-			row := "| [" + rule.Alert + "](#" + anchor + ") | " + rule.Labels["severity"] + " |"
-			if rule.Alert != "" && !strings.Contains(table, row) {
-				t.Errorf("docs/deploy.md lacks the row %s", row)
+			link := regexp.QuoteMeta("[" + rule.Alert + "](#" + anchor + ")")
+			cellsBefore := map[string]string{"critical": "1", "warning": "2"}[rule.Labels["severity"]]
+			if rule.Alert != "" && !regexp.MustCompile(`(?m)^\|([^|\n]*\|){`+cellsBefore+`}[^|\n]*`+link).MatchString(table) {
+				t.Errorf("docs/deploy.md does not list %s as %s", rule.Alert, rule.Labels["severity"])
 			}
 		}
 	}

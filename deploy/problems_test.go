@@ -29,7 +29,8 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 		"tables": {`tidegate_table_state{job="tidegate",table="t",state="suspended"}`, `alertname="TidegateTableStalled",severity="warning"`},
 	}
 	var tests []object
-	_, runbook, _ := strings.Cut(read(t, "docs/deploy.md"), "\n### TidegateProblem\n")
+	_, runbook, _ := strings.Cut(read(t, "docs/deploy.md"), "\n### TidegateRowsSkipped\n")
+	runbook += read(t, "docs/incidents/bridge-stuck.md")
 	for _, s := range healthStates(t) {
 		metric, name := s.exported(t)
 		input := []object{{"series": fmt.Sprintf(`%s{job="tidegate",name=%q}`, metric, name), "values": "1x60"}}
@@ -47,7 +48,7 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 			"exp_samples": []object{{"labels": "{" + alert + "}", "value": 1}},
 		}}})
 		if !strings.Contains(runbook, "`"+name+"`") {
-			t.Errorf("docs/deploy.md does not explain %s with the name %s", metric, name)
+			t.Errorf("no runbook explains %s with the name %s", metric, name)
 		}
 	}
 	testRules(t, tests)

@@ -20,7 +20,7 @@ type page struct{ path, text string }
 func pages(t *testing.T) []page {
 	t.Helper()
 	var list []page
-	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../test/*.md"} {
+	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../deploy/helm/*.md", "../test/*.md"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -211,7 +211,7 @@ func TestConfigurationsLoad(t *testing.T) {
 func TestGoCodeIsPartOfAnExample(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	examples := words(read(t, "../area/example_test.go") + read(t, "../inbox/example_test.go") + read(t, "../outbox/example_test.go"))
-	for _, name := range []string{"consumers.md", "maps.md", "producers.md"} {
+	for _, name := range []string{"consumers.md", "maps.md", "producers.md", "../inbox/README.md"} {
 		seen := 0
 		for _, m := range fenced.FindAllStringSubmatch(read(t, name), -1) {
 			if m[1] != "go" {

@@ -2,8 +2,6 @@ package docs_test
 
 import (
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -23,24 +21,15 @@ type step struct {
 
 var (
 	exitCodeComment = regexp.MustCompile(`# ends with exit code (\d)`)
-	// onlyLooks matches the steps that change nothing. A reader repeats them until the bridge and the consumer have caught up.
-	onlyLooks = regexp.MustCompile(`^(tidegate explain .*|tidegate parked|psql \S+ -c 'SELECT [^']*')\n$`)
+	// onlyLooks matches the steps that change nothing. A reader repeats them until the bridge has caught up.
+	onlyLooks = regexp.MustCompile(`^(tidegate explain .*|tidegate parked)\n$`)
 )
 
 // TestTutorialLeadsThroughBothIncidents runs the page's sh blocks, and expects its text blocks. Blocks without a language prepare and remove the
-// folder and the servers, which the test does by its own means.
+// folder and the servers, which the test does by its own means, or run the optional consumer, which the examples' tests cover.
 func TestTutorialLeadsThroughBothIncidents(t *testing.T) {
 	t.Parallel()
 	pg, nats, sh := testkit.Postgres(t), testkit.NATS(t), newShell(t)
-	for name, target := range map[string]string{"billing": testkit.Build(t, "/examples/shop/billing").Path(), "tables.sql": "../examples/tables.sql"} {
-		target, err := filepath.Abs(target)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Symlink(target, filepath.Join(sh.dir, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
 	server, err := url.Parse(pg.URL("postgres"))
 	if err != nil {
 		t.Fatal(err)

@@ -78,7 +78,7 @@ func ExampleConsumer_Stats() {
 	// Output: false
 }
 
-// Many invoices are written in one transaction. docs/consumers.md shows the same code.
+// Many invoices are written in one transaction. README.md shows the same code.
 func ExamplePgxBatch() {
 	ctx, pool, js, end := application()
 	defer end()

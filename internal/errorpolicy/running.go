@@ -20,7 +20,7 @@ import (
 )
 
 // Policy judges the errors of consecutive sessions. Until the bridge is running, it is Fatal, so that a wrong set-up fails at once. From then
-// on, an error of a server or of the network ends the process only if waiting cannot help. docs/operations.md lists those errors.
+// on, an error of a server or of the network ends the process only if waiting cannot help. docs/health.md lists those errors.
 type Policy struct {
 	running  bool
 	wasReady bool

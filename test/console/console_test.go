@@ -50,7 +50,7 @@ func TestEventAppearsWithinASecond(t *testing.T) {
 	b.await(timeout, shows("features/7"))
 }
 
-// TestConsoleWorksBehindAProxyWithAPrefix passes requests on with their path and Host, as the configuration in docs/operations.md does.
+// TestConsoleWorksBehindAProxyWithAPrefix passes requests on with their path and Host, as the configuration in docs/console.md does.
 func TestConsoleWorksBehindAProxyWithAPrefix(t *testing.T) {
 	testkit.Long(t)
 	s := newSystem(t, "--host", "127.0.0.1", "--prefix", "/tidegate")
