@@ -20,7 +20,7 @@ type page struct{ path, text string }
 func pages(t *testing.T) []page {
 	t.Helper()
 	var list []page
-	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../deploy/helm/*.md", "../test/*.md"} {
+	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -13,11 +13,11 @@ import (
 // outsideTheProgram lists the folders that have no line in the tree of packages.
 var outsideTheProgram = []string{"bench", "examples", "test", "internal/arch", "internal/testkit", "decoder/testdata"}
 
-// treeOrder returns the packages of the tree in docs/architecture.md, from top to bottom. A name that ends with a slash is a folder, and the
+// treeOrder returns the packages of the tree in internal/README.md, from top to bottom. A name that ends with a slash is a folder, and the
 // lines that are indented below it are in that folder.
 func treeOrder(t *testing.T) (packages []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/architecture.md")
+	page, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestNoImportRunsUpward(t *testing.T) {
 	order := treeOrder(t)
 	for _, pkg := range order {
 		if _, err := os.Stat("../../" + pkg); err != nil {
-			t.Errorf("the tree in docs/architecture.md has a package that does not exist: %v", err)
+			t.Errorf("the tree in internal/README.md has a package that does not exist: %v", err)
 		}
 	}
 	for _, f := range source(t) {
@@ -46,11 +46,11 @@ func TestNoImportRunsUpward(t *testing.T) {
 		}
 		own := slices.Index(order, f.pkg)
 		if own < 0 {
-			t.Errorf("%s: the tree in docs/architecture.md lacks package %s", f.path, f.pkg)
+			t.Errorf("%s: the tree in internal/README.md lacks package %s", f.path, f.pkg)
 		}
 		for _, name := range f.imports {
 			if pkg, ours := strings.CutPrefix(name, module+"/"); ours && slices.Index(order, pkg) < own {
-				t.Errorf("%s imports %s, which stands above it in docs/architecture.md", f.path, pkg)
+				t.Errorf("%s imports %s, which stands above it in internal/README.md", f.path, pkg)
 			}
 		}
 	}
