@@ -54,6 +54,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		s.warnOfEmpty(emptyFlags(cmd, "outbox", "table", "subject"))
 		if err := f.complete(cmd, s); err != nil {
 			return err
 		}

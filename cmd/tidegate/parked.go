@@ -142,6 +142,7 @@ func newParkedListCmd(s *settings) *cobra.Command {
 	limit := cmd.Flags().Uint("limit", 100, "maximum number of rows; 0 lists all")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s.warnOfEmpty(emptyFlags(cmd, "aggregate", "table"))
 		*states = currentStates(s.errs, *states)
 		for _, state := range *states {
 			if known := []string{"parked", "waiting", "discarded", "released"}; !slices.Contains(known, state) {

@@ -90,6 +90,13 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		empty := emptyFlags(cmd, "aggregate", "table")
+		if q.action == parking.Retry || len(args) > 0 {
+			s.warnOfEmpty(empty)
+		} else if err := refuseEmpty(cmd, empty); err != nil {
+			return err
+		}
+
 		return s.withParked(cmd, func(ctx context.Context, p *parked) error {
 			rows, err := q.choose(p, args)
 			if err != nil {

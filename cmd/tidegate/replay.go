@@ -74,6 +74,10 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if err != nil {
 		return err
 	}
+	mayRepeat := f.redeliver || window.Bounded()
+	if err := f.checkEmpty(cmd, window, mayRepeat && !f.dryRun); err != nil {
+		return err
+	}
 	if f.redeliver && window == (missing.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}

@@ -74,10 +74,24 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := f.checkEmpty(cmd, window, f.repair && window.Bounded()); err != nil {
+				return err
+			}
 			return f.verify(cmd.Context(), cmd, v, window)
 		})
 	}
 	return cmd
+}
+
+// checkEmpty refuses an empty flag of the selection if the command may repeat events, and otherwise warns of it. A repair
+// may repeat them if its window has a start of its own, because it then publishes rows whose messages have expired.
+func (f *verifyFlags) checkEmpty(cmd *cobra.Command, window missing.Window, mayRepeat bool) error {
+	empty := emptyWindowFlags(cmd, window)
+	if mayRepeat {
+		return refuseEmpty(cmd, empty)
+	}
+	f.settings.warnOfEmpty(empty)
+	return nil
 }
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.

@@ -30,6 +30,18 @@ func (f *windowFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.unordered, "unordered", false, "publish in created_at order if the table has no order column")
 }
 
+// emptyWindowFlags returns the flags that are given without a value. A table's name without an id counts as none.
+func emptyWindowFlags(cmd *cobra.Command, w missing.Window) []string {
+	empty := emptyFlags(cmd, "since", "until", "aggregate")
+	if cmd.Flags().Changed("from-id") && w.FromID == "" {
+		empty = append(empty, "--from-id")
+	}
+	if cmd.Flags().Changed("to-id") && w.ToID == "" {
+		empty = append(empty, "--to-id")
+	}
+	return empty
+}
+
 // chosen returns the selected window. Durations count back from now.
 func (f *windowFlags) chosen(now time.Time, outboxes []*source.Outbox) (w missing.Window, err error) {
 	w = f.window
