@@ -42,11 +42,12 @@ func (t *Table) checkZone(ctx context.Context, q Querier) error {
 }
 
 // now returns the present time as a value for a column. Without a zone, it is written as created_at is read.
+// The function now() would not do: a batch can read rows that were created after its transaction began.
 func (t *Table) now(column string) string {
 	if t.TypeOf(column) == pgtype.TimestampOID {
-		return "now()" + t.inZone()
+		return "statement_timestamp()" + t.inZone()
 	}
-	return "now()"
+	return "statement_timestamp()"
 }
 
 // CreatedName returns the name of the column that shows when a row was created, or "".

@@ -231,7 +231,7 @@ func (t *Table) Finish() string {
 	case t.flagged():
 		value = "true"
 	case t.inMillis():
-		value = "(extract(epoch FROM now()) * 1000)::bigint"
+		value = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"
 	}
 	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
 	if t.Published.At != "" {

@@ -19,7 +19,7 @@ const odd = `it's 100%s \ $1`
 
 const mixed = `CREATE TYPE state AS ENUM ('NEW', 'SENT', 'FAILED');
 CREATE TABLE "Out" ("Id" text COLLATE "en-x-icu" PRIMARY KEY, "Body" text, "Key" text, "State" state, "Flag" bool, "Sent" timestamp, "N" smallint,
-	"Code" char(4), "Millis" bigint, "Local" timestamp, "Tx" xid8 NOT NULL);
+	"Code" char(4), "Millis" bigint, "Local" timestamp, "Tx" xid8 NOT NULL, "At" timestamptz);
 INSERT INTO "Out" VALUES ('A', 'no JSON', $q$` + odd + `$q$, 'NEW', NULL, NULL, 0, 'x', 1000, '1970-01-01 09:00:01', '10'),
 	('B', '{}', 'all', 'SENT', true, now(), 1, 'y', 2000, '1970-01-01 09:00:02', '10'),
 	('a', '{}', NULL, 'FAILED', false, NULL, NULL, NULL, 9223372036854775807, NULL, '9')`
@@ -186,14 +186,23 @@ func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 	}
 }
 
-func TestZonelessMarkIsWrittenInServerZone(t *testing.T) {
+// A batch reads rows that were created after its transaction began. A zoneless mark is in the server's zone.
+func TestAMarkHasTheTimeOfItsStatement(t *testing.T) {
 	with := scenes(t)
-	for _, mark := range []outboxsql.PublishedColumn{{Column: "Sent"}, {Column: "Flag", At: "Sent"}} {
-		if err := with(func(s *outboxsql.Spec) { s.Published, s.Marks = mark, true }, func(s scene) {
-			s.exec(s.Finish() + " WHERE " + s.Unpublished())
-			s.want(`"Sent" = now() AT TIME ZONE 'Asia/Tokyo'`, "Aa")
-		}); err != nil {
-			t.Fatal(err)
-		}
+	const inServerZone = `"Sent" = statement_timestamp() AT TIME ZONE 'Asia/Tokyo'`
+	for _, c := range []struct {
+		mark    outboxsql.PublishedColumn
+		isRight string
+	}{
+		{outboxsql.PublishedColumn{Column: "Sent"}, inServerZone},
+		{outboxsql.PublishedColumn{Column: "Flag", At: "Sent"}, inServerZone},
+		{outboxsql.PublishedColumn{Column: "At"}, `"At" = statement_timestamp()`},
+		{outboxsql.PublishedColumn{Column: "Millis"}, `"Millis" = (extract(epoch FROM statement_timestamp()) * 1000)::bigint`},
+	} {
+		must(t, with(func(s *outboxsql.Spec) { s.Published, s.Marks = c.mark, true }, func(s scene) {
+			if got := s.column(s.Finish() + " RETURNING " + c.isRight); got != "ttt" {
+				t.Errorf("%s: got %q, want true for three rows", c.isRight, got)
+			}
+		}))
 	}
 }
