@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -43,6 +44,8 @@ type Stream struct {
 	// replyLen is the length of the longest reply subject.
 	replyLen int
 	settings settings
+	// recent is set by Acknowledged, and cleared by a Verifier.
+	recent atomic.Pointer[recentMessage]
 	// interest is nil unless the retention is interest.
 	interest *interest
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.

@@ -32,7 +32,7 @@ func (s *Stream) NewVerifier(w Fingerprint) *Verifier { return &Verifier{stream:
 // Stream returns the stream that is verified.
 func (w *Verifier) Stream() *Stream { return w.stream }
 
-// Fingerprint returns what the last successful check saw.
+// Fingerprint returns what the last successful check saw. After a purge, it may describe a purged message instead.
 func (w *Verifier) Fingerprint() Fingerprint { return w.fingerprint }
 
 // State returns what the stream held at the last successful Check, or later.
@@ -50,6 +50,10 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 	if err != nil {
 		return err
 	}
+	if err := w.checkRecent(info, m); err != nil {
+		return err
+	}
+
 	unchanged := w.fingerprint.Seq == m.Seq && w.stream.checkOwn(info) == nil && info.state == w.state
 	if unchanged && w.fingerprint.isEnough(info, m) {
 		return nil
@@ -67,8 +71,15 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 // fast enough to run before every checkpoint.
 func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
 	info, err := w.ask(ctx, m)
-	if err != nil || w.fingerprint.isEnough(info, m) {
+	if err != nil {
 		return err
+	}
+	if err := w.checkRecent(info, m); err != nil {
+		return err
+	}
+
+	if w.fingerprint.isEnough(info, m) {
+		return nil
 	}
 	if err := w.compare(ctx, info, m); err != nil {
 		return err
@@ -229,6 +240,7 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 	}
 	next.seen(info)
 	w.fingerprint, w.state = next, info.state
+	w.dropRecent()
 	return nil
 }
 

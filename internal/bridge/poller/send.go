@@ -176,6 +176,8 @@ func (p *Poller) stored(r *ordered.Row, now time.Time) {
 	p.counts.Unlock()
 	if r.Duplicate {
 		p.res.Metrics.Duplicates.Inc()
+	} else {
+		r.Stream.Acknowledged(publish.Mark{Seq: r.Seq, MsgID: r.Msg.ID}, r.Sent)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -75,6 +76,9 @@ func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how 
 	err := publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, r.Mark) })
 	if err == nil {
 		r.Fingerprint, r.Disputed = v.Fingerprint(), false
+	}
+	if errkind.Purged.Is(err) { // it is the evidence for the next start
+		r.Fingerprint = v.Fingerprint()
 	}
 	return err
 }

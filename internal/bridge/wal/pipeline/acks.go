@@ -66,7 +66,10 @@ func (s *Session) stored(p *ordered.Row, now time.Time) {
 	m.EventType(r.Event.EventType).Inc()
 	if p.Duplicate {
 		m.Duplicates.Inc()
-	} else if isNewOutboxRow(r) {
+	} else {
+		p.Stream.Acknowledged(publish.Mark{Seq: p.Seq, MsgID: p.Msg.ID}, p.Sent)
+	}
+	if !p.Duplicate && isNewOutboxRow(r) {
 		s.Resources.Tally.Stored(r.Outbox.Table.Name, &r.Event, p.Seq)
 	}
 	if p.OutOfOrder {

@@ -3,10 +3,12 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 const (
@@ -143,16 +145,20 @@ func drainTime(why error) time.Duration {
 	return drainAfterError
 }
 
-// finalCheckpoint saves and confirms what is finished. It does nothing if another instance has taken over, if NATS has lost
+// finalCheckpoint saves and confirms what is finished. It confirms nothing if another instance has taken over, if NATS has lost
 // messages, or if it is disconnected.
 func (s *Session) finalCheckpoint(why error) error {
 	link := s.link().State()
-	if errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) {
-		return nil
-	}
 	if !link.Up || link.Fatal != nil {
 		return nil
 	}
+	if errkind.Purged.Is(why) {
+		s.recordPurge()
+	}
+	if errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) {
+		return nil
+	}
+
 	patience := checkpointTimeout
 	if errors.Is(why, errorpolicy.ErrShutdown) || s.unanswered {
 		patience = drainAtShutdown / 2
@@ -188,6 +194,29 @@ func (s *Session) finalCheckpoint(why error) error {
 	defer cancel()
 	err := s.save(ctx, &c)
 	return errors.Join(drifted, s.checkpointWritten(c, err, now))
+}
+
+// recordPurge writes the saved checkpoint again, with the fingerprints that have shown a purge. Its own may be of no message,
+// and the next start would then take the purged messages for expired ones.
+func (s *Session) recordPurge() {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*checkpointTimeout)
+	defer cancel()
+	for s.saving && ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case apply := <-s.results:
+			_ = apply(time.Now()) // the purge stays the reason why the session ends
+		}
+	}
+
+	cp := s.saved
+	cp.Fingerprints = s.streamChecker.Fingerprints()
+	if maps.Equal(cp.Fingerprints, s.saved.Fingerprints) {
+		return
+	}
+	if err := s.checkpoints().Save(ctx, &cp); err != nil {
+		s.Log.Error("loss not recorded in NATS: the next start may not report it", "error", err, "hint", "run tidegate recover")
+	}
 }
 
 // leavePostgres closes the replication connection. After a stop, or when PostgreSQL shuts down, it sends a last status update

@@ -94,6 +94,35 @@ func TestARowThatTheStreamHasJustLostIsNotConfirmed(t *testing.T) {
 	}
 }
 
+// No older message shows the purge, and a later row of the aggregate makes the lost one look expired.
+func TestAPurgeOfAQuietStreamIsNoticedAndRemembered(t *testing.T) {
+	const maxAge = 10 * time.Second
+	for _, pause := range []time.Duration{0, 700 * time.Millisecond} {
+		simulate(t, func(w *world) {
+			w.alter("OUTBOX", func(c *jetstream.StreamConfig, _ jetstream.StreamState) { c.MaxAge = maxAge })
+			w.startAndPublish()
+			time.Sleep(2*maxAge + pause)
+
+			err := w.wantExit(func() {
+				w.insert("a", small) // its checkpoint delays the next one
+				time.Sleep(20 * time.Millisecond)
+				w.insert("a", small)
+				time.Sleep(20 * time.Millisecond)
+				w.must(w.stream.Purge(w.t.Context()))
+				w.insert("a", small)
+			})
+			if !publish.IsLoss(err) || w.isConfirmed() {
+				w.t.Errorf("the bridge ends with %v; the lost row is confirmed: %v", err, w.isConfirmed())
+			}
+
+			w.kill()
+			if err := w.wantExit(func() { w.start(nil) }); !publish.IsLoss(err) {
+				w.t.Errorf("the next bridge ends with %v", err)
+			}
+		})
+	}
+}
+
 func TestAStartNoticesWhatWasLostMeanwhile(t *testing.T) {
 	purge := func(w *world, stream string, options ...jetstream.StreamPurgeOpt) {
 		s, err := w.operator.JetStream().Stream(w.t.Context(), stream)

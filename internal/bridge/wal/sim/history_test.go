@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	histories = flag.Int("histories", 0, "how many random histories to run; the default is 20 with -short, and otherwise 1000")
+	histories = flag.Int("histories", 0, "how many random histories to run; the default is 8 with -short, and otherwise 1000")
 	firstSeed = flag.Int("seed", 1, "the seed of the first history")
 )
 

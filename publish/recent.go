@@ -1,0 +1,67 @@
+package publish
+
+import "time"
+
+// recentMessage is the oldest acknowledged message of a stream that no fingerprint covers yet.
+//
+// A purge that removes it usually removes the fingerprint's message too. But a new stream has no such message, and in a
+// quiet one it has expired. The mark is no substitute, because its message may have been stored after the purge.
+type recentMessage struct {
+	Mark
+	sent time.Time
+}
+
+// Acknowledged notes that the stream has stored a new message, which was first sent at a time of the local clock. A
+// [Verifier] of this Stream then notices if the message is purged before its next check. It is safe for concurrent use.
+func (s *Stream) Acknowledged(m Mark, sent time.Time) {
+	if m.Seq == 0 {
+		return
+	}
+	for {
+		oldest := s.recent.Load()
+		if oldest != nil && oldest.Seq <= m.Seq {
+			return
+		}
+		if s.recent.CompareAndSwap(oldest, &recentMessage{m, sent}) {
+			return
+		}
+	}
+}
+
+// checkRecent returns an error if the stream's recent message was purged. That message then becomes the fingerprint, so a
+// process that starts from the fingerprint finds the purge too.
+func (w *Verifier) checkRecent(info *streamInfo, m Mark) error {
+	recent := w.stream.recent.Load()
+	if recent == nil || recent.Seq > m.Seq { // info may be older than the message
+		return nil
+	}
+	if !w.fingerprint.Created.Equal(info.created) || info.state.Last < m.Seq { // compare names these losses
+		return nil
+	}
+
+	seen := w.fingerprint
+	seen.Seq, seen.MsgID = recent.Seq, recent.MsgID
+	seen.StoredAt = recent.sent
+	if !info.now.IsZero() {
+		seen.StoredAt = info.now.Add(-time.Since(recent.sent))
+	}
+	if seen.First > recent.Seq { // a check with an older mark took it for another writer's message
+		seen.First, seen.FirstAt = recent.Seq, seen.StoredAt
+	}
+	if seen.isPurged(info, m) {
+		w.fingerprint = seen
+		return w.purged(info, m, recent.Seq)
+	}
+
+	if info.state.First > recent.Seq { // a limit has removed it
+		w.stream.recent.CompareAndSwap(recent, nil)
+	}
+	return nil
+}
+
+// dropRecent forgets the stream's recent message if the fingerprint covers it.
+func (w *Verifier) dropRecent() {
+	if recent := w.stream.recent.Load(); recent != nil && recent.Seq <= w.fingerprint.Seq {
+		w.stream.recent.CompareAndSwap(recent, nil)
+	}
+}
