@@ -79,8 +79,14 @@ var release060 = release{
 	subjects: []string{partitioned},
 }
 
+// release070 adds fields to the records of verification and of takeovers: see release070_test.go.
+var release070 = release{
+	commit: "9bf97ec7", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040, release050, release060}
+var ofFormat3 = []release{format3, release030, release040, release050, release060, release070}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {

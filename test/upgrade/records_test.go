@@ -14,7 +14,7 @@ import (
 )
 
 // since060 are the releases that know the records of these tests.
-var since060 = []release{release060}
+var since060 = []release{release060, release070}
 
 func TestVerificationContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
@@ -43,6 +43,20 @@ func TestLossOfAConsumerContinuesBetweenReleases(t *testing.T) {
 	}
 }
 
+func TestReportOfADeletedRowContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	release070.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+		deleteLostRow(t, first).checkDeletionStaysReported(second)
+	})
+}
+
+func TestReturnedOutboxContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	release070.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+		lendOutbox(t, first).checkAbsenceIsRespected(second)
+	})
+}
+
 // withSmallStream returns an installation with serial_outbox, whose stream holds five messages.
 func withSmallStream(t *testing.T, kind, config string) *installation {
 	t.Helper()
@@ -52,13 +66,16 @@ func withSmallStream(t *testing.T, kind, config string) *installation {
 	return s
 }
 
+// insertHiddenRow writes a row that a bridge with verifiedConfig misses, because the slot sends only the insert.
+const insertHiddenRow = `INSERT INTO serial_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('hidden', '1', 'lost', '{}');
+	UPDATE serial_outbox SET aggregate_type = 'order' WHERE aggregate_type = 'hidden'`
+
 // loseRow lets the bridge of a program miss one row and find the next. It also passes a message of another client.
 func loseRow(t *testing.T, p *testkit.Program) *system {
 	t.Helper()
 	s := withSmallStream(t, "wal", verifiedConfig)
 	bridge := s.run(p)
-	s.exec(`INSERT INTO serial_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('hidden', '1', 'lost', '{}');
-		UPDATE serial_outbox SET aggregate_type = 'order'`) // the slot sends only the insert
+	s.exec(insertHiddenRow)
 	s.awaitVerified("lost", `"ids":["1"]`)
 	s.insertSerialRow("found", "0")
 	s.awaitVerified("found", `"found":1`)
@@ -72,8 +89,16 @@ func loseRow(t *testing.T, p *testkit.Program) *system {
 // removeOutbox lets the bridge of a program publish one row of relisted, and then run without that outbox, which gets another row.
 func removeOutbox(t *testing.T, p *testkit.Program) *system {
 	t.Helper()
-	s := withSmallStream(t, "wal", relistedConfig)
-	s.exec(relistedTable)
+	s := leaveOutbox(t, p, relistedTable, relistedConfig)
+	s.exec("INSERT INTO relisted (event_type) VALUES ('unsent')")
+	return s.system
+}
+
+// leaveOutbox is removeOutbox without the last row, for any form of the table.
+func leaveOutbox(t *testing.T, p *testkit.Program, table, config string) *installation {
+	t.Helper()
+	s := withSmallStream(t, "wal", config)
+	s.exec(table)
 	bridge := s.run(p)
 	s.exec("INSERT INTO relisted (event_type) VALUES ('sent')")
 	s.awaitEventTypes("relisted", "sent")
@@ -83,8 +108,7 @@ func removeOutbox(t *testing.T, p *testkit.Program) *system {
 	s.configure("wal", s.url, fixtureConfig)
 	s.exec("ALTER PUBLICATION tidegate DROP TABLE relisted")
 	env.Stop(t, s.run(p))
-	s.exec("INSERT INTO relisted (event_type) VALUES ('unsent')")
-	return s.system
+	return s
 }
 
 // loseEvents lets the bridge of a program record that the stream has dropped four messages before a consumer read them.
@@ -104,5 +128,29 @@ func loseEvents(t *testing.T, p *testkit.Program) *system {
 	}, "the bridge records the consumer")
 	env.Stop(t, bridge)
 	s.finishMessages(consumer)
+	return s.system
+}
+
+// deleteLostRow lets the bridge of a program miss the rows 1 and 3, and notice that the first is deleted.
+func deleteLostRow(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := loseRow(t, p)
+	s.exec("DELETE FROM serial_outbox WHERE id = 1;" + insertHiddenRow)
+	bridge := s.start(p, "run")
+	s.awaitVerified("lost", `"lost":{"rows":1`)
+	s.awaitVerified("lost", `"watched":{"ids":["3"]`)
+	env.Stop(t, bridge)
+	return s
+}
+
+// lendOutbox lets the bridge of a program publish one row of relisted, leave that outbox to another relay, and take it back.
+func lendOutbox(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := leaveOutbox(t, p, markedTable, markedConfig)
+	s.exec("INSERT INTO relisted (event_type, sent) VALUES ('theirs', true), ('unsent', false)")
+
+	s.exec("ALTER PUBLICATION tidegate ADD TABLE relisted")
+	s.configure("wal", s.url, markedConfig)
+	env.Stop(t, s.run(p))
 	return s.system
 }

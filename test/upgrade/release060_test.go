@@ -29,22 +29,34 @@ const (
 
 func TestMissingRowOfRelease060IsRecovered(t *testing.T) {
 	t.Parallel()
+	restoreVerified(t, "verified").checkVerificationContinues(testkit.Binary(t))
+}
+
+// restoreVerified restores a fixture with a record of verification, and fits that record to the new servers.
+func restoreVerified(t *testing.T, fixture string) *system {
+	t.Helper()
 	s := newSystem(t, "wal", verifiedConfig)
 	s.exec(serialTable)
-	f := s.restoreStreams("verified")
+	f := s.restoreStreams(fixture)
 	s.restoreRows(f)
 	s.exec("SELECT setval('serial_outbox_id_seq', max(id)) FROM serial_outbox")
 	s.advanceTo(laterXID)
 	s.replaceSlot(f, serialPublication)
 	s.setOwnerSeen("wal", longAgo)
 
-	var verified struct{ Scope map[string]any }
+	var verified struct {
+		Scope         map[string]any
+		StreamCreated string `json:"stream_created"`
+	}
 	s.read(verifiedRecord, &verified)
 	keys := verified.Scope["keys"].(map[string]any)
 	keys["database"] = testkit.Value[uint32](t, s.url, "SELECT oid FROM pg_database WHERE datname = current_database()")
 	keys["relation"] = testkit.Value[uint32](t, s.url, "SELECT 'serial_outbox'::regclass::oid")
 	s.setField(verifiedRecord, "scope", verified.Scope)
-	s.checkVerificationContinues(testkit.Binary(t))
+	if verified.StreamCreated != "" {
+		s.setField(verifiedRecord, "stream_created", s.stream(stream).CachedInfo().Created)
+	}
+	return s
 }
 
 // checkVerificationContinues follows loseRow. A program must add to the evidence, and publish the row that only the record shows as missing.
