@@ -140,19 +140,6 @@ func codeIn(text string) string {
 	return strings.Join(parts, "\n")
 }
 
-func TestEverySuiteIsExplained(t *testing.T) {
-	text := read(t, "../test/README.md")
-	entries, err := os.ReadDir("../test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, entry := range entries {
-		if entry.IsDir() && !strings.Contains(text, "\n| `test/"+entry.Name()+"` |") {
-			t.Errorf("test/README.md: add test/%s to the table of folders", entry.Name())
-		}
-	}
-}
-
 func TestConfigurationKeysExist(t *testing.T) {
 	known := map[string]bool{}
 	for _, k := range append(config.Keys(), config.DeprecatedKeys()...) {

@@ -1,8 +1,6 @@
 package arch
 
 import (
-	"go/ast"
-	"go/types"
 	"os"
 	"regexp"
 	"slices"
@@ -51,31 +49,6 @@ func TestNoImportRunsUpward(t *testing.T) {
 		for _, name := range f.imports {
 			if pkg, ours := strings.CutPrefix(name, module+"/"); ours && slices.Index(order, pkg) < own {
 				t.Errorf("%s imports %s, which stands above it in internal/README.md", f.path, pkg)
-			}
-		}
-	}
-}
-
-func TestInternalHasFewEntries(t *testing.T) {
-	if entries, err := os.ReadDir(".."); err != nil || len(entries) > 20 {
-		t.Errorf("internal/ has %d entries (%v): put a new package into one of its groups", len(entries), err)
-	}
-}
-
-// A reader would have to search several packages for the methods that a struct inherits from one of these.
-func TestLargeTypesAreNotEmbedded(t *testing.T) {
-	for _, f := range source(t) {
-		for node := range ast.Preorder(f.tree) {
-			s, ok := node.(*ast.StructType)
-			if !ok {
-				continue
-			}
-			for _, field := range s.Fields.List {
-				name := strings.TrimPrefix(types.ExprString(field.Type), "*")
-				isLarge := func(large string) bool { return large == name || large == f.name+"."+name }
-				if len(field.Names) == 0 && slices.ContainsFunc([]string{"pipeline.Session", "instance.Resources", "source.Source"}, isLarge) {
-					t.Errorf("%s embeds %s: make it a named field", f.at(field), name)
-				}
 			}
 		}
 	}

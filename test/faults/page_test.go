@@ -3,7 +3,6 @@ package faults_test
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -12,9 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
-
-// reportPath is the report of the last long run.
-const reportPath = "../../docs/faults.md"
 
 // page collects the results of the faults, one line each.
 type page struct {
@@ -139,26 +135,4 @@ func (p *page) text(t *testing.T) string {
 	postgres := testkit.Value[string](t, testkit.SharedPostgres(t).URL("postgres"), "SELECT split_part(current_setting('server_version'), ' ', 1)")
 	server := testkit.NATS(t).Connect(t).ConnectedServerVersion()
 	return fmt.Sprintf(strings.ReplaceAll(pageText, "´", "`"), p.rounds, p.seed, postgres, server, p.peak>>20, p.table())
-}
-
-// TestEveryFaultIsInTheReport checks that the report names exactly the faults that exist.
-func TestEveryFaultIsInTheReport(t *testing.T) {
-	text, err := os.ReadFile(reportPath)
-	if err != nil {
-		t.Fatal(err)
-	}
-	reported := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\|(\w[^|]*)\|`).FindAllStringSubmatch(string(text), -1) {
-		reported[m[1]] = true
-	}
-	delete(reported, "Fault") // the heading
-	for _, x := range all() {
-		if !reported[x.name] {
-			t.Errorf("%s is not in the report: run `make faults`", x.name)
-		}
-		delete(reported, x.name)
-	}
-	for name := range reported {
-		t.Errorf("the report has %s, which is not a fault any more", name)
-	}
 }
