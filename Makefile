@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: mutants long releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
+.PHONY: mutants long soak releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
 .PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover clean
 
 help: ## show this list
@@ -144,34 +144,37 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
 
-long: ## run the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='fuzz faults-3'); logs go to bin/long
+long: ## run every scenario once: the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='chaos slow-2'); logs go to bin/long
+soak: ## run the pieces of test/soak.txt, with more rounds and new seeds (LIST=1 PIECES=fuzz); logs go to bin/soak
+long soak:
 	@go build -o bin/test/ ./internal/testkit/long
-	@exec bin/test/long $(if $(LIST),-list) $(if $(AGAIN),-again) $(PIECES)
+	@exec bin/test/long $(if $(filter soak,$@),-soak -again) $(if $(LIST),-list) $(if $(AGAIN),-again) $(PIECES)
 
-# With PART=2/8, this selects the tests whose names have 2, 10, 18 or so on characters. Each test is in one part, and none has to be listed.
-BY_NAME = $(if $(PART),-run '^(.{$(notdir $(PART))})*.{$(subst /,,$(dir $(PART)))}$$')
-# A selected test runs whole, so it must not see PART.
-LONG = PART= $(GOTEST) -timeout 45m $(BY_NAME)
-# `make faults` and `make chaos` run more of these than `make test-long` does.
-FAULTS := ./test/faults ./test/chaos
+# With PART=2/3, this selects the second package of a list, the fifth, and so on.
+part = $(shell printf '%s\n' $(1) | PART=$(PART) scripts/part.sh)
+# A selected package runs whole, so it must not see PART.
+LONG = PART= $(GOTEST) -timeout 45m
+# These have targets of their own, which run more of them than `make test-long` does.
+SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/retention ./test/upgrade
+RACED = $(IN_PROCESS) $(CONCURRENT)
 
-test-long: test-long-race test-long-sim test-long-slow test-long-quick test-long-faults ## run every test in its long form, with 1,000 simulated histories
+test-long: test-long-race test-long-sim test-long-slow test-long-quick test-long-faults ## run every test in its long form (HISTORIES=1000 SEED=1 for the simulation)
 
 test-long-race: programs
-	$(LONG) -race -skip RandomHistoriesKeepThePromise $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
+	$(LONG) -race -skip RandomHistoriesKeepThePromise $(FLAGS) $(call part,$(RACED))
 
 test-long-sim: programs
-	$(GOTEST) -timeout 45m $(FLAGS) ./internal/bridge/wal/sim
+	$(GOTEST) -timeout 45m -run RandomHistoriesKeepThePromise $(FLAGS) ./internal/bridge/wal/sim -histories $(or $(HISTORIES),1000) -seed $(or $(SEED),1)
 
 test-long-slow: programs $(PROMTOOL)
-	$(LONG) $(FLAGS) $(filter-out $(CONCURRENT) $(FAULTS),$(SLOW))
+	$(LONG) $(FLAGS) $(call part,$(filter-out $(RACED) $(SUITES),$(SLOW)))
 
 test-long-quick: programs
-	$(LONG) $(FLAGS) $(filter-out $(FAULTS),$(QUICK))
+	$(LONG) $(FLAGS) $(call part,$(filter-out $(RACED) $(SUITES),$(QUICK)))
 
 test-long-faults: programs
 	@scripts/setup.sh patroni
-	$(LONG) $(FLAGS) $(FAULTS)
+	$(LONG) $(FLAGS) $(call part,$(SUITES))
 
 # Without these, each package's tests would link their own.
 programs: setup
@@ -204,17 +207,18 @@ test-gis: ## load, append to and overwrite published layers with ogr2ogr
 test-release: setup ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
-RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer bin/released/8e3129e8/tidegate bin/released/8e3129e8/consumer \
-	bin/released/70b98081/tidegate bin/released/70b98081/consumer bin/released/2b9f8d18/tidegate bin/released/2b9f8d18/consumer \
-	bin/released/5b5eae35/tidegate bin/released/5b5eae35/consumer bin/released/0c85c664/tidegate bin/released/0c85c664/consumer
-LAST_RELEASE := 0c85c664
+# The released commits, oldest first. The first has no inbox, and so no consumer.
+RELEASES := 1e0e163 dedcfe5 8e3129e8 70b98081 2b9f8d18 5b5eae35 0c85c664 9bf97ec7
+releases_from = $(wordlist $(1),$(words $(RELEASES)),$(RELEASES))
+RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2))
+LAST_RELEASE := $(lastword $(RELEASES))
 # ONLY chooses a release since dedcfe5. TESTS are then those that have a subtest for it, and need no other release.
 ONLY_RELEASE = $(patsubst last,$(LAST_RELEASE),$(ONLY))
 EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|TakeTurns|ContinuesBetween
 
 test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release and go back to those of format 3 under load, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
-	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 3 -timeout 20m -v -tags upgrade \
-		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)',$(BY_NAME)) $(FLAGS) ./test/upgrade
+	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 6 -timeout 45m -v -tags upgrade \
+		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)') $(FLAGS) ./test/upgrade
 	$(if $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)),,$(error ONLY=$(ONLY) is no release))
 
 releases: $(RELEASED)
@@ -231,22 +235,24 @@ test-versions: setup ## run the protocol tests on every supported PostgreSQL and
 verify-large: setup ## verify two million rows with planted faults, and print the time and memory that it takes (ROWS=2000000)
 	VERIFY_ROWS=$(or $(ROWS),2000000) go test -count=1 -timeout 30m -v -run TestVerifyFindsEveryPlantedFault $(FLAGS) ./test/repair
 
-incidents: setup ## cause every incident in docs/incidents, and follow its guide
-	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all go test -count=1 -timeout 30m -v $(FLAGS) ./test/incidents
+incidents: programs ## cause every incident in docs/incidents, and follow its guide
+	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all $(GOTEST) -timeout 45m -parallel 8 -v $(FLAGS) ./test/incidents
 
 recoveries: programs ## cause every pair of incidents beside supervised bridges, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost AT_ONCE=10); logs of failures go to bin/recoveries
 	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel $(or $(AT_ONCE),10) -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
 
-retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate bin/released/5b5eae35/tidegate bin/released/0c85c664/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
-	$(RETENTION)
-	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION)
-	UPGRADE_FROM=$(CURDIR)/bin/released/70b98081/tidegate $(RETENTION)
-	UPGRADE_FROM=$(CURDIR)/bin/released/2b9f8d18/tidegate $(RETENTION)
-	UPGRADE_FROM=$(CURDIR)/bin/released/5b5eae35/tidegate $(RETENTION)
-	UPGRADE_FROM=$(CURDIR)/bin/released/0c85c664/tidegate $(RETENTION)
+SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))
 
-RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 -skip TestRoutine $(FLAGS) ./test/retention
+retention: programs $(SINCE_030) ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
+	$(RETENTION)
+	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION) -run OnlyRowsWithProof
+	for program in $(abspath $(SINCE_030)); do \
+		echo "From $$program:"; \
+		UPGRADE_FROM=$$program $(RETENTION) -run OnlyRowsWithProof || exit; \
+	done
+
+RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 $(FLAGS) ./test/retention
 
 routine: programs ## make everyday changes beside a writer, and check that they cost nothing (SEED=1 SEEDS=1 STEPS=subject,rewrite ONLY=slot-own PROGRAM=path); logs of failures go to bin/routine
 	TMPDIR=$$(scripts/tmpdir.sh) ROUTINE=all SEED=$(SEED) SEEDS=$(SEEDS) STEPS=$(STEPS) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/routine TEST_PROGRAMS=$(CURDIR)/bin/test \
@@ -254,17 +260,20 @@ routine: programs ## make everyday changes beside a writer, and check that they 
 
 faults: faults-each faults-commands ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 
-faults-each: setup
-	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \
-		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
+# With one round the faults are smaller, so more of them run at once, and they do not replace the report.
+ONE_ROUND = $(filter 1,$(ROUNDS))
 
-faults-commands: setup
-	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
+faults-each: programs
+	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(if $(ONE_ROUND),,$(CURDIR)/docs/faults.md) \
+		$(GOTEST) -timeout 4h -parallel $(if $(ONE_ROUND),8,4) -v $(FLAGS) ./test/faults
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
+faults-commands: programs
+	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
+
+chaos: programs ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
 	$(if $(filter-out patroni%,$(ONLY)),,@scripts/setup.sh patroni)
 	$(if $(filter own hosted mapped shared due tables patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
-		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
+		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos $(GOTEST) -timeout 150m -parallel 6 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 MODULES := . examples/application test/chart test/console test/goapi test/producers/watermill test/tools
 # With less garbage collection, the linter and the compilers that it starts are faster.

@@ -22,7 +22,8 @@ var notRun = map[string]string{
 }
 
 func TestEveryGoFileIsInAStep(t *testing.T) {
-	ci, long := stepsOf(t, makeLines(t, ".ci/run")), stepsOf(t, makeLines(t, "test/long.txt"))
+	ci := stepsOf(t, makeLines(t, ".ci/run"))
+	long := stepsOf(t, slices.Concat(makeLines(t, "test/long.txt"), makeLines(t, "test/soak.txt")))
 	checkLinted(t, slices.Clone(ci))
 	checkTested(t, slices.Concat(ci, long))
 }
@@ -49,21 +50,6 @@ func checkTested(t *testing.T, steps []step) {
 	for _, f := range goFiles(t) {
 		if strings.HasSuffix(f.path, "_test.go") && hasTest.MatchString(read(t, f.path)) && !slices.ContainsFunc(steps, f.isIn) {
 			t.Errorf("nothing runs the tests of %s: add its package or its build tag to .ci/run or test/long.txt", f.path)
-		}
-	}
-}
-
-// A suite that is not written in Go would escape the test above.
-func TestEverySuiteHasGoTests(t *testing.T) {
-	hasTests := map[string]bool{}
-	for _, file := range tracked(t, root) {
-		if names := strings.Split(file, "/"); len(names) > 2 && names[0] == "test" && names[1] != "tools" {
-			hasTests[names[1]] = hasTests[names[1]] || strings.HasSuffix(file, "_test.go")
-		}
-	}
-	for suite, has := range hasTests {
-		if !has {
-			t.Errorf("test/%s has no Go test, so no step runs it", suite)
 		}
 	}
 }

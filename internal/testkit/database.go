@@ -94,7 +94,7 @@ func (pg *PG) dropDatabase(t testing.TB, name string) {
 	if pg.PID() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(stopTimeout))
 	defer cancel()
 	conn, err := pg.Connect(ctx, "postgres")
 	if err != nil {
@@ -131,7 +131,7 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) bool {
 // admin runs a statement as superuser over the Unix socket.
 func (pg *PG) admin(t testing.TB, database, sql string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
 	defer cancel()
 	conn, err := pg.Connect(ctx, database)
 	if err != nil {

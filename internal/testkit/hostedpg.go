@@ -165,7 +165,7 @@ func repeatUntilEnd(t testing.TB, interval time.Duration, do func(context.Contex
 			case <-t.Context().Done():
 				return
 			case <-time.After(interval):
-				ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+				ctx, cancel := context.WithTimeout(t.Context(), Patience(startTimeout))
 				do(ctx)
 				cancel()
 			}

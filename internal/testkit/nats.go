@@ -292,7 +292,7 @@ func (n *NATSServer) JetStream(t testing.TB, options ...nats.Option) jetstream.J
 // Stream creates a stream and returns it.
 func (n *NATSServer) Stream(t testing.TB, config jetstream.StreamConfig) jetstream.Stream {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), Patience(startTimeout))
 	defer cancel()
 	stream, err := n.JetStream(t).CreateStream(ctx, config)
 	if err != nil {

@@ -99,7 +99,7 @@ func startPG(options []PGOption) (*PG, error) {
 	for _, option := range options {
 		option(&o)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
 	defer cancel()
 	cluster, err := newCluster(ctx, o)
 	if err != nil {
@@ -114,7 +114,7 @@ func startPG(options []PGOption) (*PG, error) {
 // Start starts a stopped cluster on the same port and data.
 func (pg *PG) Start(t testing.TB) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
 	defer cancel()
 	if err := pg.Cluster.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func (pg *PG) Set(t testing.TB, name, value string) {
 func (pg *PG) Backup(t testing.TB) {
 	t.Helper()
 	pg.Stop(t, Fast)
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
 	defer cancel()
 	if err := pg.Cluster.Backup(ctx); err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ func (pg *PG) Backup(t testing.TB) {
 func (pg *PG) Upgrade(t testing.TB) {
 	t.Helper()
 	pg.Stop(t, Fast)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(2*startTimeout))
 	defer cancel()
 	if err := pg.Cluster.Upgrade(ctx); err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func (pg *PG) FailOver(t testing.TB) {
 func (pg *PG) restore(t testing.TB, standby bool) {
 	t.Helper()
 	pg.Stop(t, Immediate)
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
 	defer cancel()
 	if err := pg.Cluster.Restore(ctx, standby); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ func bridgeFaults() []fault {
 		},
 		{
 			name: "clock one hour off", description: "the bridge's clock is one hour fast, then one hour slow, and so on; it is killed in between",
-			setUp: wrongClock, inject: killAndShiftClock,
+			alternates: true, setUp: wrongClock, inject: killAndShiftClock,
 		},
 	}
 }

@@ -44,6 +44,8 @@ type fault struct {
 	except map[env.Mode]string
 	// In the long form, manyRounds runs 3 to 20 rounds, and oneRound a single one.
 	manyRounds, oneRound bool
+	// alternates is set if odd and even rounds break different things. The long form then has at least two.
+	alternates bool
 
 	// setUp changes the environment of the fault; nil: a cluster, a nats-server and one bridge.
 	setUp func(t *testing.T, o *env.Options) (after func(*testRun))
@@ -130,6 +132,8 @@ func (f settings) roundsOf(x fault, mode env.Mode) int {
 		return x.short
 	case x.oneRound:
 		return 1
+	case x.alternates:
+		return max(f.rounds, 2)
 	case x.manyRounds:
 		return max(f.rounds, f.scale(3, 20))
 	}

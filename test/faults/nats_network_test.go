@@ -24,7 +24,7 @@ func networkFaults() []fault {
 		},
 		{
 			name: "connections half-open for good", description: "the connections to PostgreSQL or NATS become silent and are never reset, but new ones work; the fault ends when the bridge notices",
-			setUp: forGood.setUpShortTimeout, inject: forGood.silenceForGood,
+			alternates: true, setUp: forGood.setUpShortTimeout, inject: forGood.silenceForGood,
 		},
 		{
 			name: "2 s latency", description: "everything takes 2 s longer in each direction, to PostgreSQL, NATS, or both, for the time of three outages",
@@ -36,7 +36,7 @@ func networkFaults() []fault {
 		},
 		{
 			name: "slot taken over while NATS is silent", description: "a bridge's connections to NATS are silent for 6 s, and then deliver; meanwhile it loses its slot or its locks, and a second bridge takes over",
-			short: 2, setUp: silent.setUp, inject: silent.takeOver, check: checkFormerStandsBy,
+			short: 2, alternates: true, setUp: silent.setUp, inject: silent.takeOver, check: checkFormerStandsBy,
 		},
 	}
 }

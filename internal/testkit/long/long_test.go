@@ -21,7 +21,7 @@ func newRepository(t *testing.T, rows ...string) {
 		write(t, file, "")
 	}
 	write(t, ".gitignore", "/bin/")
-	write(t, tablePath, "# a comment\n\n"+strings.Join(rows, "\n"))
+	write(t, gate.tablePath(), "# a comment\n\n"+strings.Join(rows, "\n"))
 	mustGit(t, "init")
 	commit(t)
 }
@@ -102,21 +102,21 @@ func TestFailureOutweighsAnEarlierPassOfTheSameCode(t *testing.T) {
 func TestChangeMakesStaleOnlyWhatDependsOnIt(t *testing.T) {
 	newRepository(t, "a | 1 | test/a | | echo a >>bin/ran", "guide | 1 | docs/guide.md | | echo guide >>bin/ran", "all | 1 | . | | echo all >>bin/ran")
 	expect(t, options{}, outcome{ran: "a guide all"})
-	for file, ran := range map[string]string{
-		"main.go":             "a guide all",
-		"new.sql":             "a guide all",
-		"README.md":           "",
-		"docs/images/map.png": "",
-		"docs/guide.md":       "guide",
-		"test/a/a_test.go":    "a all",
-		"test/ab/ab_test.go":  "all",
+	for _, c := range []struct{ file, ran string }{
+		{"main.go", "a guide all"},
+		{"new.sql", "a guide all"},
+		{"README.md", ""},
+		{"docs/images/map.png", ""},
+		{"docs/guide.md", "guide"},
+		{"test/a/a_test.go", "a all"},
+		{"test/ab/ab_test.go", "all"},
 	} {
-		t.Log(file)
-		write(t, file, "changed")
+		t.Log(c.file)
+		write(t, c.file, "changed")
 		commit(t)
-		expect(t, options{}, outcome{ran: ran})
+		expect(t, options{}, outcome{ran: c.ran})
 	}
-	write(t, tablePath, "a | 1 | test/a | | echo other >>bin/ran\nall | 1 | . | | echo all >>bin/ran")
+	write(t, gate.tablePath(), "a | 1 | test/a | | echo other >>bin/ran\nall | 1 | . | | echo all >>bin/ran")
 	expect(t, options{}, outcome{ran: "other"})
 }
 
@@ -153,7 +153,7 @@ func TestRowsAndPartsAreChosenByName(t *testing.T) {
 	expect(t, options{names: []string{"a-2", "c"}}, outcome{fails: true})
 	expect(t, options{names: []string{"a-2"}}, outcome{ran: "2/3"})
 	expect(t, options{}, outcome{ran: "1/3 3/3", prints: []string{"^b +not run.*needs Docker", "^3 passed, 0 failed, 0 stale, 1 not run"}})
-	expect(t, options{names: []string{"b", "a"}, again: true}, outcome{ran: "1/3 2/3 3/3 b"})
+	expect(t, options{names: []string{"b", "a"}, again: true}, outcome{ran: "b 2/3 1/3 3/3"})
 }
 
 func TestSlowPieceGetsAWarning(t *testing.T) {
@@ -198,8 +198,8 @@ func TestWrongTableIsRefused(t *testing.T) {
 		"a | 1 | | | true\na | 2 | | | true",
 		"a | 2 | | | true\na-2 | 1 | | | true",
 	} {
-		write(t, tablePath, table)
-		if _, err := readTable(); err == nil {
+		write(t, gate.tablePath(), table)
+		if _, err := gate.readTable(); err == nil {
 			t.Errorf("%q is accepted", table)
 		}
 	}
@@ -208,7 +208,25 @@ func TestWrongTableIsRefused(t *testing.T) {
 func TestTableOfTheProjectCanBeRead(t *testing.T) {
 	const mostJobs = 256 // in the matrix of a workflow
 	t.Chdir("../../..")
-	if pieces, err := readTable(); err != nil || len(pieces) == 0 || len(pieces) > mostJobs {
-		t.Errorf("%d pieces: %v", len(pieces), err)
+	for _, s := range []suite{gate, soak} {
+		if pieces, err := s.readTable(); err != nil || len(pieces) == 0 || len(pieces) > mostJobs/2 {
+			t.Errorf("%s has %d pieces: %v", s, len(pieces), err)
+		}
 	}
+}
+
+func TestRunBeginsWithWhatHasGoneLongestWithoutAPass(t *testing.T) {
+	newRepository(t, "a | 4 | | | printenv PART >>bin/ran")
+	expect(t, options{names: []string{"a-3"}}, outcome{ran: "3/4"})
+	expect(t, options{names: []string{"a-1"}}, outcome{ran: "1/4"})
+	write(t, "main.go", "changed")
+	expect(t, options{}, outcome{ran: "2/4 4/4 3/4 1/4"})
+}
+
+func TestSoakKeepsItsOwnRecords(t *testing.T) {
+	newRepository(t, "a | 1 | | | echo gate >>bin/ran")
+	expect(t, options{}, outcome{ran: "gate"})
+	write(t, soak.tablePath(), "a | 1 | | | echo soak >>bin/ran; false")
+	expect(t, options{soak: true}, outcome{ran: "soak", fails: true, prints: []string{"bin/soak/a.log"}})
+	expect(t, options{}, outcome{})
 }

@@ -15,6 +15,8 @@ type record struct {
 	Passed *version // of the last pass; nil: none
 	Failed *version // of the last run, if that has failed
 	Took   time.Duration
+	// PassedAt is when the last pass ended. It is zero if there was none.
+	PassedAt time.Time
 }
 
 type state string
@@ -38,8 +40,8 @@ func (r record) stateFor(present version) state {
 	return passed
 }
 
-func (p piece) recordPath() string { return filepath.Join(statePath, p.name+".json") }
-func (p piece) logPath() string    { return filepath.Join(statePath, p.name+".log") }
+func (p piece) recordPath() string { return filepath.Join(p.suite.statePath(), p.name+".json") }
+func (p piece) logPath() string    { return filepath.Join(p.suite.statePath(), p.name+".log") }
 
 func (p piece) readRecord() (r record, err error) {
 	text, err := os.ReadFile(p.recordPath())

@@ -15,7 +15,8 @@ import (
 // switches are the variables that choose what a target tests. A piece inherits none, so it cannot pass with less than its row says.
 var switches = []string{
 	"MAKEFLAGS", "MAKELEVEL", "MFLAGS",
-	"EXCEPT", "FLAGS", "FORM", "FUZZTIME", "LEAST", "ONLY", "PART", "PROGRAM", "RATE", "ROUNDS", "ROWS", "SEED", "SEEDS", "SOAK", "STEPS", "SYNC",
+	"EXCEPT", "FLAGS", "FORM", "FUZZTIME", "HISTORIES", "LEAST", "ONLY", "PART", "PROGRAM", "RATE",
+	"ROUNDS", "ROWS", "SEED", "SEEDS", "SOAK", "STEPS", "SYNC",
 }
 
 // stopTimeout is how long an interrupted piece may take to end.
@@ -23,13 +24,17 @@ const stopTimeout = 10 * time.Second
 
 // runPieces runs each piece that is due, one at a time. A piece that fails does not stop the others.
 func runPieces(ctx context.Context, pieces []piece, o options, out io.Writer) error {
-	if err := os.MkdirAll(statePath, 0o755); err != nil {
+	if err := os.MkdirAll(o.suite().statePath(), 0o755); err != nil {
 		return err
 	}
 	files, err := readTree()
 	if err != nil {
 		return err
 	}
+	if pieces, err = byLastPass(pieces); err != nil {
+		return err
+	}
+
 	for n, p := range pieces {
 		r, err := p.readRecord()
 		if err != nil {
@@ -59,6 +64,7 @@ func runPieces(ctx context.Context, pieces []piece, o options, out io.Writer) er
 			continue
 		default:
 			r.Passed, r.Failed = &before, nil
+			r.PassedAt = time.Now()
 			fmt.Fprintf(out, "  passed in %v\n", r.Took.Round(time.Second))
 		}
 		if err := p.writeRecord(r); err != nil {
@@ -66,6 +72,21 @@ func runPieces(ctx context.Context, pieces []piece, o options, out io.Writer) er
 		}
 	}
 	return nil
+}
+
+// byLastPass returns the pieces, beginning with those that have gone longest without a pass. So every piece gets its turn,
+// even if each run is cut short and followed by an edit. Pieces that have never passed keep the order of the table.
+func byLastPass(pieces []piece) ([]piece, error) {
+	passedAt := map[string]time.Time{}
+	for _, p := range pieces {
+		r, err := p.readRecord()
+		if err != nil {
+			return nil, err
+		}
+		passedAt[p.name] = r.PassedAt
+	}
+	earlier := func(a, b piece) int { return passedAt[a.name].Compare(passedAt[b.name]) }
+	return slices.SortedStableFunc(slices.Values(pieces), earlier), nil
 }
 
 // execute runs the command of a piece, which prints to its log. When ctx ends, it ends every process in the command's group.

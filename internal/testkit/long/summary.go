@@ -48,10 +48,10 @@ func notes(p piece, r record, o options) (all []string) {
 		all = append(all, fmt.Sprintf("failed at %v: see %s", r.Failed, p.logPath()))
 	}
 	if r.Took > o.limit {
-		all = append(all, fmt.Sprintf("WARNING: it took over %v: give %s more parts in %s", o.limit, p.row, tablePath))
+		all = append(all, fmt.Sprintf("WARNING: it took over %v: give %s more parts in %s", o.limit, p.row, p.suite.tablePath()))
 	}
 	if !o.isWanted(p) {
-		all = append(all, fmt.Sprintf("needs %s: make long PIECES=%s", p.needs, p.name))
+		all = append(all, fmt.Sprintf("needs %s: make %s PIECES=%s", p.needs, p.suite, p.name))
 	}
 	return all
 }

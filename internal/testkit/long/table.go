@@ -10,14 +10,15 @@ import (
 
 // piece is a row of the table, or one of its parts.
 type piece struct {
+	suite     suite
 	row, name string
 	covers    []string // the folders and files whose tests and documents it reads
 	needs     string   // what not every machine has
 	command   string   // for bash
 }
 
-func readTable() (pieces []piece, err error) {
-	text, err := os.ReadFile(tablePath)
+func (s suite) readTable() (pieces []piece, err error) {
+	text, err := os.ReadFile(s.tablePath())
 	if err != nil {
 		return nil, err
 	}
@@ -25,13 +26,13 @@ func readTable() (pieces []piece, err error) {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		parts, err := parseRow(line)
+		parts, err := s.parseRow(line)
 		if err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", tablePath, n+1, err)
+			return nil, fmt.Errorf("%s:%d: %w", s.tablePath(), n+1, err)
 		}
 		for _, p := range parts {
 			if slices.ContainsFunc(pieces, func(other piece) bool { return other.isCalled(p.name) || other.isCalled(p.row) }) {
-				return nil, fmt.Errorf("%s:%d: the name of %s is taken", tablePath, n+1, p.name)
+				return nil, fmt.Errorf("%s:%d: the name of %s is taken", s.tablePath(), n+1, p.name)
 			}
 		}
 		pieces = append(pieces, parts...)
@@ -40,7 +41,7 @@ func readTable() (pieces []piece, err error) {
 }
 
 // parseRow returns a piece for each part of a row, so the table cannot leave out a part.
-func parseRow(line string) (parts []piece, err error) {
+func (s suite) parseRow(line string) (parts []piece, err error) {
 	cells := strings.SplitN(line, "|", 5)
 	for i := range cells {
 		cells[i] = strings.TrimSpace(cells[i])
@@ -52,7 +53,7 @@ func parseRow(line string) (parts []piece, err error) {
 	if err != nil || count < 1 {
 		return nil, fmt.Errorf("%q is no number of parts", cells[1])
 	}
-	whole := piece{row: cells[0], name: cells[0], covers: strings.Fields(cells[2]), needs: cells[3], command: cells[4]}
+	whole := piece{suite: s, row: cells[0], name: cells[0], covers: strings.Fields(cells[2]), needs: cells[3], command: cells[4]}
 	for _, path := range whole.covers {
 		if _, err := os.Stat(path); err != nil {
 			return nil, err
@@ -79,7 +80,7 @@ func choose(pieces []piece, names []string) ([]piece, error) {
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(pieces, func(p piece) bool { return p.isCalled(name) }) {
-			return nil, fmt.Errorf("no piece is called %s: make long LIST=1 shows them", name)
+			return nil, fmt.Errorf("no piece is called %s", name)
 		}
 	}
 	return slices.DeleteFunc(pieces, func(p piece) bool { return !slices.ContainsFunc(names, p.isCalled) }), nil

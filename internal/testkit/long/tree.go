@@ -78,13 +78,15 @@ func (t *tree) versionOf(p piece) version {
 	return version{Commit: t.commit, Dirty: slices.ContainsFunc(t.changed, p.dependsOn), Sum: fmt.Sprintf("%x", sum.Sum(nil))}
 }
 
-// dependsOn reports whether a change of a file makes the piece stale. Every file does, except the table, and the tests and documents that
+// dependsOn reports whether a change of a file makes the piece stale. Every file does, except the tables, and the tests and documents that
 // the piece does not cover. The folder "." covers all tests, and no document.
 func (p piece) dependsOn(file string) bool {
 	switch {
 	case slices.ContainsFunc(p.covers, func(covered string) bool { return strings.HasPrefix(file+"/", path.Clean(covered)+"/") }):
 		return true
-	case file == tablePath, strings.HasSuffix(file, ".md"), strings.HasPrefix(file, "docs/images/"):
+	case file == gate.tablePath(), file == soak.tablePath():
+		return false
+	case strings.HasSuffix(file, ".md"), strings.HasPrefix(file, "docs/images/"):
 		return false
 	case strings.HasSuffix(file, "_test.go"):
 		return slices.Contains(p.covers, ".")
