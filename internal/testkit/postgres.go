@@ -95,6 +95,7 @@ func startPG(options []PGOption) (*PG, error) {
 	o := pgcluster.Options{Conf: map[string]string{
 		"log_checkpoints": "off", // every new database causes two
 		"jit":             "off", // compiling a catalog query takes far longer than running it
+		"wal_init_zero":   "off", // most segments stay nearly empty
 	}}
 	for _, option := range options {
 		option(&o)

@@ -6,26 +6,23 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"sync"
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
-// templates holds a cluster that is never started for each folder of programs. A copy takes a tenth of the CPU time of initdb.
-var templates struct {
-	sync.Mutex
-	byBinDir map[string]*pgcluster.Cluster
-}
-
-// newCluster does the same as pgcluster.New, but runs initdb only once in a test binary.
+// newCluster does the same as pgcluster.New, but runs initdb only once.
 func newCluster(ctx context.Context, o pgcluster.Options) (cluster *pgcluster.Cluster, err error) {
 	if o.StandbyOf != nil || o.CopyOf != nil {
 		return pgcluster.New(ctx, o)
 	}
-	if o.CopyOf, err = clusterTemplate(ctx, o.BinDir); err != nil {
+	if o.Template, err = clusterTemplate(ctx, o.BinDir); err != nil {
 		return nil, err
 	}
 	if cluster, err = pgcluster.New(ctx, o); err != nil {
@@ -37,25 +34,67 @@ func newCluster(ctx context.Context, o pgcluster.Options) (cluster *pgcluster.Cl
 	return cluster, nil
 }
 
-func clusterTemplate(ctx context.Context, binDir string) (*pgcluster.Cluster, error) {
-	templates.Lock()
-	defer templates.Unlock()
-	if cluster := templates.byBinDir[binDir]; cluster != nil {
-		return cluster, nil
+// makingTemplate keeps the tests of one binary from running initdb side by side.
+var makingTemplate sync.Mutex
+
+// clusterTemplate returns the data folder of a cluster that is never started. A copy takes a tenth of the CPU time of initdb.
+func clusterTemplate(ctx context.Context, binDir string) (string, error) {
+	makingTemplate.Lock()
+	defer makingTemplate.Unlock()
+	path, err := templatePath(binDir)
+	if err != nil {
+		return "", err
 	}
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
+	}
+
 	cluster, err := pgcluster.New(ctx, pgcluster.Options{BinDir: binDir})
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	shared.add(cluster.Remove)
-	if err := cluster.Backup(ctx); err != nil {
-		return nil, err
+	return path, errors.Join(saveTemplate(ctx, cluster.DataDir(), path), cluster.Remove())
+}
+
+// templatePath returns a path for each user and each build of PostgreSQL. It is beside the built programs, so the test
+// binaries of a checkout share it. The go command skips a folder that begins with an underscore.
+func templatePath(binDir string) (path string, err error) {
+	if binDir == "" {
+		if binDir, err = pgcluster.FindBinaries(); err != nil {
+			return "", err
+		}
 	}
-	if templates.byBinDir == nil {
-		templates.byBinDir = map[string]*pgcluster.Cluster{}
+	server, err := os.Stat(filepath.Join(binDir, "postgres"))
+	if err != nil {
+		return "", err
 	}
-	templates.byBinDir[binDir] = cluster
-	return cluster, nil
+	name := fmt.Sprintf("_cluster-%d-%d-%d", os.Geteuid(), server.Size(), server.ModTime().UnixNano())
+
+	if dir := os.Getenv(programsEnv); dir != "" {
+		return filepath.Join(dir, name), nil
+	}
+	temp, err := builds()
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(temp.Dir(), name), nil
+}
+
+// saveTemplate copies a data folder to a path, whole or not at all. If another test binary is faster, its copy stays.
+func saveTemplate(ctx context.Context, dataDir, path string) error {
+	draft := fmt.Sprint(path, ".", os.Getpid())
+	defer os.RemoveAll(draft)
+	args := []string{"-a", dataDir, draft}
+	if runtime.GOOS == "linux" { // later copies then skip the unused WAL, which is a quarter of the folder
+		args = append(args, "--sparse=always")
+	}
+	if out, err := exec.CommandContext(ctx, "cp", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("copy template of a cluster: %w: %s", err, out)
+	}
+	if err := os.Rename(draft, path); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
 }
 
 // renewSystemID gives a copy of a template a system identifier of its own, by which the bridge tells clusters apart. PostgreSQL has no

@@ -34,6 +34,14 @@ func Long(t testing.TB) {
 	}
 }
 
+// Repeats returns how many seeds or iterations a test runs: short with -short, and otherwise long.
+func Repeats(short, long int) int {
+	if testing.Short() {
+		return short
+	}
+	return long
+}
+
 // Main runs a package's tests and then stops the servers that they shared. Call it from TestMain. Without it, the
 // shared servers stop shortly after the test binary has ended.
 func Main(m *testing.M) {

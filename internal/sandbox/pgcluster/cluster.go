@@ -86,6 +86,8 @@ func (c *Cluster) fill(ctx context.Context) error {
 		makeData = c.copyPrimary
 	} else if from := c.options.CopyOf; from != nil {
 		makeData = func(ctx context.Context) error { return c.replace(ctx, from.backupDir(), c.DataDir()) }
+	} else if from := c.options.Template; from != "" {
+		makeData = func(ctx context.Context) error { return c.replace(ctx, from, c.DataDir()) }
 	}
 	if err := makeData(ctx); err != nil {
 		return err

@@ -22,6 +22,8 @@ type Options struct {
 	StandbyOf *Cluster
 	// CopyOf, if not nil, is a cluster with a Backup. The new cluster starts from that backup, as from a snapshot of its disk.
 	CopyOf *Cluster
+	// Template, if not empty, is the data folder of a cluster that has never run. It is copied instead of running initdb.
+	Template string
 }
 
 // TLS holds the server's certificate and key, and the authority that issues client certificates, all in PEM.
