@@ -42,7 +42,7 @@ func bridgeFaults() []fault {
 		},
 		{
 			name: "clock one hour off", description: "the bridge's clock is one hour fast, then one hour slow, and so on; it is killed in between",
-			alternates: true, setUp: wrongClock, inject: killAndShiftClock,
+			alternates: true, program: testkit.ClockBinary, setUp: wrongClock, inject: killAndShiftClock,
 		},
 	}
 }
@@ -151,9 +151,7 @@ func checkFormerStandsBy(tr *testRun) {
 	}, "the bridge that has lost the slot stands by")
 }
 
-func wrongClock(t *testing.T, o *env.Options) func(*testRun) {
-	t.Helper()
-	o.Program = testkit.ClockBinary(t)
+func wrongClock(*testing.T, *env.Options) func(*testRun) {
 	return func(tr *testRun) { tr.Env = map[string]string{testkit.ClockOffset: "3600"} }
 }
 

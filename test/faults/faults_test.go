@@ -47,6 +47,8 @@ type fault struct {
 	// alternates is set if odd and even rounds break different things. The long form then has at least two.
 	alternates bool
 
+	// program builds another tidegate than the usual one; it may be nil.
+	program func(testing.TB) *testkit.Program
 	// setUp changes the environment of the fault; nil: a cluster, a nats-server and one bridge.
 	setUp func(t *testing.T, o *env.Options) (after func(*testRun))
 	// inject breaks something once and repairs it. It returns when the fault ends: the recovery is measured from there.
@@ -161,6 +163,9 @@ func TestFaultsLoseNothing(t *testing.T) {
 					part.Run(x.name+"/"+mode.String(), func(t *testing.T) {
 						t.Log(x.description)
 						page.set(x, mode, "**did not finish**")
+						if x.program != nil { // beside the running faults, the compiler would get little of the machine
+							x.program(t)
+						}
 						if !x.alone || f.rounds < 2 {
 							t.Parallel()
 						}

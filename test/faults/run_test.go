@@ -55,7 +55,9 @@ func run(t *testing.T, f settings, x fault, mode env.Mode, rounds int) result {
 			after = then
 		}
 	}
-	if x.plain {
+	if x.program != nil {
+		options.Program = x.program(t)
+	} else if x.plain {
 		options.Program = testkit.PlainBinary(t)
 	}
 	tr.System = env.New(t, options)
