@@ -18,9 +18,12 @@ jobs:
           go-version: "1.26" # go.mod names only the oldest patch that works
           check-latest: true
           cache: false
-      - id: read # the pieces of test/long.txt
+      - id: read # the pieces of test/long.txt and test/soak.txt, each with its target
         run: |
-          pieces=$(go run ./internal/testkit/long -matrix)
+          long=$(go run ./internal/testkit/long -matrix)
+          soak=$(go run ./internal/testkit/long -matrix -soak)
+          pieces=$(jq --null-input --compact-output --argjson long "$long" --argjson soak "$soak" \
+            '[{target: "long", piece: $long[]}, {target: "soak", piece: $soak[]}]')
           echo "pieces=$pieces" >>"$GITHUB_OUTPUT"
   long:
     needs: table
@@ -29,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        piece: ${{ fromJSON(needs.table.outputs.pieces) }}
+        include: ${{ fromJSON(needs.table.outputs.pieces) }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -44,6 +47,6 @@ jobs:
         if: startsWith(matrix.piece, 'console')
       # One of the faults fills a disk that only root can mount, and the release installs its package. Git must trust the checkout then.
       - run: sudo git config --system --add safe.directory "$PWD"
-      - run: ${{ (startsWith(matrix.piece, 'faults') || matrix.piece == 'release') && 'sudo env "PATH=$PATH"' || '' }} make long PIECES=${{ matrix.piece }}
-      - run: cat bin/long/*.log
+      - run: ${{ (startsWith(matrix.piece, 'faults') || matrix.piece == 'release') && 'sudo env "PATH=$PATH"' || '' }} make ${{ matrix.target }} PIECES=${{ matrix.piece }}
+      - run: cat bin/${{ matrix.target }}/*.log
         if: always()
