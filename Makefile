@@ -52,8 +52,8 @@ release: page ## build archives, packages, an image, the chart and an SBOM into 
 GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 # Packages without tests are not compiled.
 PACKAGES = $(filter-out $(EXAMPLES),$(patsubst $(shell go list -m)%,.%,$(shell go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)))
-# `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own. They start in
-# this order. The longest come first, so that none runs alone at the end.
+# `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own, or check the
+# repository and its tools. They start in this order. The longest come first, so that none runs alone at the end.
 SLOW := \
 	./internal/bridge/poller \
 	./internal/bridge/relay \
@@ -83,8 +83,12 @@ SLOW := \
 	./internal/bridge/wal/drift \
 	./internal/sandbox/demo \
 	./internal/sandbox/pgcluster \
-	./internal/slotmonitor \
-	./internal/geo/lookup \
+	./internal/arch \
+	./test/chaos \
+	./test/versions \
+	./test/producers \
+	./bench/drain \
+	./internal/testkit/long \
 	./internal/testkit \
 	./internal/testkit/leastprivilege \
 	./internal/testkit/state \
@@ -110,19 +114,29 @@ CONCURRENT := \
 IN_PROCESS := ./publish/ordered ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept
 # The table of planted bugs names the test that catches each, as package:test. `make test` also runs those that are in a slow package.
 CATCHING = $(subst :, ,$(filter $(SLOW:=:%),$(sort $(shell sed -n 's|^= |./|p' test/mutants/testdata/*.txt))))
+# `make test` also leaves these tests of CONCURRENT packages to `make test-all`. Each needs clusters or programs of its own.
+COSTLY := \
+	TestPrimaryAnswersWhatTheStandbyLacks \
+	TestBatchIsRepeatedAfterAServerRestart \
+	TestLookupWaitsUntilAStandbyIsPromoted \
+	TestWaitForAStandbyIsGuessedWithoutPrivileges \
+	TestEachHostIsAskedWithTheClientCertificate \
+	TestTwoBridgesServeTwoDatabases \
+	TestABridgeLeavesTheProcessAlone
+any_of = "^($$(echo $(1) | tr ' ' '|'))$$"
 
 test test-all: FORM := -short
 
-# Each package is in one group: race if it is CONCURRENT, else slow if it is SLOW, else quick. EXCEPT names groups to leave out.
+# Each package is in one group: race if it is CONCURRENT, slow if it is SLOW, and otherwise quick. EXCEPT names groups to leave out.
 unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
 QUICK = $(LONGEST) $(filter-out $(LONGEST) $(SLOW) $(CONCURRENT),$(PACKAGES))
 LONGEST := ./test/proof ./docs ./publish/ordered
-PLAIN = $(strip $(call unless,slow,$(filter-out $(CONCURRENT),$(SLOW))) $(call unless,quick,$(QUICK)))
+PLAIN = $(strip $(call unless,slow,$(SLOW)) $(call unless,quick,$(QUICK)))
 
 test: programs ## run the quick tests, which catch the bugs of make mutants (FLAGS='-run Name -v')
 	@status=0; \
-	$(call unless,slow,$(GOTEST) -p 1 -run "^($$(echo $(filter Test%,$(CATCHING)) | tr ' ' '|'))$$" $(FLAGS) $(sort $(filter ./%,$(CATCHING))),true) & slow=$$!; \
-	$(GOTEST) $(FLAGS) $(call unless,race,$(filter-out $(SLOW),$(CONCURRENT))) $(QUICK) || status=1; \
+	$(call unless,slow,$(GOTEST) -p 1 -run $(call any_of,$(filter Test%,$(CATCHING))) $(FLAGS) $(sort $(filter ./%,$(CATCHING))),true) & slow=$$!; \
+	$(GOTEST) -skip $(call any_of,$(COSTLY)) $(FLAGS) $(call unless,race,$(CONCURRENT)) $(QUICK) || status=1; \
 	wait $$slow || status=1; \
 	exit $$status
 
@@ -265,7 +279,7 @@ ONE_ROUND = $(filter 1,$(ROUNDS))
 
 faults-each: programs
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(if $(ONE_ROUND),,$(CURDIR)/docs/faults.md) \
-		$(GOTEST) -timeout 4h -parallel $(if $(ONE_ROUND),8,4) -v $(FLAGS) ./test/faults
+		$(GOTEST) -timeout 4h -parallel $(if $(ONE_ROUND),6,4) -v $(FLAGS) ./test/faults
 
 faults-commands: programs
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance

@@ -154,11 +154,7 @@ func TestAHundredStartsLeaveNothingBehind(t *testing.T) {
 			t.Parallel()
 			s := newSystem(t, mode)
 			b := newBridge(t, s.Config)
-			starts := 100
-			if testing.Short() {
-				starts = 20
-			}
-			for i := range starts {
+			for i := range testkit.Repeats(5, 100) {
 				stop := start(t, b)
 				if i%5 == 0 { // the others are stopped while they start
 					awaitRole(t, b, "active")

@@ -178,3 +178,25 @@ func FuzzTiles(f *testing.F) {
 		}
 	})
 }
+
+// Points lie on both sides of the buffer of each edge and corner of one tile.
+func TestABufferAddsTheNeighboursThatReachAPoint(t *testing.T) {
+	const zoom, x, y, buffer = 10, 550, 335, 64
+	neighbourAt := map[float64]int{60: -1, 70: 0, 4096 - 70: 0, 4096 - 60: 1}
+	for right, dx := range neighbourAt {
+		for down, dy := range neighbourAt {
+			lng := (x+right/4096)/(1<<zoom)*360 - 180
+			lat := math.Atan(math.Sinh(math.Pi*(1-2*(y+down/4096)/(1<<zoom)))) * 180 / math.Pi
+			got, want := map[Tile]bool{}, map[Tile]bool{}
+			for _, tile := range AppendBufferedTiles(nil, []int{zoom}, 4, buffer, [4]float64{lng, lat, lng, lat}) {
+				got[tile] = true
+			}
+			for _, tile := range []Tile{{zoom, x, y}, {zoom, x + dx, y}, {zoom, x, y + dy}, {zoom, x + dx, y + dy}} {
+				want[tile] = true
+			}
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("at %v, %v: got %v, want %v", right, down, got, want)
+			}
+		}
+	}
+}

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 )
 
 func TestWhenAnAttemptIsRepeated(t *testing.T) {
@@ -86,6 +88,16 @@ func TestWhenOldIDsAreRemoved(t *testing.T) {
 		s := &session{Consumer: c.UseShortIntervals(), keepIDs: time.Hour, until: 5, queue: newQueue(streamPlace{seq: position}, 1)}
 		if err := s.removeIDs(t.Context()); err != nil || store.statements != want {
 			t.Errorf("at sequence %d of 5: %d statements, want %d: %v", position, store.statements, want, err)
+		}
+	}
+}
+
+func TestASweepSelectsWhatTheServerWould(t *testing.T) {
+	for _, filter := range []string{">", "*", "a", "a.>", "a.*", "a.b", "*.b", "a.*.c", "a.*.>"} {
+		for _, subject := range []string{"a", "ab", "a.b", "b.b", "a.c", "a.b.c", "a.b.d", "a.b.c.d"} {
+			if got := selects([]string{"other", filter}, subject); got != server.SubjectsCollide(filter, subject) {
+				t.Errorf("%s selects %s: %t", filter, subject, got)
+			}
 		}
 	}
 }

@@ -297,11 +297,14 @@ func TestOldIDsAreRemoved(t *testing.T) {
 	start(t, e.consumer(t, inbox.Config{KeepIDs: time.Hour}, record))
 	e.publish(t, message("a", 1))
 	e.waitApplied(t, "a", 1)
-	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed SELECT 'billing', 'old' || n, now() - interval '2 hours' FROM generate_series(1, 10000) n")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'young', now() - interval '50 min')")
 	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('other', 'old', now() - interval '2 hours')")
-	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM tidegate_inbox.processed") == 2
-	}, "only the id of the event and that of the other consumer are left")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed SELECT 'billing', 'old' || n, now() - interval '70 min' FROM generate_series(1, 10000) n")
+	e.waitTrue(t, "SELECT count(*) <= 3 FROM tidegate_inbox.processed")
+	left := testkit.Value[string](t, e.url, "SELECT string_agg(msg_id, ' ' ORDER BY at) FROM tidegate_inbox.processed")
+	if want := "old young app/public.outbox/a-1"; left != want {
+		t.Errorf("the ids %q are left, want %q", left, want)
+	}
 }
 
 func TestInvalidSubjectsAreRefused(t *testing.T) {

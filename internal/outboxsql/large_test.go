@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/rowlimit"
@@ -13,9 +14,11 @@ import (
 
 func TestOfALargeRowOnlyWhatFitsIsRead(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
-	testkit.Exec(t, url, `CREATE VIEW large AS SELECT 1 AS id, now() AS created_at, 'boat' AS aggregate_type, 'Scanned' AS event_type,
-		doc AS text, doc::jsonb AS jsonb, convert_to(doc, 'UTF8') AS bytea, doc || '}' AS broken, '7' AS aggregate_id, 'small' AS payload
-		FROM (SELECT '{"scan": "' || repeat('x', 10000000) || '", "key": "8"}' AS doc) AS d`)
+	// In the second row, only an unmapped column is large.
+	testkit.Exec(t, url, `CREATE TABLE large AS SELECT id, now() AS created_at, 'boat' AS aggregate_type, 'Scanned' AS event_type,
+		doc AS text, doc::jsonb AS jsonb, convert_to(doc, 'UTF8') AS bytea, doc || junk AS broken, '7' AS aggregate_id, 'small' AS payload,
+		repeat('y', 10000000 - size) AS unmapped
+		FROM (VALUES (1, 10000000, '}'), (2, 100, '')) AS v(id, size, junk), concat('{"scan": "', repeat('x', size), '", "key": "8"}') AS doc`)
 	config, err := pgx.ParseConfig(url)
 	if err != nil {
 		t.Fatal(err)
@@ -56,5 +59,21 @@ func TestOfALargeRowOnlyWhatFitsIsRead(t *testing.T) {
 		if c.payload > 0 && (err != nil || len(ev.Payload) != c.payload) {
 			t.Errorf("%s: a payload of %d bytes, %v", name, len(ev.Payload), err)
 		}
+	}
+
+	// What was left out of one row must not count against the next.
+	spec := outboxsql.Spec{Table: &event.Table{Name: "public.large", Kind: event.KindEvent, Fields: fields{"payload": {Column: "text"}}}}
+	table, err := outboxsql.Open(t.Context(), conn, spec)
+	must(t, err)
+	var rows []outboxsql.Omitted
+	must(t, table.Rows(t.Context(), conn, "SELECT * FROM large ORDER BY id", nil, 0, func(_ decoder.Tuple, o outboxsql.Omitted) error {
+		rows = append(rows, o)
+		return nil
+	}))
+	if len(rows) != 2 || rows[0].Err == nil {
+		t.Fatalf("the first of two rows is not refused: %+v", rows)
+	}
+	if second := rows[1]; second.Err != nil || second.Mapped || second.Size/1_000_000 != 10 {
+		t.Errorf("the second row: %+v", second)
 	}
 }

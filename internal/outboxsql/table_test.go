@@ -206,3 +206,20 @@ func TestAMarkHasTheTimeOfItsStatement(t *testing.T) {
 		}))
 	}
 }
+
+func TestTheBacklogIsAsOldAsItsOldestPendingRow(t *testing.T) {
+	byID := func(s *outboxsql.Spec) {
+		s.Fields["aggregate_id"], s.Columns.CreatedAt = event.Field{Column: "Id"}, "At"
+		s.Published.Column, s.Marks = "Flag", true
+	}
+	must(t, scenes(t)(byID, func(s scene) {
+		s.exec(`UPDATE "Out" SET "At" = now() - interval '1 s' * CASE "Id" WHEN 'A' THEN 60 WHEN 'B' THEN 600 ELSE 6 END`)
+		for _, indexed := range []bool{false, true} {
+			var rows, seconds float64
+			must(t, s.tx.QueryRow(t.Context(), s.Polling(indexed).Count(), 10).Scan(&rows, &seconds))
+			if rows != 2 || seconds != 60 {
+				t.Errorf("indexed: %t: %v rows of up to %v s, want 2 and 60", indexed, rows, seconds)
+			}
+		}
+	}))
+}

@@ -371,3 +371,26 @@ func TestStandbyForgetsHeartbeatsThatItSentWhileActive(t *testing.T) {
 		t.Errorf("%v s, want unknown: the heartbeat was sent while the instance was active", s)
 	}
 }
+
+// After a quiet hour, a slot that is not read gains a MiB each second. wal_keep_size keeps more than max_slot_wal_keep_size.
+func TestAReportForecastsABurstWithinTheLargerLimit(t *testing.T) {
+	v, err := (&viewRow{Keep: 512, WALKeep: 1024, WAL: "0/1"}).view()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, slot := &History{}, &Slot{Restart: 1, Safe: 724 * mib}
+	for minute := range 61 {
+		v.At = noon.Add(time.Duration(minute) * time.Minute)
+		if minute > 55 {
+			v.WAL += 60 * mib
+		}
+		h.Add(v.At, v.WAL, slot)
+	}
+
+	w := watcher{history: map[string]*History{"slot": h}}
+	r := w.measure(v, slot, "slot")
+	got := [...]Number{r.Retained / mib, r.Limit / mib, r.ETA, r.Inactive}
+	if want := [...]Number{300, 1024, 724, 3600}; got != want {
+		t.Errorf("retained MiB, their limit, seconds left and seconds inactive are %v, want %v", got, want)
+	}
+}

@@ -2,6 +2,8 @@ package proof_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,13 +71,16 @@ func (s *unevenScene) publish(ids string) {
 	s.awaitFreeSlot()
 }
 
-// eachUnevenTable runs a test for a stream that begins with a row of either writer.
+// eachUnevenTable runs a test for a stream that begins with a row of either writer. With -short, the tables take turns.
 func eachUnevenTable(t *testing.T, test func(t *testing.T, table unevenTable, kept string)) {
-	for name, table := range unevenTables {
-		for _, kept := range []string{"h3 l4", "l3 h4"} {
+	for n, name := range slices.Sorted(maps.Keys(unevenTables)) {
+		for turn, kept := range []string{"l3 h4", "h3 l4"} {
 			t.Run(name+"/"+kept, func(t *testing.T) {
+				if turn != n%2 {
+					testkit.Long(t)
+				}
 				t.Parallel()
-				test(t, table, kept)
+				test(t, unevenTables[name], kept)
 			})
 		}
 	}

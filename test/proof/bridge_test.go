@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -121,6 +123,42 @@ func TestARowThatTheStreamHasJustLostIsNotMarked(t *testing.T) {
 	}
 	if status := testkit.Value[string](t, s.url, "SELECT status FROM outbox"); status != "NEW" {
 		t.Errorf("the lost row is marked as %s", status)
+	}
+}
+
+// The stream has no older message of ours. It is purged between two rows of a batch, so it holds the newest one.
+func TestAPurgeWithinABatchIsNoticedAndRemembered(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, polling, plainTable+insertSQL("expired", young))
+	s.runBridge()
+	s.expire()
+	bridge := inprocess.Start(t, s.config())
+	testkit.Eventually(t, timeout, func() bool {
+		type record struct{ Fingerprint publish.Fingerprint }
+		saved, _, err := records.StreamRecord[record]("app", "OUTBOX").Read(t.Context(), s.conn)
+		return err == nil && saved.Fingerprint.First > 1
+	}, "the poller has seen that its message has expired")
+	s.must(bridge.End(t))
+	config := s.stream().CachedInfo().Config
+	config.MaxMsgs = -1
+	stream, err := s.js.UpdateStream(t.Context(), config)
+	s.must(err)
+
+	s.exec(insertSQL("lost kept", young))
+	kept := s.readUpTo + 2
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(timeout/3))
+	defer cancel()
+	ctx = beforeStreamInfo(ctx, func() {
+		if _, err := stream.GetMsg(t.Context(), kept); err == nil {
+			_ = stream.Purge(t.Context(), jetstream.WithPurgeSequence(kept))
+		}
+	})
+	for _, which := range []string{"the bridge", "the next bridge"} {
+		bridge, err := relay.New(s.config(), s.log())
+		s.must(err)
+		if err := bridge.Run(ctx); !publish.IsLoss(err) || s.allMarked() {
+			t.Fatalf("%s ends with %v; the rows are marked: %t", which, err, s.allMarked())
+		}
 	}
 }
 

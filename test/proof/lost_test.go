@@ -47,6 +47,15 @@ func TestALossOutlivesItsRow(t *testing.T) {
 	s.recover(flags{dismiss: true})
 	s.countUnsent()
 	s.wantLost("public.outbox", "")
+
+	// No bridge records this loss before it is dismissed.
+	s.verify()
+	s.insert("unrecorded", young)
+	s.wantMissing(s.verify(), "unrecorded")
+	s.exec("DELETE FROM outbox")
+	s.recover(flags{dismiss: true})
+	s.countUnsent()
+	s.wantLost("public.outbox", "")
 }
 
 func TestRowsOfAnotherRelayAreNotMissingWhenTheirOutboxReturns(t *testing.T) {

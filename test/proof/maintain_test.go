@@ -95,7 +95,7 @@ func TestMaintainKeepsEachRowThatASlotHasNotSent(t *testing.T) {
 	s := newScene(t, withSlot, plainTable+insertSQL("done requeued failed first", old)+
 		"UPDATE outbox SET status = CASE id WHEN 'failed' THEN 'FAILED' ELSE 'SENT' END WHERE id <> 'first'")
 	s.runBridge()
-	s.exec(insertSQL("sent", old) + insertSQL("young", young) + `INSERT INTO outbox (id, aggregate_type, aggregate_id, payload, created_at) VALUES
+	s.exec(insertSQL("sent", ripe) + insertSQL("young", unripe) + `INSERT INTO outbox (id, aggregate_type, aggregate_id, payload, created_at) VALUES
 		('parked', 'order', 'p', repeat('x', 3000), ` + old + `), ('waiting', 'order', 'p', '', ` + old + `),
 		('foreign', 'cart', 'a', '', ` + old + `)`)
 	s.runBridge()
@@ -202,10 +202,10 @@ func TestMaintainDeletesOnlyOldRowsThatPollingHasMarked(t *testing.T) {
 	for _, year := range []int{2019, 2020, 2021, 2022} {
 		setup += fmt.Sprintf("CREATE TABLE of_%d PARTITION OF outbox FOR VALUES FROM ('%[1]d-01-01Z') TO ('%d-01-01Z');", year, year+1)
 	}
-	s := newScene(t, polling, setup+`CREATE TABLE recent PARTITION OF outbox FOR VALUES FROM ('2023-01-01Z') TO ('2200-01-01Z');
+	s := newScene(t, polling, setup+`CREATE TABLE recent PARTITION OF outbox FOR VALUES FROM (now() - interval '65 min') TO ('2200-01-01Z');
 		INSERT INTO outbox (id, status, aggregate_type, created_at) VALUES
 		('dropped', 'SENT', 'order', '2019-06-01'), ('pending', 'NEW', 'order', '2020-06-01'), ('failed', 'FAILED', 'order', '2021-06-01'),
-		('foreign', 'SENT', 'cart', '2022-06-01'), ('young', 'SENT', 'order', now()),
+		('foreign', 'SENT', 'cart', '2022-06-01'), ('young', 'SENT', 'order', `+unripe+`), ('ripe', 'SENT', 'order', `+ripe+`),
 		('deleted', 'SENT', 'order', '2001-01-01'), ('pending2', 'NEW', 'order', '2001-01-01'), ('failed2', 'FAILED', 'order', '2001-01-01'),
 		('foreign2', 'SENT', 'cart', '2001-01-01'), (NULL, 'SENT', 'order', '2001-01-01'), ('young2', 'SENT', 'order', '2300-01-01')`)
 	s.wantMaintained("pending failed foreign young pending2 failed2 foreign2 null young2")

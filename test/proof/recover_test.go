@@ -94,6 +94,9 @@ func TestRecoverPublishesWhatTheSlotHasMissedAndNoMore(t *testing.T) {
 	} {
 		for dismiss, want := range map[bool]string{false: "new backdated", true: "new"} {
 			t.Run(fmt.Sprint(kind, " dismiss=", dismiss), func(t *testing.T) {
+				if dismiss && kind == incident.PublicationAltered {
+					testkit.Long(t)
+				}
 				t.Parallel()
 				s := expiredScene(t)
 				around(s, func() { s.exec(insertSQL("new", young) + insertSQL("backdated", old)) })
@@ -132,17 +135,42 @@ func TestRecoverPublishesTheRowsOfADeletedStream(t *testing.T) {
 	forBothKinds(t, func(t *testing.T, kind string) {
 		s := newScene(t, kind, plainTable)
 		for _, id := range []string{"a", "b"} { // a is older than the stream's first message, so it may have expired before
-			s.insert(id, young)
+			s.exec(insertSQL(id, young))
 			s.runBridge()
 		}
 		s.wantStored("a b")
+		s.must(s.records().RecordDismissal(t.Context(), time.Now().AddDate(-1, 0, 0), nil))
 		s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
 		s.readUpTo = 0
 		s.wantPlan(incident.StreamLost, 1, 1)
 		s.recover(flags{})
 		s.wantStored("a b")
 		s.wantGap(false)
+		if at, err := s.records().DismissedAt(t.Context()); err != nil || !at.IsZero() {
+			t.Errorf("the dismissal of %v outlives the stream: %v", at, err)
+		}
 	})
+}
+
+func TestARedeliveryRepeatsOnlyThePublishedRowsOfItsWindow(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("before", ripe)+insertSQL("first second", unripe)+insertSQL("after", young)+
+		`INSERT INTO outbox (id, aggregate_type, aggregate_id, payload, created_at) SELECT *, `+unripe+` FROM (VALUES
+		('other', 'order', 'b', ''), ('parked', 'order', 'a', repeat('x', 3000)), ('foreign', 'cart', 'a', '')) AS v`)
+	s.runBridge()
+	s.readStream()
+	s.stored = nil
+
+	v, err := verify.New(s.config(), s.log())
+	s.must(err)
+	defer v.Close()
+	window := missing.Window{Since: time.Now().Add(-time.Hour), Until: time.Now().Add(-time.Hour / 2), Aggregate: "order/a"}
+	if rows, parked, err := v.Count(t.Context(), window); rows != 2 || parked != 1 {
+		t.Errorf("the window has %d rows and %d parked ones, want 2 and 1: %v", rows, parked, err)
+	}
+	_, err = v.Redeliver(t.Context(), verify.Redelivery{Window: missing.Window{Aggregate: "order/b"}, Run: "monday"})
+	s.must(err)
+	s.wantStored("other")
 }
 
 func TestRecoverPublishesOnlyTheRowWhoseMessageWasDeleted(t *testing.T) {

@@ -29,8 +29,9 @@ const (
 	timeout = time.Minute
 	// streamHolds is how many messages the stream keeps. Other messages push ours out, as time does with max_age.
 	streamHolds = 20
-	// The times at which rows are created. An old row is older than retention.keep.
-	young, old = "now()", "now() - interval '3 days'"
+	// The times at which rows are created. Ripe and unripe rows lie on the two sides of retention.keep.
+	young, old   = "now()", "now() - interval '3 days'"
+	unripe, ripe = "now() - interval '50 min'", "now() - interval '70 min'"
 	// The kinds of source.
 	withSlot, polling = "wal", "poll"
 )
@@ -132,9 +133,20 @@ func insertSQL(ids, createdAt string) string {
 	return fmt.Sprintf("INSERT INTO outbox (id, created_at) SELECT unnest(string_to_array('%s', ' ')), %s;", ids, createdAt)
 }
 
+// insert writes rows, each of which shares its stream with twins.
 func (s *scene) insert(ids, createdAt string) {
 	s.Helper()
+	s.storeTwins(ids)
 	s.exec(insertSQL(ids, createdAt))
+}
+
+// storeTwins stores messages with the ids of our rows that are not theirs: of another outbox, and of another source.
+func (s *scene) storeTwins(ids string) {
+	s.Helper()
+	for id := range strings.FieldsSeq(ids) {
+		s.store("app/public.twin/" + id)
+		s.store("twin/public.outbox/" + id)
+	}
 }
 
 // runBridge runs a bridge until it has dealt with every committed row, and its checkpoint shows that.

@@ -131,8 +131,6 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 		t.Fatalf("the record is %+v, want one row that was found", record)
 	}
 
-	s.store("other/public.outbox/lost")
-	s.store("app/public.other/lost")
 	s.insert("early lost", young)
 	s.wantMissing(s.verify(), "lost")
 

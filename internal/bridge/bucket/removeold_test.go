@@ -101,8 +101,8 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		{0, "answer.done answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.done request.open row.discarded row.newest row.parked row.resent"},
-		{2 * answeredFor, "answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.open row.discarded row.newest row.parked row.resent"},
+		{50 * time.Minute, "answer.done answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.done request.open row.discarded row.newest row.parked row.resent"},
+		{70 * time.Minute, "answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.open row.discarded row.newest row.parked row.resent"},
 	} {
 		if err := RemoveOld(t.Context(), b, &saved, time.Now().Add(tc.after)); err != nil {
 			t.Fatal(err)

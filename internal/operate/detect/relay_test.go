@@ -215,7 +215,7 @@ func draftText(t *testing.T, finds []detect.Find, polls bool) string {
 func TestMadeUpRelaysAreFollowedOrAskedAbout(t *testing.T) {
 	t.Parallel()
 	conn := testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t))
-	const relays = 150
+	relays := testkit.Repeats(40, 150)
 	decided, answerable, asked := 0, 0, 0
 	for seed := range uint64(relays) {
 		rng := rand.New(rand.NewPCG(seed, 39))

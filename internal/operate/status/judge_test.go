@@ -93,5 +93,18 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 		if !maps.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
+
+		if c.facts.Bridge == ready { // what is urgent stays so when the bridge stops
+			c.facts.Bridge = nil
+			clear(got)
+			for _, found := range Judge(&c.facts) {
+				got[found.Kind] = found.Level
+			}
+			for kind, level := range c.want {
+				if level != warn && got[kind] != level {
+					t.Errorf("%s: without a bridge, got %v", c.name, got)
+				}
+			}
+		}
 	}
 }

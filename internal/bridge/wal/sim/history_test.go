@@ -19,14 +19,14 @@ import (
 )
 
 var (
-	histories = flag.Int("histories", 0, "how many random histories to run; the default is 8 with -short, and otherwise 1000")
+	histories = flag.Int("histories", 0, "how many random histories to run; the default is 4 with -short, and otherwise 1000")
 	firstSeed = flag.Int("seed", 1, "the seed of the first history")
 )
 
 func TestRandomHistoriesKeepThePromise(t *testing.T) {
 	n := cmp.Or(*histories, 1000)
 	if testing.Short() {
-		n = cmp.Or(*histories, 8)
+		n = cmp.Or(*histories, 4)
 	}
 	part := testkit.PartOf(t)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
