@@ -274,12 +274,13 @@ routine: programs ## make everyday changes beside a writer, and check that they 
 
 faults: faults-each faults-commands ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 
-# With one round the faults are smaller, so more of them run at once, and they do not replace the report.
-ONE_ROUND = $(filter 1,$(ROUNDS))
+# A run of all faults writes this page, unless the name is empty.
+FAULTS_DOC := $(CURDIR)/docs/faults.md
 
+# With one round the faults are smaller, so more of them run at once.
 faults-each: programs
-	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(if $(ONE_ROUND),,$(CURDIR)/docs/faults.md) \
-		$(GOTEST) -timeout 4h -parallel $(if $(ONE_ROUND),6,4) -v $(FLAGS) ./test/faults
+	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(FAULTS_DOC) \
+		$(GOTEST) -timeout 4h -parallel $(if $(filter 1,$(ROUNDS)),6,4) -v $(FLAGS) ./test/faults
 
 faults-commands: programs
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
