@@ -28,6 +28,14 @@ func (s *Stream) Acknowledged(m Mark, sent time.Time) {
 	}
 }
 
+// ForgetAcknowledged undoes Acknowledged for the messages up to a stream sequence, as after their loss was accepted. It is
+// safe for concurrent use.
+func (s *Stream) ForgetAcknowledged(upTo uint64) {
+	if recent := s.recent.Load(); recent != nil && recent.Seq <= upTo {
+		s.recent.CompareAndSwap(recent, nil)
+	}
+}
+
 // checkRecent returns an error if the stream's recent message was purged. That message then becomes the fingerprint, so a
 // process that starts from the fingerprint finds the purge too.
 func (w *Verifier) checkRecent(info *streamInfo, m Mark) error {
@@ -54,14 +62,7 @@ func (w *Verifier) checkRecent(info *streamInfo, m Mark) error {
 	}
 
 	if info.state.First > recent.Seq { // a limit has removed it
-		w.stream.recent.CompareAndSwap(recent, nil)
+		w.stream.ForgetAcknowledged(recent.Seq)
 	}
 	return nil
-}
-
-// dropRecent forgets the stream's recent message if the fingerprint covers it.
-func (w *Verifier) dropRecent() {
-	if recent := w.stream.recent.Load(); recent != nil && recent.Seq <= w.fingerprint.Seq {
-		w.stream.recent.CompareAndSwap(recent, nil)
-	}
 }

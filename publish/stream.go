@@ -44,7 +44,7 @@ type Stream struct {
 	// replyLen is the length of the longest reply subject.
 	replyLen int
 	settings settings
-	// recent is set by Acknowledged, and cleared by a Verifier.
+	// recent is set by Acknowledged, and cleared by ForgetAcknowledged.
 	recent atomic.Pointer[recentMessage]
 	// interest is nil unless the retention is interest.
 	interest *interest

@@ -240,7 +240,7 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 	}
 	next.seen(info)
 	w.fingerprint, w.state = next, info.state
-	w.dropRecent()
+	w.stream.ForgetAcknowledged(next.Seq) // the fingerprint covers them now
 	return nil
 }
 

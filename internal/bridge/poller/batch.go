@@ -351,7 +351,7 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	// The stored rows are marked even after a failure, so their entries must be released in any case.
 	releaseErr := p.release(ctx, b)
 	if sendErr != nil && !endsEarly(sendErr) {
-		return sendErr
+		return p.lossOr(ctx, b, sendErr)
 	}
 	if b.tail != nil && b.tail.Count > 0 {
 		stream.acknowledged(b.tail.Mark())
@@ -364,6 +364,20 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 		return releaseErr
 	}
 	return sendErr
+}
+
+// lossOr returns the error of a failed batch, unless a brief check finds that its stream has lost messages. The acknowledged
+// rows are about to be marked, and the next session knows only the newest of their messages.
+func (p *Poller) lossOr(ctx context.Context, b *batch, failed error) error {
+	if publish.IsLoss(failed) || p.res.Link.State().Drops != p.drops {
+		return failed
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	if err := p.streams.byName[b.StreamName].check(ctx, b.Stream, false); publish.IsLoss(err) {
+		return err
+	}
+	return failed
 }
 
 // release records which parked rows are stored. If that fails, they stay unpublished with the later rows of their aggregates, and

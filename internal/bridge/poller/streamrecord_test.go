@@ -3,6 +3,7 @@ package poller
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -72,6 +73,25 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	w.acknowledged(store("second"))
 	if err := w.check(ctx, stream, false); !publish.IsLoss(err) {
 		t.Errorf("got %v, want a loss", err)
+	}
+
+	// An operator accepts a purge before this instance has noticed it.
+	w = &watched{conn: conn, key: streamKey("app", "ACCEPTED")}
+	purged := store("purged")
+	stream.Acknowledged(purged, time.Now())
+	check(handle.Purge(ctx))
+	_, err = w.key.Write(ctx, conn, streamRecord{AcceptedAt: time.Now(), LostUpTo: purged.Seq}, w.version)
+	check(err)
+	check(w.check(ctx, stream, true))
+	w.acknowledged(store("after the acceptance"))
+	check(w.check(ctx, stream, false))
+
+	// A batch fails for another reason, after its message was purged.
+	check(handle.Purge(ctx))
+	p := &Poller{res: &instance.Resources{Link: liveness.NewLink()}, streams: &Streams{byName: map[string]*watched{"S": w}}}
+	failed := &batch{table: &table{Outbox: &source.Outbox{Stream: stream, StreamName: "S"}}}
+	if err := p.lossOr(ctx, failed, errUnknownOutcome); !publish.IsLoss(err) {
+		t.Errorf("the batch ends with %v, want a loss", err)
 	}
 
 	// A killed poller saves nothing more, so each check has to.

@@ -108,6 +108,7 @@ type watched struct {
 
 // verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
 func (w *watched) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
+	s.ForgetAcknowledged(w.own.LostUpTo)
 	isCurrent := w.verifier != nil && w.verifier.Stream() == s && w.verifier.Fingerprint() == w.own.Fingerprint
 	hasMoved := w.own.Fingerprint.Seq > 0 && w.own.Fingerprint.Seq != w.own.Mark.Seq
 	if !isCurrent || hasMoved {

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -376,6 +377,9 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	saveErr := s.finalCheckpoint(err)
 	closeErr := s.acks.Close()
 	err = errors.Join(err, saveErr, closeErr)
+	if errkind.Purged.Is(err) && s.connected() {
+		s.recordPurge()
+	}
 	s.dropUnanswered()
 	return err
 }

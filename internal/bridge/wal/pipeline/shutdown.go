@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 const (
@@ -145,20 +144,16 @@ func drainTime(why error) time.Duration {
 	return drainAfterError
 }
 
-// finalCheckpoint saves and confirms what is finished. It confirms nothing if another instance has taken over, if NATS has lost
+// finalCheckpoint saves and confirms what is finished. It does nothing if another instance has taken over, if NATS has lost
 // messages, or if it is disconnected.
 func (s *Session) finalCheckpoint(why error) error {
 	link := s.link().State()
-	if !link.Up || link.Fatal != nil {
-		return nil
-	}
-	if errkind.Purged.Is(why) {
-		s.recordPurge()
-	}
 	if errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) {
 		return nil
 	}
-
+	if !link.Up || link.Fatal != nil {
+		return nil
+	}
 	patience := checkpointTimeout
 	if errors.Is(why, errorpolicy.ErrShutdown) || s.unanswered {
 		patience = drainAtShutdown / 2

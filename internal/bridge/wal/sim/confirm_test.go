@@ -97,11 +97,11 @@ func TestARowThatTheStreamHasJustLostIsNotConfirmed(t *testing.T) {
 // No older message shows the purge, and a later row of the aggregate makes the lost one look expired.
 func TestAPurgeOfAQuietStreamIsNoticedAndRemembered(t *testing.T) {
 	const maxAge = 10 * time.Second
-	for _, pause := range []time.Duration{0, 700 * time.Millisecond} {
+	for _, disconnects := range []bool{false, true} {
 		simulate(t, func(w *world) {
 			w.alter("OUTBOX", func(c *jetstream.StreamConfig, _ jetstream.StreamState) { c.MaxAge = maxAge })
 			w.startAndPublish()
-			time.Sleep(2*maxAge + pause)
+			time.Sleep(2 * maxAge)
 
 			err := w.wantExit(func() {
 				w.insert("a", small) // its checkpoint delays the next one
@@ -110,6 +110,10 @@ func TestAPurgeOfAQuietStreamIsNoticedAndRemembered(t *testing.T) {
 				time.Sleep(20 * time.Millisecond)
 				w.must(w.stream.Purge(w.t.Context()))
 				w.insert("a", small)
+				if disconnects { // then only the last checkpoint of the session finds the purge
+					time.Sleep(20 * time.Millisecond)
+					w.wal.disconnect(0)
+				}
 			})
 			if !publish.IsLoss(err) || w.isConfirmed() {
 				w.t.Errorf("the bridge ends with %v; the lost row is confirmed: %v", err, w.isConfirmed())
