@@ -24,7 +24,7 @@ type NATSCluster struct {
 	routes  [clusterSize][clusterSize]*Proxy // from, to
 }
 
-// StartNATSCluster starts the servers and waits until JetStream has elected a leader.
+// StartNATSCluster starts the servers and waits until JetStream can place a stream on all of them.
 func StartNATSCluster(t testing.TB, options ...NATSOption) *NATSCluster {
 	t.Helper()
 	c := &NATSCluster{}
@@ -47,7 +47,7 @@ func StartNATSCluster(t testing.TB, options ...NATSOption) *NATSCluster {
 		own := []NATSOption{natsName(serverName(i)), NATSConf(c.clusterConf(i, ports[i]))}
 		c.Servers[i] = NATS(t, append(own, options...)...)
 	}
-	Eventually(t, startTimeout, func() bool { return c.answers() }, "the cluster has a leader")
+	Eventually(t, startTimeout, c.placesReplicas, "the cluster places a stream on all servers")
 	return c
 }
 
@@ -67,8 +67,9 @@ func (c *NATSCluster) clusterConf(i, port int) string {
 		port, strings.Join(routes, ", "))
 }
 
-// answers reports whether JetStream's API responds, which requires an elected leader.
-func (c *NATSCluster) answers() bool {
+// placesReplicas creates and deletes a stream on all servers, and reports whether that has worked. A new leader answers
+// before it knows of the third server.
+func (c *NATSCluster) placesReplicas() bool {
 	conn, err := nats.Connect(c.URL())
 	if err != nil {
 		return false
@@ -80,8 +81,14 @@ func (c *NATSCluster) answers() bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_, err = js.AccountInfo(ctx)
-	return err == nil
+	if _, err := js.AccountInfo(ctx); err != nil { // without a leader, requests get no answer
+		return false
+	}
+
+	ctx, cancel = context.WithTimeout(context.Background(), Patience(answerTimeout))
+	defer cancel()
+	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "PROBE", Replicas: clusterSize})
+	return err == nil && js.DeleteStream(ctx, "PROBE") == nil
 }
 
 // URL returns the addresses of all servers.
