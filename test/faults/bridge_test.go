@@ -42,7 +42,7 @@ func bridgeFaults() []fault {
 		},
 		{
 			name: "clock one hour off", description: "the bridge's clock is one hour fast, then one hour slow, and so on; it is killed in between",
-			alternates: true, program: testkit.ClockBinary, setUp: wrongClock, inject: killAndShiftClock,
+			variants: 2, program: testkit.ClockBinary, setUp: wrongClock, inject: killAndShiftClock,
 		},
 	}
 }

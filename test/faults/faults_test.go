@@ -44,8 +44,8 @@ type fault struct {
 	except map[env.Mode]string
 	// In the long form, manyRounds runs 3 to 20 rounds, and oneRound a single one.
 	manyRounds, oneRound bool
-	// alternates is set if odd and even rounds break different things. The long form then has at least two.
-	alternates bool
+	// variants is the number of rounds that break different things. The long form has at least so many.
+	variants int
 
 	// program builds another tidegate than the usual one; it may be nil.
 	program func(testing.TB) *testkit.Program
@@ -134,12 +134,10 @@ func (f settings) roundsOf(x fault, mode env.Mode) int {
 		return x.short
 	case x.oneRound:
 		return 1
-	case x.alternates:
-		return max(f.rounds, 2)
 	case x.manyRounds:
-		return max(f.rounds, f.scale(3, 20))
+		return max(f.rounds, x.variants, f.scale(3, 20))
 	}
-	return f.rounds
+	return max(f.rounds, x.variants)
 }
 
 // random returns the random numbers of one fault. They depend only on the seed and the fault's name.

@@ -17,7 +17,7 @@ func fullFaults() []fault {
 	return []fault{
 		{
 			name: "stream full", description: "max_msgs or max_bytes is reached with discard new beside two bridges, and raised after the outage",
-			short: 1, alternates: true, inject: fillStream, check: checkReady,
+			short: 1, variants: 2, inject: fillStream, check: checkReady,
 		},
 		{
 			name: "max_file_store reached", description: "the server may store half a megabyte more than it has, and is restarted with a larger limit after the outage",

@@ -16,15 +16,15 @@ func networkFaults() []fault {
 	return []fault{
 		{
 			name: "connections cut", description: "all connections to PostgreSQL, to NATS, or to both are reset or closed several times, or refused during the outage",
-			short: 2, manyRounds: true, setUp: cut.setUp, inject: cut.cut,
+			short: 2, manyRounds: true, variants: 6, setUp: cut.setUp, inject: cut.cut,
 		},
 		{
 			name: "connections half-open", description: "PostgreSQL, NATS, or both are silent during the outage, on old and new connections; then the old ones are reset",
-			short: 1, setUp: halfOpen.setUp, inject: halfOpen.silence,
+			short: 1, variants: 3, setUp: halfOpen.setUp, inject: halfOpen.silence,
 		},
 		{
 			name: "connections half-open for good", description: "the connections to PostgreSQL or NATS become silent and are never reset, but new ones work; the fault ends when the bridge notices",
-			alternates: true, setUp: forGood.setUpShortTimeout, inject: forGood.silenceForGood,
+			variants: 2, setUp: forGood.setUpShortTimeout, inject: forGood.silenceForGood,
 		},
 		{
 			name: "2 s latency", description: "everything takes 2 s longer in each direction, to PostgreSQL, NATS, or both, for the time of three outages",
@@ -36,7 +36,7 @@ func networkFaults() []fault {
 		},
 		{
 			name: "slot taken over while NATS is silent", description: "a bridge's connections to NATS are silent for 6 s, and then deliver; meanwhile it loses its slot or its locks, and a second bridge takes over",
-			short: 2, alternates: true, setUp: silent.setUp, inject: silent.takeOver, check: checkFormerStandsBy,
+			short: 2, variants: 2, setUp: silent.setUp, inject: silent.takeOver, check: checkFormerStandsBy,
 		},
 	}
 }
@@ -61,10 +61,10 @@ func (p *proxies) setUpShortTimeout(t *testing.T, o *env.Options) func(*testRun)
 	return p.setUp(t, o)
 }
 
-// pick returns the proxy in front of PostgreSQL, the one in front of NATS, or both.
+// pick returns the proxy in front of PostgreSQL, the one in front of NATS, or both. Three rounds have each, and so have the three modes.
 func (p *proxies) pick(tr *testRun) []*testkit.Proxy {
 	all := []*testkit.Proxy{p.postgres, p.nats}
-	switch n := tr.random.IntN(3); n {
+	switch n := (tr.round + int(tr.Mode)) % 3; n {
 	case 0, 1:
 		return all[n : n+1]
 	}
@@ -73,7 +73,7 @@ func (p *proxies) pick(tr *testRun) []*testkit.Proxy {
 
 func (p *proxies) cut(tr *testRun) {
 	sides := p.pick(tr)
-	if tr.random.IntN(2) == 0 {
+	if tr.round%2 == 0 {
 		forEach(sides, (*testkit.Proxy).Refuse)
 		tr.waitOutage()
 		forEach(sides, (*testkit.Proxy).Heal)
