@@ -121,11 +121,15 @@ COSTLY := \
 	TestLookupWaitsUntilAStandbyIsPromoted \
 	TestWaitForAStandbyIsGuessedWithoutPrivileges \
 	TestEachHostIsAskedWithTheClientCertificate \
+	TestConnectionsToDifferentServersAreRefused \
+	TestWatchReportsEachShutdownOnce \
 	TestTwoBridgesServeTwoDatabases \
 	TestABridgeLeavesTheProcessAlone
 any_of = "^($$(echo $(1) | tr ' ' '|'))$$"
 
-test test-all: FORM := -short
+test-all: FORM := -short
+# Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in this folder.
+test: FORM := -short -o bin/test/packages/
 
 # Each package is in one group: race if it is CONCURRENT, slow if it is SLOW, and otherwise quick. EXCEPT names groups to leave out.
 unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"unicode"
 
@@ -77,8 +78,11 @@ func TestLinksWork(t *testing.T) {
 }
 
 // anchors returns the names by which links refer to a page's headings.
-func anchors(text string) []string {
-	var list []string
+func anchors(text string) (list []string) {
+	if known, ok := anchorsByText.Load(text); ok {
+		return known.([]string)
+	}
+	defer func() { anchorsByText.Store(text, list) }()
 	for _, m := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
 		list = append(list, strings.Map(func(r rune) rune {
 			switch {
@@ -316,3 +320,6 @@ func TestLinksOfTheProductWork(t *testing.T) {
 		t.Fatalf("found %d links: %v", seen, err)
 	}
 }
+
+// anchorsByText spares the search of a page for each link to it.
+var anchorsByText sync.Map

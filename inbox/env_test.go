@@ -82,6 +82,8 @@ func message(aggregate string, version int) *nats.Msg {
 // publish stores messages. While a server starts, it tries again, which may store a message twice.
 func (e *env) publish(t testing.TB, messages ...*nats.Msg) {
 	t.Helper()
+	// A message on the connection to a stopped server would wait for its whole timeout.
+	testkit.Eventually(t, time.Minute, func() bool { return e.js.Conn().FlushTimeout(time.Second) == nil }, "the server answers")
 	for _, m := range messages {
 		testkit.Eventually(t, time.Minute, func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(10*time.Second)) // a slow answer must not cause a second copy

@@ -84,9 +84,9 @@ func (s *pacedServer) work() (took time.Duration) {
 
 func TestABacklogTakesAboutTheTimeOfTheFasterWay(t *testing.T) {
 	const µs, rows = time.Microsecond, 60_000
-	for _, sync := range []time.Duration{0, 20 * µs, 50 * µs, 130 * µs, 1000 * µs, 10_000 * µs} {
+	for n, sync := range []time.Duration{0, 20 * µs, 50 * µs, 130 * µs, 1000 * µs, 10_000 * µs} {
 		for seed, slowness := range []time.Duration{1, 1, 4} { // of the processor
-			if testing.Short() && seed != 1 {
+			if testing.Short() && (seed != 1 || n%2 == 1) {
 				continue
 			}
 			aggregates := []int{10_000, 100, 10_000}[seed]
