@@ -162,7 +162,7 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
 
-long: ## run every scenario once: the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='chaos slow-2'); logs go to bin/long
+long: ## run every scenario once: the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='chaos slow'); logs go to bin/long
 soak: ## run the pieces of test/soak.txt, with more rounds and new seeds (LIST=1 PIECES=fuzz); logs go to bin/soak
 long soak:
 	@go build -o bin/test/ ./internal/testkit/long
