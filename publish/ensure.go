@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -53,6 +54,7 @@ func (c *Conn) EnsureStream(ctx context.Context, s StreamConfig, subjects []stri
 		return nil, withWildcardFix(streamError(s.Name, err), subjects)
 	}
 	st := &Stream{Name: s.Name, conn: c, own: subjects, replyLen: len(c.nc.NewInbox()) + replyRest}
+	st.recent = new(atomic.Pointer[recentMessage])
 	st.take(&info.config)
 	if st.Retention != jetstream.LimitsPolicy {
 		c.log.Warn("stream deletes consumed messages: after a crash, rows may be published twice",

@@ -14,7 +14,7 @@ type recentMessage struct {
 // Acknowledged notes that the stream has stored a new message, which was first sent at a time of the local clock. A
 // [Verifier] of this Stream then notices if the message is purged before its next check. It is safe for concurrent use.
 func (s *Stream) Acknowledged(m Mark, sent time.Time) {
-	if m.Seq == 0 {
+	if m.Seq == 0 || s.recent == nil { // a Stream that no Conn has opened cannot be verified
 		return
 	}
 	for {
@@ -31,6 +31,9 @@ func (s *Stream) Acknowledged(m Mark, sent time.Time) {
 // ForgetAcknowledged undoes Acknowledged for the messages up to a stream sequence, as after their loss was accepted. It is
 // safe for concurrent use.
 func (s *Stream) ForgetAcknowledged(upTo uint64) {
+	if s.recent == nil {
+		return
+	}
 	if recent := s.recent.Load(); recent != nil && recent.Seq <= upTo {
 		s.recent.CompareAndSwap(recent, nil)
 	}

@@ -44,8 +44,8 @@ type Stream struct {
 	// replyLen is the length of the longest reply subject.
 	replyLen int
 	settings settings
-	// recent is set by Acknowledged, and cleared by ForgetAcknowledged.
-	recent atomic.Pointer[recentMessage]
+	// recent is set by Acknowledged, and cleared by ForgetAcknowledged. Copies of the Stream share it.
+	recent *atomic.Pointer[recentMessage]
 	// interest is nil unless the retention is interest.
 	interest *interest
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
@@ -114,6 +114,7 @@ func (c *Conn) OpenStream(ctx context.Context, name string, own []string) (*Stre
 		return nil, fmt.Errorf("read configuration of stream %s: %w", name, err)
 	}
 	s := &Stream{Name: name, conn: c, own: own, replyLen: len(c.nc.NewInbox()) + replyRest}
+	s.recent = new(atomic.Pointer[recentMessage])
 	s.take(&info.config)
 	return s, nil
 }
