@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: mutants long soak releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
+.PHONY: mutants long soak releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands retention-today
 .PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover clean
 
 help: ## show this list
@@ -262,13 +262,15 @@ recoveries: programs ## cause every pair of incidents beside supervised bridges,
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))
 
-retention: programs $(SINCE_030) ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
-	$(RETENTION)
+retention: retention-today $(SINCE_030) ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
 	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION) -run OnlyRowsWithProof
 	for program in $(abspath $(SINCE_030)); do \
 		echo "From $$program:"; \
 		UPGRADE_FROM=$$program $(RETENTION) -run OnlyRowsWithProof || exit; \
 	done
+
+retention-today: programs
+	$(RETENTION)
 
 RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 $(FLAGS) ./test/retention
 
