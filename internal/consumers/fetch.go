@@ -15,6 +15,9 @@ import (
 // fetchWait is how long fetch waits for all of its messages.
 const fetchWait = 2 * time.Second
 
+// unroutedPause is how long fetch waits before it repeats a request that has reached no consumer.
+const unroutedPause = 20 * time.Millisecond
+
 // fetch returns the next messages of a consumer: at most batch, and fewer if the server is slow or refuses. The client's own function
 // fails at a subject that an older server has cut.
 func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, batch int) ([]*nats.Msg, error) {
@@ -26,20 +29,33 @@ func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, batch in
 	}
 	defer func() { _ = sub.Unsubscribe() }()
 	body := fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, batch, fetchWait)
-	if err := nc.PublishRequest(source.API(s.conn)+"CONSUMER.MSG.NEXT."+of.Stream+"."+of.Name, sub.Subject, body); err != nil {
+	request := func() error {
+		return nc.PublishRequest(source.API(s.conn)+"CONSUMER.MSG.NEXT."+of.Stream+"."+of.Name, sub.Subject, body)
+	}
+	if err := request(); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, fetchWait+time.Second)
 	defer cancel()
 	var all []*nats.Msg
+	var again <-chan time.Time
 	for len(all) < batch {
 		select {
 		case m := <-replies:
-			if m.Reply == "" { // an answer of the server
+			switch {
+			case m.Reply != "":
+				natsreply.Restore(m, sub.Subject)
+				all = append(all, m)
+			case m.Header.Get("Status") == "503": // a cluster announces a new consumer before all its servers route requests to it
+				again = time.After(unroutedPause)
+			default: // another answer of the server
 				return all, nil
 			}
-			natsreply.Restore(m, sub.Subject)
-			all = append(all, m)
+		case <-again:
+			if err := request(); err != nil {
+				return nil, err
+			}
 		case <-ctx.Done():
 			return all, nil
 		}

@@ -1,0 +1,40 @@
+package consumers
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit/natstest"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// A cluster announces a new consumer before all its servers route requests to it.
+func TestFetchAsksAgainUntilANewConsumerIsReached(t *testing.T) {
+	ctx := t.Context()
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	conn, err := publish.Connect(ctx, publish.Config{URL: natstest.Start(t, nil).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	must(conn, err)
+	t.Cleanup(conn.Close)
+
+	answers := make(chan *nats.Msg, 2)
+	answers <- &nats.Msg{Header: nats.Header{"Status": {"503"}}}
+	answers <- &nats.Msg{Reply: "ack", Data: []byte("event")}
+	must(conn.NATS().Subscribe("$JS.API.CONSUMER.MSG.NEXT.S.new", func(request *nats.Msg) {
+		if err := request.RespondMsg(<-answers); err != nil {
+			t.Error(err)
+		}
+	}))
+
+	got, err := (&survey{conn: conn}).fetch(ctx, &jetstream.ConsumerInfo{Stream: "S", Name: "new"}, 1)
+	if err != nil || len(got) != 1 {
+		t.Errorf("fetched %d messages (%v), want 1", len(got), err)
+	}
+}
