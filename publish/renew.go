@@ -18,8 +18,8 @@ func (c *Conn) renewOptions(cfg Config, h Hooks) []nats.Option {
 		nats.IgnoreAuthErrorAbort(),
 		// The client calls this without its lock, in the goroutine that then logs in.
 		nats.CustomReconnectDelay(func(attempts int) time.Duration {
-			if nc := c.dialed.Load(); nc != nil {
-				if err := nc.LastError(); err != nil && h.Disconnected != nil && !c.isClosed() {
+			if nc := c.dialed.Load(); nc != nil && !c.isClosed() { // Close begins by breaking the connection
+				if err := nc.LastError(); err != nil && h.Disconnected != nil {
 					h.Disconnected(fmt.Errorf("reconnect: %w", err))
 				}
 				urls = c.renewServers(nc, urls, cfg.Current().URL)
