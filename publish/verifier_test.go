@@ -260,7 +260,7 @@ func TestLiftedLimitIsNoPurgeAndHidesNone(t *testing.T) {
 	}{
 		{"age", func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = 100*time.Millisecond, 100*time.Millisecond }, 0},
 		{"messages", func(c *jetstream.StreamConfig) { c.MaxMsgs = 1 }, 1},
-		{"messages per subject", func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 1 }, 5},
+		{"messages per subject", func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 1 }, 10}, // on 2.9, each displaces only one
 		{"retention", func(c *jetstream.StreamConfig) { c.Retention = jetstream.InterestPolicy }, 0},
 	} {
 		for _, variant := range []string{"seen before its removal", "never seen", "restarts", "others publish after the purge"} {
@@ -299,7 +299,7 @@ func TestLiftedLimitIsNoPurgeAndHidesNone(t *testing.T) {
 					publish(11)
 				}
 				for i := range tc.foreign {
-					putForeign(t, c, fmt.Sprint("x.a", i))
+					putForeign(t, c, fmt.Sprint("x.a", i%5))
 				}
 				for s.CachedInfo().State.FirstSeq <= m.Seq {
 					_, err = s.Info(ctx)

@@ -75,9 +75,12 @@ test_nats_server() {
 	own+='|TestDomainAndInboxPrefixAreUsed|TestTLS|TestMissingPermissionIsReported|TestWithdrawnCredentialsAreReported'
 	own+='|TestServerWithoutJetStreamIsRefusedWithAHint|TestSlowLoginIsRetried|TestLimitOfConnectionsIsRetried'
 	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
-	case $version in
-	2.9.*) own+='|^TestMessagesAreFoundUnderTransformedSubjects$' ;; # subject transforms need 2.10
-	esac
+	own+='|TestSubjectThatBeginsWithAWildcardNamesTheMissingKey'
+	if [[ $version == 2.9.* ]]; then
+		own+='|^TestMessagesAreFoundUnderTransformedSubjects$' # subject transforms need 2.10
+		own+='|^TestLiftedLimitIsNoPurgeAndHidesNone$/^retention$' # so does a change of retention
+		own+='|^TestNewConsumerIsAskedAgainUntilItIsReached$' # 2.9 does not answer a request to an unknown consumer
+	fi
 	run publish -test.skip "$own"
 	run publish/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
 	run test/versions
