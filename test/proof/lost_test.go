@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 )
 
 // wantLost checks which rows are recorded as deleted before they were published.
@@ -56,6 +57,24 @@ func TestALossOutlivesItsRow(t *testing.T) {
 	s.recover(flags{dismiss: true})
 	s.countUnsent()
 	s.wantLost("public.outbox", "")
+}
+
+// A recovery that settles rows records the loss on its way. A dismissal does not rely on that.
+func TestALossThatNobodyHasRecordedIsDismissed(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.insert("dismissed reported", young)
+	s.wantMissing(s.verify(), "dismissed reported")
+	s.exec("DELETE FROM outbox")
+
+	v, err := verify.New(s.config(), s.log())
+	s.must(err)
+	defer v.Close()
+	s.must(v.DismissLost(s.Context(), "public.outbox", 1))
+
+	s.countUnsent()
+	s.wantLost("public.outbox", "reported")
 }
 
 func TestRowsOfAnotherRelayAreNotMissingWhenTheirOutboxReturns(t *testing.T) {
