@@ -213,7 +213,9 @@ func (s *session) ask(ctx context.Context, rows []*Row, exec func(context.Contex
 	result := exec(ctx, [][]byte{s.keys})
 	var bad error
 	for result.NextRow() && bad == nil {
+		s.watch.pause()
 		bad = s.read(rows, result.Values())
+		s.watch.resume()
 	}
 	if _, err := result.Close(); err != nil {
 		if errors.Is(context.Cause(ctx), errSilent) {

@@ -26,6 +26,16 @@ type watch struct {
 	silence time.Duration
 	pid     string       // the server process; "" behind a pooler, where any with our application_name counts
 	heard   atomic.Int64 // when data last arrived, in Unix nanoseconds
+	paused  atomic.Bool
+}
+
+// pause is called before the client works on a row. It does not listen meanwhile, and the server may have finished.
+func (w *watch) pause() { w.paused.Store(true) }
+
+// resume is called when the client listens again.
+func (w *watch) resume() {
+	w.heard.Store(time.Now().UnixNano())
+	w.paused.Store(false)
 }
 
 // listen sets up the watched connection.
@@ -84,7 +94,10 @@ func (w *watch) during(ctx context.Context, log *slog.Logger) (watched context.C
 // quiet waits until nothing has arrived for a while. It returns false if ctx ends first.
 func (w *watch) quiet(ctx context.Context) bool {
 	for {
-		left := w.silence - time.Since(time.Unix(0, w.heard.Load()))
+		left := w.silence
+		if !w.paused.Load() {
+			left -= time.Since(time.Unix(0, w.heard.Load()))
+		}
 		if left <= 0 {
 			return ctx.Err() == nil
 		}

@@ -76,18 +76,8 @@ func TestSlowStatementKeepsItsConnection(t *testing.T) {
 	f.batch(f.row("2", "1"))
 	const process = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'tidegate lookup' ORDER BY backend_start LIMIT 1"
 	before := testkit.Value[int](t, f.url, process)
-
-	// A check at the very end of the statement may overtake the answer. So the second check is the last.
-	log.onWrite = func() {
-		if log.count("still executing the look-up") == 2 {
-			testkit.Eventually(t, patience, func() bool {
-				return testkit.Value[bool](t, f.url, "SELECT state = 'idle' FROM pg_stat_activity WHERE pid = $1", before)
-			}, "the statement has ended")
-		}
-	}
 	comb := f.row("1", "1")
 	f.batch(comb)
-
 	if asked := log.count("still executing the look-up"); asked == 0 || comb.Feature.Status != geometry.StatusOK {
 		t.Errorf("the server was checked %d times, status %q", asked, comb.Feature.Status)
 	}
@@ -98,15 +88,11 @@ func TestSlowStatementKeepsItsConnection(t *testing.T) {
 
 // logBuffer is a log that can be searched while it is written.
 type logBuffer struct {
-	mu      sync.Mutex
-	text    bytes.Buffer
-	onWrite func() // if set, the writer calls it after each line
+	mu   sync.Mutex
+	text bytes.Buffer
 }
 
 func (l *logBuffer) Write(p []byte) (int, error) {
-	if l.onWrite != nil {
-		defer l.onWrite()
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)

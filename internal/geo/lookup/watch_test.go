@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -24,4 +25,27 @@ func TestAnswerDuringACheckKeepsTheConnection(t *testing.T) {
 	if checks != 2 || !errors.Is(context.Cause(ctx), errSilent) {
 		t.Errorf("check %d has ended the statement: %v", checks, context.Cause(ctx))
 	}
+}
+
+func TestWorkOnARowIsNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &watch{silence: silence}
+		w.server.login = func(context.Context, string, func(string) error) error { return io.EOF }
+		ctx, stop := w.during(t.Context(), slog.New(slog.DiscardHandler))
+		defer stop()
+
+		w.pause()
+		select {
+		case <-ctx.Done():
+			t.Fatalf("the statement has ended during the work: %v", context.Cause(ctx))
+		case <-time.After(silence * 5 / 2):
+		}
+
+		w.resume()
+		resumed := time.Now()
+		<-ctx.Done()
+		if waited := time.Since(resumed); waited != silence {
+			t.Errorf("a silent server is given up after %s, want %s", waited, silence)
+		}
+	})
 }
