@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -79,6 +80,8 @@ type history struct {
 	bridge   *testkit.Process
 	conn     *nats.Conn
 	messages *nats.Subscription
+
+	firstCopy sync.Once
 }
 
 const baseConfig = `

@@ -209,8 +209,13 @@ func (h *history) maintain() {
 // awaitPublished waits until the bridge has nothing left to do.
 func (h *history) awaitPublished() {
 	if !h.Mode.Polls() {
-		h.sql("SELECT pg_logical_emit_message(true, 'test', '')")
-		h.AwaitConfirmed(h, timeout)
+		confirm := func() {
+			h.sql("SELECT pg_logical_emit_message(true, 'test', '')")
+			h.AwaitConfirmed(h, timeout)
+		}
+		// If a step has interrupted the first copy, its new slot begins beyond the first message, before any row is copied.
+		h.firstCopy.Do(confirm)
+		confirm()
 	} else {
 		for _, o := range h.joined {
 			testkit.Eventually(h, timeout, func() bool {

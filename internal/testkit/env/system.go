@@ -333,8 +333,10 @@ func (s *System) AwaitConfirmed(t testing.TB, timeout time.Duration) {
 		return
 	}
 	now := testkit.Value[string](t, s.URL, "SELECT pg_current_wal_insert_lsn()::text")
+	// An interrupted first copy creates the slot again. Nothing is confirmed meanwhile.
+	const behind = "SELECT ($1::pg_lsn - coalesce(max(confirmed_flush_lsn), '0/0'))::bigint FROM pg_replication_slots WHERE slot_name = 'tidegate'"
 	testkit.Drain(t, timeout, func() int {
-		return testkit.Value[int](t, s.URL, "SELECT ($1::pg_lsn - confirmed_flush_lsn)::bigint FROM pg_replication_slots WHERE slot_name = 'tidegate'", now)
+		return testkit.Value[int](t, s.URL, behind, now)
 	}, "everything committed so far is confirmed")
 }
 
