@@ -109,6 +109,14 @@ func TestRecoverPublishesWhatTheSlotHasMissedAndNoMore(t *testing.T) {
 	}
 }
 
+func TestAGapBeginsWithTheTransactionAtItsFloor(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	written := testkit.Value[uint64](t, s.url, "SELECT min(xmin::text::bigint) FROM outbox")
+	s.must(s.records().RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: time.Now(), Floor: written}))
+	s.wantPlan(incident.GapOpen, 0, 2)
+}
+
 func TestAGapStaysOpenWhileRowsAreInDoubt(t *testing.T) {
 	t.Parallel()
 	s := expiredScene(t)
