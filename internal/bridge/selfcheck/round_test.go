@@ -51,6 +51,7 @@ func start(t *testing.T, setup string, server ...testkit.PGOption) *checked {
 	c.round.NATS, err = src.DialNATS(t.Context(), publish.Hooks{})
 	c.must(err)
 	t.Cleanup(c.round.NATS.Close)
+	c.exec("SELECT pg_logical_emit_message(true, 'test', '')") // a new slot is confirmed up to its beginning before the first copy ends
 	c.AwaitConfirmed(t, timeout)
 	c.round.Begin(t.Context(), nil)
 	return c
