@@ -45,7 +45,7 @@ func TestWorkOnARowIsNoSilence(t *testing.T) {
 		resumed := time.Now()
 		<-ctx.Done()
 		if waited := time.Since(resumed); waited != silence {
-			t.Errorf("a silent server is given up after %s, want %s", waited, silence)
+			t.Errorf("the statement is canceled after %s of silence, want %s", waited, silence)
 		}
 	})
 }
