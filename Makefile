@@ -47,6 +47,9 @@ release: page ## build archives, packages, an image, the chart and an SBOM into 
 	@scripts/setup.sh release
 	scripts/release.sh
 
+# Fewer garbage collections save the compiler a fifth of its time.
+programs test test-all test-nocgo test-chart test-console test-upgrade examples: export GOGC := 400
+
 # Tests are never taken from Go's cache, which sees neither the servers nor their versions. Several packages run at once, and tests
 # of each. `make lint` vets.
 GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m

@@ -186,9 +186,10 @@ func freePort(t testing.TB) int {
 	return port
 }
 
-// cleanEnv returns this process's environment without the variables of tidegate and PostgreSQL.
+// cleanEnv returns this process's environment without the variables of tidegate and PostgreSQL. It also leaves out GOGC, which the Makefile
+// raises for the tests: a program is tested with the memory that it has by default.
 func cleanEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
-		return strings.HasPrefix(entry, "TIDEGATE_") || strings.HasPrefix(entry, "PG")
+		return strings.HasPrefix(entry, "TIDEGATE_") || strings.HasPrefix(entry, "PG") || strings.HasPrefix(entry, "GOGC=")
 	})
 }
