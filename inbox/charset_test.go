@@ -93,6 +93,7 @@ func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
 			works.Store(true)
 			testkit.Exec(t, e.url, "UPDATE tidegate_inbox.reader SET seq = 0, seen = 0, stored = 0") // everything comes again
 			c = e.consumerOn(t, store, cfg)
+			c.SetExpiry(time.Minute) // after a lost lease, it would count the duplicates again
 			if n, err := c.Retry(t.Context()); n != len(aggregates) || err != nil {
 				t.Fatalf("retried %d events: %v", n, err)
 			}
