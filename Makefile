@@ -132,7 +132,8 @@ any_of = "^($$(echo $(1) | tr ' ' '|'))$$"
 
 test-all: FORM := -short
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in this folder.
-test: FORM := -short -o bin/test/packages/
+# With -o, it would add debugging information, which slows each link.
+test: FORM := -short -ldflags=-s -o bin/test/packages/
 
 # Each package is in one group: race if it is CONCURRENT, slow if it is SLOW, and otherwise quick. EXCEPT names groups to leave out.
 unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
