@@ -1,8 +1,10 @@
 package outboxsql
 
 import (
+	"iter"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
@@ -105,19 +107,54 @@ func (t *Table) keyAnd(columns ...string) string {
 // OfAggregate returns a condition that all rows of an aggregate meet. Unless exact is true, others do too.
 func (t *Table) OfAggregate(typ, id string) (condition string, exact bool) {
 	typeField, idField := t.aggregateFields()
-	is := func(f event.Field, value string) string {
-		switch {
-		case !whole(f):
-			return "true"
-		case f.Column == "":
-			return strconv.FormatBool(f.Value == value)
-		case f.Default != nil && *f.Default == value:
-			return "(" + Column(f.Column) + "::text <> " + Literal(value) + ") IS NOT TRUE"
-		}
-		return Column(f.Column) + " = " + Literal(value)
+	cast := ""
+	if strings.Contains(typ+id, "/") { // the name may be divided at the wrong slash, and its parts then need not fit their columns
+		cast = "::text"
 	}
-	if ofType := is(typeField, typ); ofType != "false" { // the id of another table's aggregate may not fit this column
-		return And(ofType, is(idField, id)), whole(typeField) && whole(idField)
+	if ofType := hasValue(typeField, typ, cast); ofType != "false" { // the id of another table's aggregate may not fit this column
+		return And(ofType, hasValue(idField, id, cast)), whole(typeField) && whole(idField)
 	}
 	return "false", true
+}
+
+// OfAggregateNamed is OfAggregate for a name of the form type/id.
+func (t *Table) OfAggregateNamed(name string) (condition string, exact bool) {
+	var conditions []string
+	exact = true
+	for typ, id := range Readings(name) {
+		one, isExact := t.OfAggregate(typ, id)
+		conditions = append(conditions, one)
+		exact = exact && isExact
+	}
+	return Or(conditions...), exact
+}
+
+// OfAggregateID returns a condition that the rows of all aggregates with an id meet, whatever their type. Others may meet it too.
+func (t *Table) OfAggregateID(id string) string {
+	_, idField := t.aggregateFields()
+	return hasValue(idField, id, "")
+}
+
+// Readings yields each type and id that a name of the form type/id can mean, the shortest type first. Both may contain a slash.
+func Readings(name string) iter.Seq2[string, string] {
+	return func(yield func(typ, id string) bool) {
+		for i := range len(name) {
+			if name[i] == '/' && !yield(name[:i], name[i+1:]) {
+				return
+			}
+		}
+	}
+}
+
+// hasValue returns the condition that a field has a value, or "true" if SQL cannot tell. cast follows the column.
+func hasValue(f event.Field, value, cast string) string {
+	switch {
+	case !whole(f):
+		return "true"
+	case f.Column == "":
+		return strconv.FormatBool(f.Value == value)
+	case f.Default != nil && *f.Default == value:
+		return "(" + Column(f.Column) + "::text <> " + Literal(value) + ") IS NOT TRUE"
+	}
+	return Column(f.Column) + cast + " = " + Literal(value)
 }

@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -87,6 +88,7 @@ func TestExplainListsTheEventsOfAnAggregate(t *testing.T) {
 				e.WantStates("parked 6, waiting 7")
 			}
 			wantHistory(t, cfg, explain.Bounds{Whole: 1, Messages: 4}, all, "other subjects")
+			wantHistory(t, cfg, explain.Bounds{Whole: 1, Messages: 1}, "1 not_searched, 3 published, 6 parked, 7 waiting", "sequences 1 to 2")
 
 			cfg.Outboxes[0].Subject = "outbox.{aggregate_type}.{event_type}"
 			wantHistory(t, cfg, explain.DefaultBounds(), all, "")
@@ -128,4 +130,25 @@ func TestExplainTellsReusedIDsApartAndFindsAnAggregateInJSON(t *testing.T) {
 		t.Errorf("the message is taken for that of the new row: %+v", x)
 	}
 	wantState(t, cfg, h.Events[len(h.Events)-1].MsgID, explain.StateWaiting, "")
+}
+
+func TestExplainFindsATypeWithASlashAndNamesTheRightType(t *testing.T) {
+	t.Parallel()
+	url, server := testkit.SharedPostgres(t).PlainDatabase(t), testkit.NATS(t)
+	server.Stream(t, jetstream.StreamConfig{Name: env.Stream, Subjects: []string{"outbox.>"}})
+	testkit.Exec(t, url, `CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, aggregate_id int, event_type text, payload jsonb, created_at timestamptz, published_at timestamptz);
+		INSERT INTO outbox VALUES (1, 'shop/order', 7, 'made', '{}'), (2, 'boat', 8, 'made', '{}')`)
+	src, err := source.New(inprocess.Load(t, env.Config, map[string]string{"PG": url, "NATS": server.URL()}), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"shop/order/7": "1 []", "order/7": "0 [shop/order/7]", "Boat/8": "0 [boat/8]", "boat/9": "0 []"} {
+		h, err := explain.Aggregate(t.Context(), src, name, explain.DefaultBounds())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(len(h.Events), h.Similar); got != want {
+			t.Errorf("%s has the events and similar aggregates %s, want %s", name, got, want)
+		}
+	}
 }

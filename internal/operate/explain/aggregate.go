@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -27,6 +28,8 @@ type History struct {
 	Searched, NotSearched []string
 	// Bounded is set if a search without Bounds would read more.
 	Bounded bool
+	// Similar names some aggregates with the same id and another type, if there are no Events.
+	Similar []string
 	Notes   []string
 	Unseen  []consumers.Unseen
 }
@@ -77,8 +80,7 @@ type tracing struct {
 // whether or not a bridge is running. Errors are *exitcode.Error. An aggregate without events is not an error, and neither is an outbox
 // that cannot be read. inboxes are the URLs of consumers' databases.
 func Aggregate(ctx context.Context, src *source.Source, name string, bounds Bounds, inboxes ...string) (*History, error) {
-	typ, id, _ := strings.Cut(name, "/")
-	if id == "" {
+	if _, id, _ := strings.Cut(name, "/"); id == "" {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("explain aggregate %q: not of the form type/id", name), Hint: "write it as order/1001"}
 	}
 	sql, err := connect(ctx, src)
@@ -91,10 +93,25 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 		return nil, errorpolicy.ToExit(errorpolicy.FromNATS(err))
 	}
 	defer conn.Close()
-	t := &tracing{src: src, sql: sql, conn: conn, typ: typ, id: id, bounds: bounds, out: &History{Aggregate: name}}
-	if err := t.trace(ctx); err != nil {
-		return nil, errorpolicy.ToExit(err)
+
+	var t *tracing
+	var similar []string
+	for typ, id := range outboxsql.Readings(name) {
+		t = &tracing{src: src, sql: sql, conn: conn, typ: typ, id: id, bounds: bounds, out: &History{Aggregate: name, Similar: similar}}
+		if err := t.trace(ctx); err != nil {
+			return nil, errorpolicy.ToExit(err)
+		}
+		if len(t.out.Events) > 0 {
+			t.out.Similar = nil
+			break
+		}
+		t.findSimilar(ctx)
+		similar = t.out.Similar
 	}
+	for _, other := range t.out.Similar {
+		t.out.Notes = append(t.out.Notes, "there are events of "+other)
+	}
+
 	t.follow(ctx, &consumers.Reader{Source: src, URLs: inboxes})
 	return t.out, errorpolicy.ToExit(ctx.Err())
 }
@@ -107,7 +124,7 @@ func (t *tracing) trace(ctx context.Context) error {
 		if found := t.readRows(ctx, o); found != nil {
 			all = append(all, found)
 		} else {
-			others = append(others, o.Table.Name)
+			others = append(others, o.Table.Name+typeOf(o))
 		}
 	}
 	progress, err := t.readProgress(ctx)
@@ -134,6 +151,14 @@ func (t *tracing) trace(ctx context.Context) error {
 		t.notSearched("%s, whose aggregates are of another type", strings.Join(others, ", "))
 	}
 	return ctx.Err()
+}
+
+// typeOf names the type that all aggregates of a published table have, in parentheses after a space. For an outbox it returns "".
+func typeOf(o *source.Outbox) string {
+	if o.Changes == nil {
+		return ""
+	}
+	return " (type " + o.Changes.Outboxes()[0].EventTable().Collection + ")"
 }
 
 // list adds the last events of an outbox to the history.

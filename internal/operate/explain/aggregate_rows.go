@@ -63,10 +63,10 @@ func (t *tracing) readTable(ctx context.Context, tx pgx.Tx, table *outboxsql.Tab
 		read++
 		var ev event.Event
 		_ = row.Binding.Fill(&ev, row.Values) // the other columns are NULL
-		if name := string(ev.AggregateType) + "/" + string(ev.AggregateID); name == t.out.Aggregate {
+		if string(ev.AggregateType) == t.typ && string(ev.AggregateID) == t.id {
 			found.add(t.eventOf(found.outbox, row, ev))
 		} else if exact {
-			spelling = name
+			spelling = string(ev.AggregateType) + "/" + string(ev.AggregateID)
 		}
 	})
 	if err != nil {
@@ -94,4 +94,32 @@ func (t *tracing) eventOf(o *source.Outbox, row outboxsql.Row, ev event.Event) *
 	x.conn = t.conn
 	x.take(row, ev)
 	return &Event{Explanation: x.out, Type: string(ev.EventType), CreatedAt: ev.CreatedAt, row: x}
+}
+
+// findSimilar looks among the last rows of each outbox for aggregates that have the id. An outbox that cannot hold it has none.
+func (t *tracing) findSimilar(ctx context.Context) {
+	for _, o := range t.src.Outboxes {
+		_ = outboxsql.Reading(ctx, t.sql, func(tx pgx.Tx) error {
+			table, err := outboxsql.OpenToRead(ctx, tx, o.Spec().Within(t.conn.MaxPayload()))
+			if err != nil {
+				return err
+			}
+			return table.LastRows(ctx, tx, table.OfAggregateID(t.id), t.bounds.Events, func(row outboxsql.Row) {
+				var ev event.Event
+				_ = row.Binding.Fill(&ev, row.Values) // the other columns are NULL
+				t.noteSimilar(string(ev.AggregateType), string(ev.AggregateID))
+			})
+		})
+	}
+}
+
+// noteSimilar remembers an aggregate if only its type differs from the one that is searched.
+func (t *tracing) noteSimilar(typ, id string) {
+	const most = 5
+	if id != t.id || typ == t.typ || len(t.out.Similar) == most {
+		return
+	}
+	if name := typ + "/" + id; !slices.Contains(t.out.Similar, name) {
+		t.out.Similar = append(t.out.Similar, name)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -50,7 +51,7 @@ func (t *tracing) subjectOf(o *source.Outbox) (subject string, own bool) {
 }
 
 // read reads all of a small stream, because messages may have been stored under an earlier template. Of a large one it reads the
-// subject: from the beginning if it is the aggregate's own, and otherwise among the last sequences.
+// subject: its newest messages if it is the aggregate's own, and otherwise those among the last sequences.
 func (t *tracing) read(ctx context.Context, p *pass, name, subject string, own bool) error {
 	stream, err := t.conn.OpenStream(ctx, name, []string{subject})
 	if err != nil {
@@ -65,31 +66,64 @@ func (t *tracing) read(ctx context.Context, p *pass, name, subject string, own b
 		subject, own = ">", false
 	}
 	stream.ReadOnly([]string{subject})
-	first, last := max(p.state.First, 1), p.state.Last
-	from := first
-	if !small && !own && p.state.Messages > most {
-		from = last - most + 1
+
+	from := max(p.state.First, 1)
+	switch {
+	case small || p.state.Messages <= most:
+		_, err = t.readSpan(ctx, p, stream, from, p.state.Last, math.MaxUint64)
+	case own:
+		from, err = t.readNewest(ctx, p, stream)
+	default:
+		from = p.state.Last - most + 1
+		_, err = t.readSpan(ctx, p, stream, from, p.state.Last, most)
 	}
-	var read uint64
-	for m, err := range stream.Read(ctx, from-1, last) {
-		if err != nil {
-			return err
-		}
-		if typ, id, ok := m.Aggregate(); ok && typ == t.typ && id == t.id {
-			p.messages = append(p.messages, m)
-		}
-		read++
-		if read == most {
-			last = m.Seq
-			break
-		}
+	if err == nil {
+		t.report(p, name, subject, from, own)
 	}
-	t.report(p, name, subject, from, last)
-	return nil
+	return err
 }
 
-// report records which sequences and subjects of a stream were read, and which were not.
-func (t *tracing) report(p *pass, name, subject string, from, last uint64) {
+// readNewest reads a stream backwards, in spans that grow while they have few messages. It returns the lowest sequence that it has covered.
+func (t *tracing) readNewest(ctx context.Context, p *pass, stream *publish.Stream) (from uint64, err error) {
+	first, most := max(p.state.First, 1), t.bounds.Messages
+	from = p.state.Last + 1
+	for span, total := most, uint64(0); from > first && total < most; {
+		span = min(span, from-first)
+		read, err := t.readSpan(ctx, p, stream, from-span, from-1, most)
+		switch {
+		case err != nil:
+			return 0, err
+		case read > most:
+			span = max(most, span/4)
+		default:
+			from -= span
+			total += read
+			span *= 2
+		}
+	}
+	return from, nil
+}
+
+// readSpan puts the aggregate's messages of some sequences before those of the pass. If it comes upon more than most messages, it adds none.
+func (t *tracing) readSpan(ctx context.Context, p *pass, stream *publish.Stream, from, last, most uint64) (read uint64, err error) {
+	var found []*publish.Message
+	for m, err := range stream.Read(ctx, from-1, last) {
+		read++
+		if err != nil || read > most {
+			return read, err
+		}
+		if typ, id, ok := m.Aggregate(); ok && typ == t.typ && id == t.id {
+			found = append(found, m)
+		} else if _, ours := m.ID(t.src.Config.Source.Name); ok && ours {
+			t.noteSimilar(typ, id)
+		}
+	}
+	p.messages = append(found, p.messages...)
+	return read, nil
+}
+
+// report records which sequences and subjects of a stream were read, and which were not. own is as in subjectOf.
+func (t *tracing) report(p *pass, name, subject string, from uint64, own bool) {
 	var left []string
 	under := "all subjects"
 	if subject != ">" {
@@ -97,15 +131,16 @@ func (t *tracing) report(p *pass, name, subject string, from, last uint64) {
 		left = append(left, "other subjects, under which an earlier template or a mapping of the server may have stored messages")
 	}
 	if first := max(p.state.First, 1); from > first {
-		left = append(left, fmt.Sprintf("sequences %d to %d, because its subjects do not single out the aggregate", first, from-1))
-	}
-	if last < p.state.Last {
-		left = append(left, fmt.Sprintf("sequences %d to %d, because the search ends after %d messages", last+1, p.state.Last, t.bounds.Messages))
+		why := "its subjects do not single out the aggregate"
+		if own {
+			why = fmt.Sprintf("the search ends once it has the newest %d messages", t.bounds.Messages)
+		}
+		left = append(left, fmt.Sprintf("sequences %d to %d, because %s", first, from-1, why))
 	}
 	if p.state.Messages == 0 {
 		t.searched("stream %s, which is empty", name)
 	} else {
-		t.searched("stream %s, sequences %d to %d, %s", name, from, last, under)
+		t.searched("stream %s, sequences %d to %d, %s", name, from, p.state.Last, under)
 	}
 	for _, part := range left {
 		t.notSearched("stream %s, %s", name, part)
