@@ -16,6 +16,7 @@ x-bridge: &bridge
     TIDEGATE_HTTP_LISTEN: ":9464"
   volumes:
     - ./deploy/compose/tidegate.yaml:/etc/tidegate/tidegate.yaml:ro
+    - comparisons:/tmp # tidegate verify and recover compare there. A tmpfs would count against mem_limit
   healthcheck:
     test: [CMD, /usr/local/bin/tidegate, status, --ready, --config, /etc/tidegate/tidegate.yaml]
     interval: 10s
@@ -23,7 +24,6 @@ x-bridge: &bridge
   restart: on-failure
   stop_grace_period: 30s
   read_only: true
-  tmpfs: /tmp # tidegate verify and replay compare there
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   mem_limit: 256m
@@ -184,6 +184,7 @@ services:
     depends_on: [prometheus]
 
 volumes:
+  comparisons:
   postgres:
   nats:
   prometheus:

@@ -25,7 +25,7 @@ type composeService struct {
 	Environment         map[string]*string
 	Build               *struct{ Dockerfile string }
 	HealthCheck         *struct{ Test []string }
-	Volumes             []struct{ Type, Source string }
+	Volumes             []struct{ Type, Source, Target string }
 	Ports               []struct {
 		HostIP string `json:"host_ip"`
 		Target int
@@ -169,4 +169,20 @@ func settings(s composeService) []testkit.PGOption {
 		}
 	}
 	return options
+}
+
+func TestARecoveryHasRoomOnADisk(t *testing.T) {
+	services := project(t).Services
+	for _, name := range []string{"tidegate", "standby"} {
+		onDisk := false
+		for _, v := range services[name].Volumes {
+			onDisk = onDisk || v.Type == "volume" && v.Target == "/tmp"
+		}
+		if !onDisk {
+			t.Errorf("service %s has no volume at /tmp", name)
+		}
+	}
+	if unit, err := os.ReadFile("systemd/tidegate.service"); !strings.Contains(string(unit), "\nEnvironment=TMPDIR=/var/tmp\n") {
+		t.Errorf("the unit leaves temporary files in /tmp: %v", err)
+	}
 }
