@@ -68,6 +68,9 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	if first != nil && !r.Recent {
 		s.openEdge(state, r.Memory.sides[i].firsts[0].at, first.since)
 	}
+	if state.First > 1 {
+		s.expired = not(begun)
+	}
 	counted := first != nil && first.isCounted()
 	s.ageless = s.t.CreatedName() == "" && !counted && !s.RemovesConsumed()
 	s.recent = rows.selects()

@@ -31,7 +31,7 @@ func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error
 	rules := rowstate.Of(s.t, rowstate.Records{Boundary: s.Boundary})
 	s.unsent = rules.Only(rowstate.NotSent).Any()
 	s.unproven = rules.Only(rowstate.Unknown).Any()
-	if w.Recovery || (!s.Replay && w.isUnrestricted()) {
+	if w.Recovery || (!s.Replay && w.IsUnrestricted()) {
 		s.doubt(s.unsent, w.Doubtful)
 	}
 	return nil
@@ -76,7 +76,7 @@ func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []out
 		}
 		lacking, err := s.lackingRows(ctx, tx)
 		if err == nil {
-			err = all[i].Narrow(ctx, tx, s.t, lacking, most)
+			err = all[i].Narrow(ctx, tx, s.t, outboxsql.Or(lacking, s.unreadUnproven()), most)
 		}
 		if err != nil {
 			return nil, err
@@ -106,7 +106,7 @@ func (l *lacking) add(key string, rowNumber int64) {
 	}
 }
 
-// lackingRows returns a condition that holds for every unproven row without a message, and for few others.
+// lackingRows returns a condition that holds for every fetched, unproven row without a message, and for few others.
 func (s *side) lackingRows(ctx context.Context, tx pgx.Tx) (string, error) {
 	if len(s.lacking.ids) <= mostLacking {
 		return s.t.HasID(s.lacking.ids), nil
@@ -123,3 +123,6 @@ func (s *side) lackingRows(ctx context.Context, tx pgx.Tx) (string, error) {
 	}
 	return outboxsql.And(s.unproven, "("+s.order.Compare(">", last)+") IS NOT TRUE"), nil
 }
+
+// unreadUnproven returns the condition for the unproven rows that were not fetched. They have no message.
+func (s *side) unreadUnproven() string { return all(s.unproven, s.unreadRows()) }

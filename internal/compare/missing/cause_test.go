@@ -25,6 +25,7 @@ func TestCausesAreStoredAsReleasesHaveStoredThem(t *testing.T) {
 		{missing.MarksWithoutMessages, "rows are marked as published, but NATS has no record or message of this source", true},
 		{missing.EventsWithoutRecords, "NATS has events of this source, but has lost the record of how many", true}, // since 0.6.0
 		{missing.RecordDamaged, "the record of the gap was damaged", false},
+		{missing.NotCompared, "the slot was replaced, and older rows are not compared yet", false},
 	} {
 		want := `{"why":"` + c.stored + `"}`
 		if data, err := json.Marshal(missing.Gap{Why: c.cause}); string(data) != want {

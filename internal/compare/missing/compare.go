@@ -32,6 +32,8 @@ type TableAndStream struct {
 	Replay bool
 	// Absent means that the stream does not exist. Stream then has only its name.
 	Absent bool
+	// Cut is for CompareGap.
+	Cut Cut
 }
 
 // RemovesConsumed reports whether the stream may lack a message because it was delivered.
@@ -76,6 +78,10 @@ type Comparison struct {
 	DeletedBefore time.Time
 	// Parked reports whether the row with a key (event.AppendKey) is in the bucket of parked rows.
 	Parked func(table, key string) bool
+	// ParkedIDs holds the ids of those rows, by table. Without it, an old one may count as NotExamined.
+	ParkedIDs map[string][]string
+	// HeldFrom, if set, is the transaction id from which the slot may still hold rows. They count as Unpublished.
+	HeldFrom uint64
 	// Discarded, if set, replaces Parked for rows that polling has marked. No retry publishes such a row, although a restored bucket
 	// may list it as parked.
 	Discarded func(table, key string) bool
@@ -173,11 +179,19 @@ func (f *Found) Clean() bool {
 
 // Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 75
 // bytes for each, and compared in parts.
-func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
+func Compare(ctx context.Context, c Comparison) (*Found, error) {
 	r := &run{Comparison: &c, found: &Found{}}
-	if c.Memory == nil {
-		c.Memory = &Memory{}
-		defer c.Memory.Close()
+	return r.compare(ctx, r.readStreams, r.readTables, r.readSkipped, r.join, r.checkOrder)
+}
+
+// step is a part of a comparison.
+type step func(context.Context) error
+
+// compare opens the tables and the temporary files, and takes the steps.
+func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) {
+	if r.Memory == nil {
+		r.Memory = &Memory{}
+		defer r.Memory.Close()
 	}
 	defer func() {
 		err = errors.Join(err, r.close())
@@ -186,11 +200,27 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 			f = nil
 		}
 	}()
-	if err := r.open(ctx); err != nil {
-		return nil, err
+
+	for _, take := range append([]step{r.open, r.openSides, r.createFiles}, steps...) {
+		err := take(ctx)
+		if full, ok := errors.AsType[*TempFileError](err); ok {
+			r.addNeeds(ctx, full)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
+	r.suspectLosses()
+	r.Memory.complete = true
+	r.Memory.floor = r.floor
+	return r.found, nil
+}
+
+// openSides reads the definition of each table, and sets its conditions.
+func (r *run) openSides(ctx context.Context) error {
+	c := r.Comparison
 	for _, s := range c.Sides {
-		opened := &side{TableAndStream: s}
+		opened := &side{TableAndStream: s, heldFrom: c.HeldFrom}
 		err := opened.open(ctx, c.Tx, c.Window)
 		if err == nil {
 			err = opened.openPublishedAs(ctx, c.Now, c.Window)
@@ -205,20 +235,12 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 			err = opened.openBoundary(ctx, c.Tx, c.Window)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 		}
 		r.found.sides = append(r.found.sides, opened)
 		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})
 	}
-	for _, step := range []func(context.Context) error{r.readStreams, r.readTables, r.readSkipped, r.join, r.checkOrder} {
-		if err := step(ctx); err != nil {
-			return nil, err
-		}
-	}
-	r.suspectLosses()
-	c.Memory.complete = true
-	c.Memory.floor = r.floor
-	return r.found, nil
+	return nil
 }
 
 // run is a comparison in progress.
@@ -237,14 +259,20 @@ type run struct {
 	overtaken map[string]Finding
 	// skipped is set if StoredSince has left messages out.
 	skipped bool
+	// tails holds, by stream, the sequence after which CompareGap reads first. It is nil for Compare.
+	tails map[string]uint64
 }
 
-// open reads the states of the streams, and creates the temporary files.
+// open reads the states of the snapshot and the streams.
 func (r *run) open(ctx context.Context) (err error) {
 	const query = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, " + outboxsql.NextXID + ", now()"
 	if err := r.Tx.QueryRow(ctx, query).Scan(&r.floor, &r.nextXID, &r.found.At); err != nil {
 		return err
 	}
+	if _, err := r.Tx.Exec(ctx, "SET LOCAL jit = off"); err != nil { // compiling the long conditions can take longer than the scan
+		return err
+	}
+
 	byName := map[string]publish.State{}
 	for _, s := range r.Sides {
 		state, known := byName[s.Stream.Name]
@@ -257,6 +285,11 @@ func (r *run) open(ctx context.Context) (err error) {
 		r.states = append(r.states, state)
 		r.Recent = r.Recent && s.Stream.MaxMsgsPerSubject <= 0 // a row may be superseded by one that is not recent
 	}
+	return nil
+}
+
+// createFiles creates the temporary files.
+func (r *run) createFiles(context.Context) (err error) {
 	if err := r.Memory.open(r.Dir, r.Sides, r.states); err != nil {
 		return err
 	}

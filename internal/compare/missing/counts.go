@@ -52,6 +52,8 @@ type Counts struct {
 	Unsent int64 `json:"-"`
 	// Unproven counts the other rows without a message that no record shows to be published.
 	Unproven int64 `json:"-"`
+	// Marked counts those of Missing that their table shows as published.
+	Marked int64 `json:"-"`
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -72,6 +74,7 @@ func (c *Counts) numbers() []*int64 {
 	return []*int64{
 		&c.Rows, &c.Messages, &c.Missing, &c.Extra, &c.Duplicated, &c.OutOfOrder, &c.Parked, &c.Unpublished, &c.NotDue, &c.Late, &c.Redelivered, &c.Republished,
 		&c.Superseded, &c.Older, &c.UnknownAge, &c.LeftOut, &c.BeforeTable, &c.WithoutID, &c.DoneBefore, &c.Excluded, &c.NotExamined, &c.Unsent, &c.Unproven,
+		&c.Marked,
 	}
 }
 

@@ -52,8 +52,8 @@ func (s *side) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMes
 	}
 	found := make([]*firstRow, len(messages))
 	var ev event.Event
-	sql := "SELECT " + strings.Join(columns, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.HasID(ids)
-	err = s.t.Rows(ctx, tx, sql, nil, len(columns), func(row decoder.Tuple, _ outboxsql.Omitted) error {
+	sql := "SELECT " + strings.Join(columns, ", ") + ", " + s.identity() + s.t.From() + " WHERE "
+	take := func(row decoder.Tuple, _ outboxsql.Omitted) error {
 		s.identify(&ev, row[len(columns):])
 		xid, _ := strconv.ParseUint(string(row[0].Data), 10, 64) // a frozen row of an old cluster counts as 0
 		for _, i := range byID[undated(string(ev.Key))] {
@@ -62,7 +62,14 @@ func (s *side) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMes
 			}
 		}
 		return nil
+	}
+	// Values of the column's type can use its index. If an id is none, the savepoint keeps the error from ending the transaction.
+	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		return s.t.Rows(ctx, tx, sql+s.t.ID()+" IN ("+outboxsql.List(ids, outboxsql.Literal)+")", nil, len(columns), take)
 	})
+	if outboxsql.NotOfType(err) {
+		err = s.t.Rows(ctx, tx, sql+s.t.HasID(ids), nil, len(columns), take)
+	}
 	for _, row := range found {
 		if row != nil {
 			rows = append(rows, *row)

@@ -43,6 +43,9 @@ type Loss struct {
 }
 
 func (g *Gap) String() string {
+	if g.Why == NotCompared {
+		return "rows may be missing, because " + g.Why.String()
+	}
 	if g.Since.IsZero() {
 		return "rows may be missing in " + strings.Join(slices.Sorted(maps.Keys(g.Losses)), ", ") + ", because " + g.Why.String() + "; those that were deleted since are lost"
 	}
@@ -117,7 +120,7 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 	}
 	s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31
 	if s.exact {
-		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))
+		add(g.Since, outboxsql.And(mayBeWrittenSince(g.Floor, next), fmt.Sprint(xid, " >= ", g.Floor)))
 		if dated { // after a restore that has left no trace, transaction ids are used again
 			from += " OR " + s.createdSince(g.Since)
 		}
@@ -142,6 +145,15 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 		s.certain = s.candidate
 	}
 	return nil
+}
+
+// mayBeWrittenSince returns a condition that every row of a transaction, or a later one, meets. It spares the server the conversion of most
+// rows' xmin, which is half the work of a scan. next is the next transaction id.
+func mayBeWrittenSince(xid, next uint64) string {
+	if next-xid >= 1<<30 { // age has only 31 bits, and counts from a later id
+		return "true"
+	}
+	return fmt.Sprintf("age(t.xmin) <= age('%d'::xid)", uint32(xid))
 }
 
 // createdSince returns the condition for the rows that may have been created after a time. A row that is still dated in the future comes from

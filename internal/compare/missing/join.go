@@ -33,6 +33,8 @@ type pair struct {
 	age uint64
 	// outside means that the flags of the command leave the row out. It and its messages are not counted.
 	outside bool
+	// marked means that the table shows the row as published.
+	marked bool
 	// inOrderAt is when its message was stored, in microseconds, and storedAggregate that message's aggregateID. Both are 0 for one out of turn.
 	inOrderAt       int64
 	storedAggregate uint64
@@ -51,6 +53,7 @@ func pairOf(n []uint64) pair {
 		origin:      n[8],
 		age:         n[9],
 		outside:     n[10] != 0,
+		marked:      n[11] != 0,
 	}
 }
 
@@ -71,6 +74,8 @@ type joined struct {
 	keys    []string
 	extra   []extra
 	missing []record
+	// repeated holds the deliberate redeliveries that have found no row. They are not extra.
+	repeated []extra
 	// counts holds the numbers of the messages in the window, for each side.
 	counts []Counts
 }
@@ -96,6 +101,20 @@ type extra struct {
 	storedKey
 	side  int
 	flags uint64
+	// made is when its row was committed or, if that is not known, when it was stored.
+	made time.Time
+}
+
+// extraOf decodes a record of Memory.messages.
+func (r *run) extraOf(n []uint64, key string) extra {
+	s := r.found.sides[n[0]]
+	return extra{
+		Finding:   Finding{Extra, s.Table.Name, event.KeyID(key), s.Stream.Name, n[1], 0},
+		storedKey: storedKey{key, n[3], time.UnixMicro(int64(n[4]))},
+		side:      int(n[0]),
+		flags:     n[2],
+		made:      time.UnixMicro(int64(n[4] - n[5])),
+	}
 }
 
 // record is a missing row that is to be written to disk.
@@ -200,13 +219,14 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 			b.count(i, flags)
 		}
 		switch {
+		case flags&redelivered != 0 && !known:
+			b.repeated = append(b.repeated, r.extraOf(n, string(key)))
 		case flags&redelivered != 0: // it was asked for, so it is no duplicate
 		case !known && r.Recent && !recent[undated(string(key))]: // its row was not read
 		case !known && flags&unseen != 0: // its row may be newer than the snapshot
 		case known && flags&reused != 0 && b.pairs[at].seq != 0: // it is another event with the same id
 		case !known:
-			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
-			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags})
+			b.extra = append(b.extra, r.extraOf(n, string(key)))
 		case b.pairs[at].seq != 0 && !inside:
 		case b.pairs[at].seq != 0:
 			twice(i, Finding{Duplicated, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, b.pairs[at].seq})
@@ -317,6 +337,9 @@ func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
 		counts.Superseded++
 	case asMissing:
 		counts.Missing++
+		if p.marked {
+			counts.Marked++
+		}
 		b.missing = append(b.missing, record{p.side, p.ordinal, key, p.at})
 	}
 	return nil
@@ -337,11 +360,18 @@ func (r *run) settleExtra(ctx context.Context, extra []extra) error {
 			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 		}
 		for _, f := range extra {
-			switch {
-			case f.Table != s.Table.Name || there[f.key] || f.flags&unchosen != 0:
-			case f.flags&beforeTable != 0:
+			if f.Table != s.Table.Name || there[f.key] || f.flags&unchosen != 0 {
+				continue
+			}
+			mayBeDeleted := f.flags&beforeTable != 0
+			if !mayBeDeleted {
+				if mayBeDeleted, err = s.isBeforeOldestRow(ctx, r.Tx, f.made); err != nil {
+					return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+				}
+			}
+			if mayBeDeleted {
 				r.found.Tables[i].BeforeTable++
-			default:
+			} else {
 				r.found.Tables[i].Extra++
 				r.report(f.Finding)
 			}

@@ -11,7 +11,7 @@ import (
 type Memory struct {
 	seed maphash.Seed
 	// messages has a record for each message, in the bucket of the row's id. Its numbers are the side, the stream sequence, the flags,
-	// the hash of the aggregate's id, and when it was stored. Its bytes are the row's key.
+	// the hash of the aggregate's id, when it was stored, and how long after its commit. Its bytes are the row's key.
 	messages *spool
 	// positions has a record for each message whose order is checked, in the bucket of its aggregate. Its numbers are the side, the
 	// stream sequence, the timeline, the LSN, the index and the aggregate. Its bytes are the row's key.

@@ -39,9 +39,16 @@ func (r *run) reportOvertaken() error {
 	if len(r.overtaken) == 0 {
 		return nil
 	}
-	err := r.eachPair(func(p *pair, key string) {
-		if p.outside {
-			delete(r.overtaken, string(r.rowKey(p.side, key)))
+	err := r.eachJoined(func(b *joined) {
+		for i, p := range b.pairs {
+			if p.outside {
+				delete(r.overtaken, string(r.rowKey(p.side, b.keys[i])))
+			}
+		}
+		for _, m := range b.extra { // its row may not have been fetched
+			if m.flags&unchosen != 0 {
+				delete(r.overtaken, string(r.rowKey(m.side, m.key)))
+			}
 		}
 	})
 	for _, f := range r.overtaken {

@@ -10,8 +10,8 @@ const mostParts = 64
 
 // How many numbers a record of each spool has.
 const (
-	rowNumbers      = 11
-	messageNumbers  = 5
+	rowNumbers      = 12
+	messageNumbers  = 6
 	positionNumbers = 6
 	missingNumbers  = 4
 )
@@ -82,13 +82,11 @@ func (r *run) eachPart(bucket int, twice func(side int, f Finding), each func(i 
 	return nil
 }
 
-// eachPair calls each with every row and its key, in no particular order.
-func (r *run) eachPair(each func(p *pair, key string)) error {
+// eachJoined calls each with every part of every bucket.
+func (r *run) eachJoined(each func(*joined)) error {
 	for bucket := range buckets {
 		err := r.eachPart(bucket, func(int, Finding) {}, func(_ int, b *joined) error {
-			for i := range b.pairs {
-				each(&b.pairs[i], b.keys[i])
-			}
+			each(b)
 			return nil
 		})
 		if err != nil {
@@ -96,4 +94,13 @@ func (r *run) eachPair(each func(p *pair, key string)) error {
 		}
 	}
 	return nil
+}
+
+// eachPair calls each with every row and its key, in no particular order.
+func (r *run) eachPair(each func(p *pair, key string)) error {
+	return r.eachJoined(func(b *joined) {
+		for i := range b.pairs {
+			each(&b.pairs[i], b.keys[i])
+		}
+	})
 }

@@ -3,6 +3,7 @@ package missing
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -56,4 +57,19 @@ func (s *side) askFor(ctx context.Context, conn *pgx.Conn, ids []string, how fun
 			return nil
 		})
 	})
+}
+
+// isBeforeOldestRow reports whether a time is before all rows were created. Without an index on created_at, the first call reads the table.
+func (s *side) isBeforeOldestRow(ctx context.Context, tx pgx.Tx, at time.Time) (bool, error) {
+	if s.t.CreatedName() == "" {
+		return false, nil
+	}
+	if s.began == nil {
+		// Some drivers write -infinity for a time that is not set.
+		oldest := "SELECT least(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + outboxsql.And(s.t.Ours(), s.t.Created(">=", time.Time{}))
+		if err := tx.QueryRow(ctx, oldest).Scan(&s.began); err != nil {
+			return false, err
+		}
+	}
+	return at.Before(*s.began), nil
 }

@@ -26,17 +26,6 @@ type spool struct {
 
 const spoolBuffer = 16 << 10
 
-// TempFileError means that no temporary file can be created.
-type TempFileError struct{ Err error }
-
-func (e *TempFileError) Error() string { return "create a temporary file: " + e.Err.Error() }
-func (e *TempFileError) Unwrap() error { return e.Err }
-
-// Hint returns how to fix it.
-func (e *TempFileError) Hint() string {
-	return "set TMPDIR to a folder in which the process may create files"
-}
-
 // newSpool creates the files in dir; "" is the system's directory for temporary files. Spools with the same seed have a key in
 // the same bucket.
 func newSpool(dir string, seed maphash.Seed, files int) (*spool, error) {
@@ -47,7 +36,7 @@ func newSpool(dir string, seed maphash.Seed, files int) (*spool, error) {
 			err = os.Remove(f.Name())
 		}
 		if err != nil {
-			return nil, errors.Join(&TempFileError{err}, s.close())
+			return nil, errors.Join(&TempFileError{Err: err}, s.close())
 		}
 		s.files[i], s.out[i] = f, bufio.NewWriterSize(f, spoolBuffer)
 	}
@@ -68,9 +57,17 @@ func (s *spool) addTo(bucket int, bytes []byte, numbers ...uint64) error {
 	s.buf = binary.AppendUvarint(s.buf, uint64(len(bytes)))
 	s.buf = append(s.buf, bytes...)
 	if _, err := s.out[bucket].Write(s.buf); err != nil {
-		return fmt.Errorf("write a temporary file: %w", err)
+		return &TempFileError{Err: err}
 	}
 	return nil
+}
+
+// count returns the number of all records.
+func (s *spool) count() (n int64) {
+	for _, records := range s.records {
+		n += int64(records)
+	}
+	return n
 }
 
 // read calls each with the records of a bucket. bytes is valid only during the call. A bucket may be read again.
@@ -89,7 +86,7 @@ func (s *spool) read(bucket, numbers int, each func(numbers []uint64, bytes []by
 // reader returns a reader for one bucket, from its beginning.
 func (s *spool) reader(bucket, numbers int) (*recordReader, error) {
 	if err := s.out[bucket].Flush(); err != nil {
-		return nil, fmt.Errorf("write a temporary file: %w", err)
+		return nil, &TempFileError{Err: err}
 	}
 	whole := io.NewSectionReader(s.files[bucket], 0, 1<<62)
 	return &recordReader{in: bufio.NewReaderSize(whole, spoolBuffer), numbers: make([]uint64, numbers)}, nil

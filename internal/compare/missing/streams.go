@@ -25,28 +25,38 @@ const maxFirsts = 1000
 
 // readStreams reads each stream once, up to its present end.
 func (r *run) readStreams(ctx context.Context) error {
+	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
+		return r.readStream(ctx, st, state, sides)
+	})
+}
+
+// eachStream calls each once for every stream. sides holds the numbers of its sides, by their tables.
+func (r *run) eachStream(each func(st *publish.Stream, state publish.State, sides map[string]int) error) error {
 	done := map[string]bool{}
-	for _, s := range r.found.sides {
-		if done[s.Stream.Name] {
+	for i, s := range r.found.sides {
+		name := s.Stream.Name
+		if done[name] {
 			continue
 		}
-		done[s.Stream.Name] = true
-		if err := r.readStream(ctx, s.Stream); err != nil {
-			return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
+		done[name] = true
+
+		sides := map[string]int{}
+		for j, sharing := range r.found.sides {
+			if sharing.Stream.Name == name {
+				sides[sharing.Table.Name] = j
+			}
+		}
+		if err := each(s.Stream, r.states[i], sides); err != nil {
+			return fmt.Errorf("compare stream %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
-	sides := map[string]int{}
-	var state, before publish.State
-	for i, s := range r.found.sides {
-		if s.Stream.Name == st.Name {
-			sides[s.Table.Name] = i
-			state = r.states[i]
-			before = r.Memory.sides[i].state
-		}
+func (r *run) readStream(ctx context.Context, st *publish.Stream, state publish.State, sides map[string]int) error {
+	var before publish.State // all sides of a stream remember the same
+	for _, i := range sides {
+		before = r.Memory.sides[i].state
 	}
 	afterRead := state
 	if state.Last > before.Last {
@@ -127,8 +137,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		flags |= unseen
 	}
 	made := earliest(m.CommittedAt(), m.At)
-	beforeOldestRow := !s.began.IsZero() && made.Before(s.began)
-	if beforeOldestRow || made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
+	if made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
 		flags |= beforeTable
 	}
 	aggType, aggID, _ := m.Aggregate()
@@ -145,7 +154,9 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if id.Reused {
 		flags |= reused
 	}
-	if err := r.Memory.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, uint64(m.At.UnixMicro())); err != nil {
+	at := uint64(m.At.UnixMicro())
+	delay := at - uint64(made.UnixMicro())
+	if err := r.Memory.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, at, delay); err != nil {
 		return err
 	}
 	unordered := late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo

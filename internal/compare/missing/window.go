@@ -41,8 +41,8 @@ func (w *Window) IsOpenEnded() bool {
 	return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" && w.Table == ""
 }
 
-// isUnrestricted reports whether the window has neither a start, nor an end, nor a filter.
-func (w *Window) isUnrestricted() bool { return !w.Bounded() && w.IsOpenEnded() }
+// IsUnrestricted reports whether the window has neither a start, nor an end, nor a filter.
+func (w *Window) IsUnrestricted() bool { return !w.Bounded() && w.IsOpenEnded() }
 
 // concerns reports whether the window can have rows of an aggregate in a table.
 func (w *Window) concerns(table, aggregateType, aggregateID string) bool {
@@ -92,8 +92,13 @@ type side struct {
 	// listed says for each origin whether the table has such a row.
 	listed  [3]bool
 	lacking lacking
-	// began is when the oldest row was created; zero if no column shows it.
-	began time.Time
+	// began is when the oldest row was created. It is nil until isBeforeOldestRow has needed it.
+	began *time.Time
+	// expired is the condition for the rows that are older than a stream which has removed messages.
+	expired string
+	unread  unread
+	// heldFrom is Comparison.HeldFrom.
+	heldFrom uint64
 	// limited means that the stream keeps only the newest messages of a subject.
 	limited bool
 	// edge is nil if every selected row must have a message.
@@ -123,6 +128,7 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 		s.before = s.t.Before(s.Takeover)
 	}
 	s.recent = "true"
+	s.expired = "false"
 	return s.choose(ctx, tx, w)
 }
 
@@ -167,13 +173,8 @@ func CheckWindow(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) err
 
 // choose sets the condition for a window.
 func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
-	if s.t.CreatedName() != "" {
-		// Some drivers write -infinity for a time that is not set.
-		oldest := "SELECT least(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + outboxsql.And(s.t.Ours(), s.t.Created(">=", time.Time{}))
-		if err := tx.QueryRow(ctx, oldest).Scan(&s.began); err != nil {
-			return err
-		}
-	} else if !w.Since.IsZero() || !w.Until.IsZero() {
+	byTime := !w.Since.IsZero() || !w.Until.IsZero()
+	if byTime && s.t.CreatedName() == "" {
 		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
 	}
 	if w.Table != "" && w.Table != s.Table.Name {
@@ -203,11 +204,10 @@ func (s *side) chooseAggregate(name string) error {
 	if name == "" {
 		return nil
 	}
-	typ, id, ok := strings.Cut(name, "/")
-	if !ok {
+	if !strings.Contains(name, "/") {
 		return &WindowError{s.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", name), "write it as order/1001"}
 	}
-	condition, exact := s.t.OfAggregate(typ, id)
+	condition, exact := s.t.OfAggregateNamed(name)
 	s.terms = append(s.terms, condition)
 	if !exact {
 		s.aggregate = name

@@ -1,0 +1,162 @@
+package missing
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// The rows of a gap are new, so the end of a stream usually shows whether they are stored. But an update makes an old row look new, and its
+// message may be anywhere. So a row counts as missing only if its counter, its transaction and its date all put it after a Cut. Every other
+// row of the gap must have a message near the end, or be parked.
+
+// Cut is how far continuous verification had come. A row that was inserted later can have a message only after the stream sequence Seq.
+// The zero value proves nothing.
+type Cut struct {
+	Seq uint64
+	// Such a row has a value above After in Column, whose type is Type.
+	Column, After string
+	Type          uint32
+	// Its transaction is not below XID. At is the server's time.
+	XID uint64
+	At  time.Time
+}
+
+// NoProofError means that the ends of the streams cannot show which rows of a gap are missing.
+type NoProofError struct {
+	// Why is a clause that can follow "because".
+	Why string
+}
+
+func (e *NoProofError) Error() string { return "compare only the gap: " + e.Why }
+
+// CompareGap is Compare for the rows of the gap, those that the slot has not sent, and those that verification has not seen. If the window has
+// a start, its rows are compared too. Only the missing rows are counted completely. The error is a *NoProofError if Compare is needed.
+func CompareGap(ctx context.Context, c Comparison) (*Found, error) {
+	switch {
+	case c.Window.All || !c.Window.IsOpenEnded():
+		return nil, &NoProofError{"the selection is not limited to the newest rows"}
+	case c.Gap == nil || len(c.Gap.Losses) > 0:
+		return nil, &NoProofError{"NATS has lost messages or records"}
+	}
+	c.Memory = nil // a later comparison must not take the end of a stream for all of it
+	r := &run{Comparison: &c, found: &Found{}, tails: map[string]uint64{}}
+	return r.compare(ctx, r.beginAtCuts, r.readTails, r.readTables, r.extendTails, r.join)
+}
+
+// onlyGap reports whether the run is that of CompareGap.
+func (r *run) onlyGap() bool { return r.tails != nil }
+
+// beginAtCuts selects the rows that are after their cut. All other rows that have to be read become doubtful.
+func (r *run) beginAtCuts(context.Context) error {
+	r.Recent = true
+	r.found.recent = true
+	for i, s := range r.found.sides {
+		if why := s.whyNoProof(r.states[i], r.Dismissed); why != "" {
+			return &NoProofError{why}
+		}
+
+		above := s.t.InRange(outboxsql.Range{Column: s.Cut.Column, After: s.Cut.After})
+		s.recent = outboxsql.And(above, written(">=", s.Cut.XID), s.t.Created(">=", s.Cut.At))
+		s.candidate = outboxsql.Or(s.candidate, s.unsent, above)
+		if r.Window.Bounded() {
+			s.candidate = outboxsql.Or(s.candidate, outboxsql.And(s.terms...))
+		}
+
+		if after, shared := r.tails[s.Stream.Name]; !shared || s.Cut.Seq < after {
+			r.tails[s.Stream.Name] = s.Cut.Seq
+		}
+	}
+	return nil
+}
+
+// whyNoProof returns why the side's cut cannot be used, or "".
+func (s *side) whyNoProof(state publish.State, dismissed time.Time) string {
+	cut := s.Cut
+	counts := s.t.GrowthOf(cut.Column).Grows() && cut.Column != s.t.CreatedName()
+	switch {
+	case s.limited || s.RemovesConsumed():
+		return "stream " + s.Stream.Name + " removes messages that are consumed or superseded"
+	case !s.exact:
+		return "no transaction id shows where the gap begins"
+	case cut.Column == "" || s.t.TypeOf(cut.Column) != cut.Type || s.As.Moved.After(cut.At):
+		return "no record shows how far the bridge had verified " + s.Table.Name
+	case !counts || s.t.CreatedName() == "":
+		return s.Table.Name + " does not have both created_at and another column that grows with each insert"
+	case !dismissed.Before(cut.At):
+		return "rows were dismissed since the bridge last verified " + s.Table.Name
+	}
+	return whyIncomplete(s.Stream.Name, state, cut.Seq)
+}
+
+// whyIncomplete returns why a stream may lack a message that it has stored after a sequence, or "".
+func whyIncomplete(stream string, state publish.State, after uint64) string {
+	switch {
+	case state.Deleted > 0:
+		return "single messages were deleted from stream " + stream
+	case state.First > after+1 || state.Last < after:
+		return "stream " + stream + " no longer has the messages that the bridge has verified last"
+	}
+	return ""
+}
+
+// readTails reads each stream from its lowest cut on.
+func (r *run) readTails(ctx context.Context) error {
+	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
+		if err := r.readMessages(ctx, st, state, r.tails[st.Name], sides); err != nil {
+			return err
+		}
+		now, err := st.Info(ctx) // messages may have expired before the read came to them
+		if err != nil {
+			return err
+		}
+		if why := whyIncomplete(st.Name, now, r.tails[st.Name]); why != "" {
+			return &NoProofError{why}
+		}
+		return nil
+	})
+}
+
+// firstExtension is how many sequences before a cut are read first.
+const firstExtension = 500
+
+// extendTails reads further and further back, until each doubtful row has a message. It reads a quarter of a stream at most, because
+// that work is in vain if Compare has to follow.
+func (r *run) extendTails(ctx context.Context) error {
+	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
+		after := r.tails[st.Name]
+		earlier := after + 1 - max(state.First, 1)
+		left := min(earlier, max(firstExtension, state.Messages/4))
+		for span := uint64(firstExtension); ; span *= 4 {
+			doubtful, table, err := r.countDoubtful(st.Name)
+			if err != nil || doubtful == 0 {
+				return err
+			}
+			if doubtful > left {
+				return &NoProofError{table + " has rows that may be missing, and that are not certainly new, such as updated or backdated ones"}
+			}
+
+			span = min(span, left)
+			state.Last = after
+			after -= span
+			left -= span
+			if err := r.readMessages(ctx, st, state, after, sides); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// countDoubtful returns how many doubtful rows of a stream are neither found nor parked, and the table of one of them.
+func (r *run) countDoubtful(stream string) (n uint64, table string, err error) {
+	err = r.eachPair(func(p *pair, key string) {
+		s := r.found.sides[p.side]
+		if s.Stream.Name == stream && p.doubt == inGap && p.seq == 0 && !r.isParked(p.side, key) {
+			n++
+			table = s.Table.Name
+		}
+	})
+	return n, table, err
+}
