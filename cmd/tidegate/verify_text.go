@@ -82,10 +82,13 @@ func (f *verifyFlags) printClean(all *missing.Counts) {
 	if f.polls || all.Republished > 0 {
 		how = "stored once"
 	}
-	if all.Rows == 0 && all.NotCompared() > 0 {
-		out.Verdict(screen.Doubtful, "", "No row was compared.")
-	} else {
+	switch {
+	case all.Rows > 0:
 		out.Verdict(screen.Good, "", which+" is "+how+".")
+	case f.selects() && all.NotCompared()+all.Parked == 0:
+		f.printNoMatch(out, "nothing was compared")
+	default:
+		out.Verdict(screen.Doubtful, "", "No row was compared.")
 	}
 	if all.Republished > 0 {
 		out.Say("A repair or a replay has published %s late, so consumers may get them after newer events.", count(all.Republished, "message", "messages"))

@@ -11,6 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // windowFlags are the flags that select outbox rows.
@@ -21,7 +23,7 @@ type windowFlags struct {
 }
 
 func (f *windowFlags) add(cmd *cobra.Command) {
-	f.since = cmd.Flags().String("since", "", "rows created at or after this time (RFC 3339), or at most this long ago (2h, 7d)")
+	f.since = cmd.Flags().String("since", "", "rows created at or after this time (with its zone), or at most this long ago (2h, 7d)")
 	f.until = cmd.Flags().String("until", "", "rows created before this time, or longer ago than this")
 	cmd.Flags().StringVar(&f.window.FromID, "from-id", "", "rows from this id on, in table order; schema.table:id selects one of several outboxes")
 	cmd.Flags().StringVar(&f.window.ToID, "to-id", "", "rows up to and including this id, in table order")
@@ -71,12 +73,44 @@ func moment(flag, text string, now time.Time) (time.Time, error) {
 	if ago, err := config.ParseDuration(text); err == nil && ago > 0 {
 		return now.Add(-ago), nil
 	}
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return at, &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("--%s %q is neither a time nor a duration", flag, text),
-			Hint: "write a time as 2006-01-02T15:04:05Z, or how long ago as 2h30m or 7d",
+	if at, ok := parseTime(text); ok {
+		return at, nil
+	}
+
+	// The zones of the shell, the server and the logs often differ, and a wrong guess would select other rows.
+	for _, lacking := range []string{"Z", "T00:00Z"} {
+		if at, ok := parseTime(strings.TrimSpace(text) + lacking); ok {
+			return time.Time{}, usage(fmt.Sprintf("--%s %q needs a time zone", flag, text),
+				fmt.Sprintf("write --%s %s for UTC, or put an offset such as +02:00 in place of the Z", flag, at.Format(time.RFC3339Nano)))
 		}
 	}
-	return at, nil
+	return time.Time{}, usage(fmt.Sprintf("--%s %q is neither a time nor a duration", flag, text),
+		"write a time as 2006-01-02T15:04:05Z or with an offset such as +02:00, or how long ago as 2h30m or 7d")
+}
+
+// parseTime reads a time with its zone, as RFC 3339, psql, PostgreSQL's log, git or Go write it. Of the names of zones it knows only UTC and
+// GMT, because others are ambiguous.
+func parseTime(text string) (time.Time, bool) {
+	text = strings.ToUpper(strings.TrimSpace(text))
+	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " UTC", " GMT"} {
+			if at, err := time.Parse(time.DateOnly+clock+zone, text); err == nil {
+				return at, true
+			}
+		}
+	}
+	return time.Time{}, false
+}
+
+// selects reports whether a flag limits the rows.
+func (f *windowFlags) selects() bool {
+	return *f.since+*f.until+f.window.FromID+f.window.ToID+f.window.Aggregate != ""
+}
+
+// printNoMatch says that the flags have selected no row.
+func (f *windowFlags) printNoMatch(out *screen.Screen, consequence string) {
+	out.Verdict(screen.Doubtful, "", "No row matches the selection, so "+consequence+".")
+	if name := f.window.Aggregate; name != "" {
+		out.Say("Check the type and the id, with their case: tidegate explain --aggregate %s", shquote.Word(name))
+	}
 }
