@@ -376,8 +376,8 @@ bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the
 	go build -o bin/bench-consumer ./bench/consumer
 	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/bin/released/$(LAST_RELEASE)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
 
-bench-recover: setup bin/released/70b98081/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.3.0
-	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench Recover -benchtime 1x ./test/repair
+bench-recover: setup bin/released/9bf97ec7/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.7.0 (ONLY=AGap)
+	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
 
 bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
 	test/upgrade/build.sh $* ./bench/consumer $@

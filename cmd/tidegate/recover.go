@@ -29,6 +29,8 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			"needs a right that the role lacks, it prints the SQL, changes nothing, and exits with code 3. It also exits with code 3 if rows are\n" +
 			"still missing at the end, or if the gap stays open. Afterwards, start the bridge unless it is running.\n" +
 			"\n" +
+			"If only the slot is lost, it publishes the gap first where it can, and compares the older rows while new events flow.\n" +
+			"\n" +
 			"Sometimes a stream cannot show whether a row was published, because it has removed the messages of that time. Such rows are counted\n" +
 			"and published, so that none is lost. With --dismiss they are left out, so that none arrives twice.",
 		Example: "  tidegate recover\n" +
@@ -69,6 +71,10 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 		s.out.Say("That has shown more, so the plan changes.")
 		printPlan(s.out, r, yes)
 	}
+	o.OnlyPlan = !yes
+	o.OnWhole = func(why string) { printWhyWhole(s.out, why) }
+	o.OnFlow = func() { s.out.Done(flowsAgain) }
+	o.OnMore = func(more recovery.More) { printMore(s.out, r, more) }
 	defer s.working("checking the slot and the streams")()
 	if r, err = recovery.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), o); err != nil {
 		return err

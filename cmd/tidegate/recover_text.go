@@ -33,10 +33,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 			out.Say("Stream %s lacks %s of %s.", o.Stream, rows(n), o.Table)
 		}
 	}
-	losses, checks := r.Losses(&r.State)
-	printCosts(out, "Not restored:", losses)
-	printCosts(out, "To check:", checks)
-	printCosts(out, "May arrive twice:", r.Twice)
+	printAllCosts(out, r.Plan, &r.State)
 	switch {
 	case len(r.Steps) == 0:
 	case yes && !r.Blocked():
@@ -47,6 +44,40 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 			out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
 		}
 	}
+}
+
+const flowsAgain = "New events flow again. A bridge that you start now takes over when this command ends"
+
+func printWhyWhole(out *screen.Screen, why string) {
+	out.Say("All rows are compared before new events flow, because %s.", why)
+}
+
+// printMore prints what a step has added to the plan.
+func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
+	lacks := func(c missing.Counts) bool { return c.Missing+c.LeftOut > 0 }
+	if !slices.ContainsFunc(more.Tables, lacks) && len(more.Happened)+len(more.Lost)+len(more.Twice) == 0 {
+		return
+	}
+
+	out.Say("The comparison of all rows has shown more.")
+	for _, i := range more.Happened {
+		out.Verdict(screen.Bad, "", sentence(i.What))
+	}
+	for _, c := range more.Tables {
+		if lacks(c) {
+			out.Say("Stream %s lacks %s of %s, which consumers may get after newer events.", c.Stream, rows(c.Missing+c.LeftOut), c.Table)
+		}
+	}
+	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
+	printAllCosts(out, &costs, &r.State)
+	out.Heading("Further steps:")
+}
+
+func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State) {
+	losses, checks := p.Losses(s)
+	printCosts(out, "Not restored:", losses)
+	printCosts(out, "To check:", checks)
+	printCosts(out, "May arrive twice:", p.Twice)
 }
 
 // mayBeReset reports whether an ORM's reset of the database causes such an incident.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,9 +29,10 @@ func newReplayCmd(s *settings) *cobra.Command {
 		Long: "After an incident, run tidegate recover first. Use replay to choose the rows yourself. It publishes those that the streams lack, in\n" +
 			"table order, marked Tidegate-Late: replay.\n" +
 			"\n" +
-			"If the slot is lost or was dropped, replay creates a new one with the same name. Until the replay is complete, other instances stand by.\n" +
+			"If the slot is lost or was dropped, replay creates a new one with the same name. Until the gap is published, other instances stand by.\n" +
 			"With --follow it then continues as the bridge, without gap or overlap. Otherwise it exits, and tidegate run continues from there.\n" +
-			"If it is interrupted, run it again: it starts over. If the slot is intact, replay works like verify --repair.\n" +
+			"Where it can, it publishes the gap first, and compares the older rows while new events flow.\n" +
+			"If it is interrupted, run it again. If the slot is intact, replay works like verify --repair.\n" +
 			"\n" +
 			"Rows that were created since the slot stopped are published even if the streams have expired. If an older row may be missing too, and\n" +
 			"its stream cannot show whether it was published, it is left out: the exit code is 3, and a gap stays open. --since, --from-id and --all\n" +
@@ -84,6 +86,10 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	f.leftOut, f.tables, f.gap = append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
 	end := f.settings.working("checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
+	unfinished := false
+	if err == nil && !needed && window == (missing.Window{}) {
+		unfinished, err = v.OwesComparison(ctx)
+	}
 	end()
 	switch {
 	case err != nil:
@@ -103,8 +109,8 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 			f.settings.out.Next("nothing was changed; this command without --dry-run publishes the missing rows")
 		}
 		return err
-	case needed:
-		return f.replace(ctx, cmd, b, window)
+	case needed || unfinished:
+		return f.replace(ctx, cmd, b, v, window, needed)
 	case f.follow && v.Source.Polls():
 		return usage("replay: --follow is only for a lost slot, and this source polls its tables", "leave out --follow: the running bridge then publishes the missing rows; tidegate run starts one")
 	case f.follow:
@@ -118,22 +124,35 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 
 const deletedAreLost = "Events whose rows were already deleted cannot be restored or counted, if there are any."
 
-// replace creates a new slot and publishes the rows that the streams lack.
-func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, window missing.Window) error {
+// replace creates a new slot if that is needed, and publishes the rows that the streams lack.
+func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier, window missing.Window, needed bool) (err error) {
+	out := f.settings.out
 	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow}
 	b.SetReplay(replay)
 	if f.follow {
+		b.FinishReplay = func(ctx context.Context) error {
+			return verify.FinishInBridge(ctx, v.Source.Config, v.Source.Log, f.rate)
+		}
 		return b.Run(ctx)
 	}
-	replay.Progress = f.settings.showProgress
-	end := f.settings.working("creating the slot")
-	err := b.RunSessions(ctx)
-	end()
-	if err != nil || ctx.Err() != nil {
-		return err
+
+	if needed {
+		replay.Progress = f.settings.showProgress
+		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
+		end := f.settings.working("creating the slot")
+		err = b.RunSessions(ctx)
+		end()
+		if err != nil || ctx.Err() != nil {
+			return err
+		}
+		out.Verdict(screen.Good, "", "Published "+rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
 	}
-	out := f.settings.out
-	out.Verdict(screen.Good, "", "Published "+rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
+	if window.IsUnrestricted() {
+		if err := f.finish(ctx, cmd, v, replay); err != nil {
+			return err
+		}
+	}
+
 	if replay.Parked > 0 {
 		out.Say("Parked %s: tidegate parked lists them.", rows(replay.Parked))
 	}
@@ -154,6 +173,34 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	return err
 }
 
+// finish compares the older rows if a replay has not, and adds those that were missing to its counts.
+func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, replay *oldrows.ReplayOptions) error {
+	out := f.settings.out
+	o := verify.RepairOptions{Rate: f.rate, OnPublished: f.showPublished}
+	o.Progress = f.settings.showProgress
+	o.OnCaughtUp = sync.OnceFunc(func() { out.Say(flowsAgain + ".") })
+	o.Timeout = verify.CatchUp
+	if cmd.Flags().Changed("timeout") {
+		o.Timeout = f.timeout
+	}
+
+	end := f.settings.working("comparing the older rows")
+	done, err := v.FinishReplay(ctx, o)
+	end()
+	if err != nil || done == nil {
+		return err
+	}
+
+	replay.Missing += done.Published.Total
+	replay.Parked += done.Published.Total - done.Published.Rows
+	if done.Published.Total == 0 {
+		out.Say("Compared %s, and no other is missing.", rows(done.Compared))
+	} else {
+		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", rows(done.Compared), done.Published.Rows)
+	}
+	return nil
+}
+
 // deliverAgain publishes the selected rows once more, even if the streams have them.
 func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	out := f.settings.out
@@ -166,6 +213,11 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		}
 		if *f.json {
 			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "parked": parked, "left_out": f.leftOut})
+		}
+		if n+parked == 0 {
+			f.printNoMatch(out, "nothing would be published")
+			f.printLeftOut()
+			return nil
 		}
 		out.Verdict(screen.Plain, "", rows(n)+" would be published again. Nothing was changed.")
 		f.printParked(parked)
@@ -184,6 +236,11 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked, "left_out": f.leftOut}); err != nil {
 			return err
 		}
+	}
+	if done.Given+done.Parked == 0 {
+		f.printNoMatch(out, "nothing was published")
+		f.printLeftOut()
+		return nil
 	}
 	out.Verdict(screen.Good, "", "Published "+rows(done.Rows)+" again.")
 	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)

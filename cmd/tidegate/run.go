@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 )
 
 func newRunCmd(s *settings) *cobra.Command {
@@ -48,7 +48,7 @@ func logWarnings(w io.Writer, c config.Log, warnings []config.Problem) {
 
 // runBridge runs the configured bridge until ctx ends.
 func runBridge(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
-	b, err := relay.New(cfg, log)
+	b, err := verify.NewBridge(cfg, log)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (p *Plan) Losses(s *State) (losses, checks []Cost) {
 
 func (p *Plan) isCheck(s *State, c Cost) bool {
 	switch c.Kind {
-	case "mirrors", "done_before":
+	case "mirrors", "done_before", "not_compared":
 		return true
 	case "not_examined":
 		return !s.lostRecords()
@@ -95,6 +95,9 @@ func (p *Plan) count(s *State) {
 // countLost adds what a recovery cannot restore of an outbox, or does not examine.
 func (p *Plan) countLost(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
+	if s.OnlyGap && o.Kept {
+		p.lose("not_compared", o.Table, 0, "not compared yet: the rows of %s from before the gap. The last step compares them", o.Table)
+	}
 	if o.Older > 0 {
 		risk := "No known incident concerns them"
 		if s.lostRecords() {
@@ -155,6 +158,11 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since. --dismiss leaves them out")
 	case !s.Dismiss:
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
+	}
+	// Polling sets marks itself, so they point to another relay only if no incident explains the missing messages.
+	if o.Marked > 0 && (s.Slot != Polled || s.lacksRowsWithoutCause()) {
+		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent them, "+
+			"under message ids of its own. --yes publishes them, even with --dismiss", plural(o.Marked, "row"), o.Table)})
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
 	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0

@@ -185,6 +185,10 @@ func (p *Plan) restore(s *State) {
 	default:
 		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
 	}
+	if s.OnlyGap {
+		p.add(Verify, "compare the older rows while new events flow, and publish any that are missing; these would arrive after newer events")
+		return
+	}
 	p.add(Verify, "compare the outboxes with their streams, to check that no row is missing")
 }
 

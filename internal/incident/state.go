@@ -31,6 +31,10 @@ type State struct {
 	Tables   []Table
 	// Counted means that the outboxes were compared with their streams.
 	Counted bool
+	// OnlyGap means that this comparison has left out the rows from before the gap.
+	OnlyGap bool
+	// GapOfReplay means that the open gap is that of a replay which has compared nothing else.
+	GapOfReplay bool
 	// Dismiss is the operator's choice not to publish doubtful rows.
 	Dismiss bool
 	// All is the operator's choice to publish every row that the streams lack, whatever its age.
@@ -120,6 +124,8 @@ type Outbox struct {
 
 	// Missing counts the rows that the stream lacks and should have.
 	Missing int64
+	// Marked counts those of them that the table shows as published.
+	Marked int64
 	// Doubtful counts the rows that it lacks, and that may have been published before.
 	Doubtful int64
 	// Older counts the rows that were not examined, because the stream cannot show whether they were published.
@@ -159,6 +165,28 @@ func (s *State) CanCount() bool {
 		return !s.needsAccept()
 	}
 	return true
+}
+
+// GapFirst reports whether the gap of a lost slot may be published before the older rows are compared. If a slot is lost and it may not,
+// whyNot is a clause that can follow "because".
+func (s *State) GapFirst() (may bool, whyNot string) {
+	switch {
+	case !s.needsSlot() || !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept }):
+		return false, ""
+	case s.needsAccept():
+		return false, "more than the slot is affected"
+	case s.Gap != "" && !s.GapOfReplay:
+		return false, "an earlier gap is open"
+	case s.All || s.Dismiss:
+		return false, "--all and --dismiss concern rows of any age"
+	}
+	return true, ""
+}
+
+// IsOnlyStopped reports whether no bridge runs, and nothing else is known to be wrong.
+func (s *State) IsOnlyStopped() bool {
+	mayCompare := !s.Unused && s.Rival == "" && len(s.Grants) == 0
+	return mayCompare && s.Slot == Free && s.Phase == Streaming && len(happened(s)) == 0
 }
 
 // lostRecords reports whether NATS has lost records of what was published or parked.

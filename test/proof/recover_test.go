@@ -3,6 +3,7 @@ package proof_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,12 +23,12 @@ import (
 )
 
 // flags are those of tidegate recover.
-type flags struct{ dismiss bool }
+type flags struct{ dismiss, onlyPlan bool }
 
 func (s *scene) plan(f flags) *recovery.Recovery {
 	s.Helper()
 	r, err := recovery.Read(s.Context(), s.config(), s.log(), recovery.Options{
-		Dismiss: f.dismiss, Timeout: testkit.Patience(timeout),
+		Dismiss: f.dismiss, OnlyPlan: f.onlyPlan, Timeout: testkit.Patience(timeout),
 		Progress: func(missing.Progress) {}, OnDone: func(incident.Step, *recovery.Result) {}, OnPlan: func() {},
 	})
 	s.must(err)
@@ -48,7 +49,7 @@ func (s *scene) recover(f flags) {
 // wantPlan checks the incidents of a plan, and its numbers of rows.
 func (s *scene) wantPlan(want incident.Kind, missingRows, doubtfulRows int64) {
 	s.Helper()
-	r := s.plan(flags{})
+	r := s.plan(flags{onlyPlan: true})
 	o := r.State.Outboxes[0]
 	if len(r.Happened) == 0 || r.Happened[0].Kind != want || o.Missing != missingRows || o.Doubtful != doubtfulRows {
 		s.Fatalf("the plan has %v, %d missing and %d doubtful rows; want %v, %d and %d", r.Happened, o.Missing, o.Doubtful, want, missingRows, doubtfulRows)
@@ -269,6 +270,39 @@ func TestRecoverHasTablesCopiedIfRowsAreMissingWithoutACause(t *testing.T) {
 	defer bridge.End(t)
 	testkit.Eventually(t, timeout, func() bool { return inprocess.Slots(t, s.url, "active") == 1 }, "the bridge streams")
 	s.wantPlan(incident.RowsMissing, 1, 0)
+	s.wantRecoveryToCopyPiers()
+}
+
+func TestAStoppedBridgeHidesNoLossOfATable(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+"CREATE TABLE piers (id int PRIMARY KEY);"+insertSQL("first", young))
+	s.tables = "{table: public.piers, stream: OUTBOX, columns: [], geometry: none}"
+	s.runBridge()
+	s.insert("lost", young)
+	s.passOver()
+	s.runBridge()
+	s.insert("held", young)
+	s.wantPlan(incident.RowsMissing, 1, 0)
+	s.wantRecoveryToCopyPiers()
+}
+
+func TestAPlanNamesTheRowsThatAnotherRelayMayHaveSent(t *testing.T) {
+	t.Parallel()
+	forBothKinds(t, func(t *testing.T, kind string) {
+		s := newScene(t, kind, plainTable+insertSQL("first", young))
+		s.runBridge()
+		testkit.DropSlots(s, s.url)
+		s.insert("theirs pending", young)
+		s.exec("UPDATE outbox SET status = 'SENT' WHERE id = 'theirs'")
+		twice := s.plan(flags{}).Twice
+		if !slices.ContainsFunc(twice, func(c incident.Cost) bool { return c.Kind == "other_relay" && c.Rows == 1 }) {
+			t.Errorf("may arrive twice: %+v", twice)
+		}
+	})
+}
+
+func (s *scene) wantRecoveryToCopyPiers() {
+	t := s.T
 	watcher := s.nats.Connect(t)
 	requests, err := watcher.SubscribeSync("$KV." + publish.ParkedBucket + "." + parking.RequestPrefix("app") + ".>")
 	s.must(errors.Join(err, watcher.Flush()))

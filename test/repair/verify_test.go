@@ -169,3 +169,15 @@ func peakMemory(p *testkit.Process) (peak int64) {
 		}
 	}
 }
+
+func TestASelectionWithoutARowIsNotCalledStored(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Mode: env.Mark})
+	s.Start(t)
+	testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '1', 'e', '{}')")
+	for _, command := range []string{"verify --aggregate Order/1", "verify --until 7d", "replay --redeliver --aggregate Order/1"} {
+		if out := run(t, s, 0, strings.Fields(command)...); !strings.Contains(out, "No row matches the selection") {
+			t.Errorf("%s prints:\n%s", command, out)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -22,6 +23,7 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	if gap != nil {
 		why = gap.String() + "; " + records.GapHint
 	}
+	r.OwesComparison.Store(gap != nil && gap.Why == missing.NotCompared)
 	hadGap := r.hasGap.Swap(gap != nil)
 	if gap != nil && !hadGap {
 		r.Log.WarnContext(notice.InResult.Mark(ctx), "a gap is open", "reason", gap.String(), "hint", records.GapHint)

@@ -40,6 +40,8 @@ type Resources struct {
 	Parked  atomic.Pointer[ParkedStats]
 	// Copying is true until the active bridge has stored all rows that are older than the slot.
 	Copying atomic.Bool
+	// OwesComparison is true while a gap is open because a replay has not compared the older rows.
+	OwesComparison atomic.Bool
 	// Tally counts the stored rows for verification.
 	Tally *tally.Tally
 	// Began is called when a session begins to publish.

@@ -35,6 +35,8 @@ type Relay struct {
 	Resources    *instance.Resources
 	Drift        *drift.Monitor
 	TableWatcher *drift.TableWatcher
+	// FinishReplay compares the rows that a replay has not, and closes its gap. If it is nil, the gap stays open for tidegate recover.
+	FinishReplay func(context.Context) error
 
 	// These are the parts of Resources that are never replaced.
 	source  *source.Source
@@ -171,6 +173,9 @@ func (b *Relay) Publish(ctx context.Context) error {
 	}
 	if b.verifies() {
 		watching.Go(func() { b.watchOwnWork(ctx) })
+	}
+	if b.FinishReplay != nil && b.mayReplaceSlot() && !b.source.Polls() {
+		watching.Go(func() { b.finishReplays(ctx) })
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
 	watching.Go(func() { b.watchUnsent(ctx) })

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -36,6 +37,25 @@ func (b *Relay) replayOptions() *oldrows.ReplayOptions {
 		return b.replay
 	}
 	return &oldrows.ReplayOptions{}
+}
+
+// finishReplays calls FinishReplay whenever that is owed and events flow, until ctx ends. A failure affects nothing else. An attempt may read
+// every row, so the pauses between failed ones grow long.
+func (b *Relay) finishReplays(ctx context.Context) {
+	r := b.Resources
+	pause := replayPoll
+	for retry.Sleep(ctx, pause) == nil {
+		if !r.OwesComparison.Load() || !b.isPublishing() || r.Copying.Load() {
+			continue
+		}
+		err := b.FinishReplay(ctx)
+		if err == nil || ctx.Err() != nil {
+			pause = replayPoll
+			continue
+		}
+		pause = min(4*pause, time.Hour)
+		b.log.Warn("cannot compare the older rows after the replay; retrying", "error", err, "hint", exitcode.Hint(err), "retry_in", pause.String())
+	}
 }
 
 // gapTimeout bounds the counting of rows for an error message.

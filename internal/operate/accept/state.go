@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
@@ -147,6 +148,7 @@ func (a *Acceptance) readStreams(ctx context.Context) error {
 	}
 	if open != nil {
 		a.State.Gap = open.String()
+		a.State.GapOfReplay = open.Why == missing.NotCompared
 	}
 	for _, sc := range a.source.Config.Streams {
 		s := incident.Stream{Name: sc.Name, Subjects: a.source.Subjects(sc.Name), Create: sc.Create}

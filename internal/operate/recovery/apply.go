@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -76,7 +77,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
-				err = r.restore(ctx, done, true)
+				err = r.restore(ctx, done, !r.State.OnlyGap)
 			}
 		case incident.DismissDeleted:
 			err = r.dismissDeleted(ctx)
@@ -150,6 +151,9 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 		return err
 	}
 	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress, Memory: &r.memory}
+	o.Whole = !r.State.OnlyGap
+	o.OnWhole = r.o.OnWhole
+	o.Replan = func(found *missing.Found) { r.replan(found, false) }
 	b.SetReplay(o)
 	if err := b.RunSessions(ctx); err != nil {
 		return err
@@ -160,12 +164,23 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 
 // restore publishes the missing rows unless they are replayed, compares, and closes the gap.
 func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) error {
-	repaired, err := r.verifier.Restore(ctx, verify.RepairOptions{
+	o := verify.RepairOptions{
 		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
 		OnPublished: func(p verify.Published) {
 			r.o.Progress(missing.Progress{Doing: "publishing", Done: p.Rows, Of: p.Total})
 		},
-	}, replayed)
+	}
+	if r.Has(incident.Replay) && r.o.OnFlow != nil {
+		o.OnCaughtUp = sync.OnceFunc(r.o.OnFlow)
+	}
+	if r.State.OnlyGap || !r.State.Counted {
+		o.Replan = func(found *missing.Found) error {
+			r.replan(found, r.State.OnlyGap)
+			return r.requestCopies(ctx)
+		}
+	}
+
+	repaired, err := r.verifier.Restore(ctx, o, replayed)
 	if err != nil {
 		return err
 	}

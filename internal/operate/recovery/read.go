@@ -31,11 +31,19 @@ type Options struct {
 	All     bool          // publish every row that the streams lack
 	Rate    float64       // rows a second at most; 0 is unlimited
 	Timeout time.Duration // how long to wait for the bridge to catch up
+	// OnlyPlan means that Apply will not be called.
+	OnlyPlan bool
 
 	Progress func(missing.Progress)
 	OnDone   func(incident.Step, *Result) // called after each step, with the result so far
 	// OnPlan is called when another plan has replaced the earlier one, before it is carried out.
 	OnPlan func()
+
+	// These may be nil. OnWhole is called before all rows are compared while new events wait, with a clause that says why. OnFlow is called
+	// when they flow through a new slot. OnMore is called when a step has compared rows that the plan had not, before any is published.
+	OnWhole func(why string)
+	OnFlow  func()
+	OnMore  func(More)
 }
 
 // Recovery is the plan for a source as it was found. The caller closes it.
@@ -131,33 +139,15 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if s.Unused && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 }) {
 		s.Unused = r.verifier.Source.Config.Slot.Snapshot == "skip" && !s.All
 	}
-	if !s.CanCount() {
-		r.Plan = incident.Make(s)
-		return nil
+	var err error
+	switch {
+	case s.CanCount():
+		err = r.count(ctx)
+	case s.IsOnlyStopped() && r.o.OnlyPlan: // Apply compares anyway, while events flow
+		err = r.countConfirmed(ctx)
 	}
-	o := r.comparison(false)
-	o.Gap, o.AsIs, o.Absent = r.accepted.WholeGap(), s.Slot != incident.Held, r.accepted.Absent()
-	o.OnlyMissing = true
-	found, err := r.verifier.Verify(ctx, o)
-	if err != nil {
-		return err
-	}
-	for i := range found.Tables {
-		c := &found.Tables[i]
-		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Table == c.Table })]
-		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
-		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
-		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
-		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
-		as := found.PublishedAs(i)
-		out.OtherIDs, out.UnknownIDs = as.OtherIDs, as.Unrecorded && !as.Keys.IsUUID()
-	}
-	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
-		s.Gap = gap.String()
-	}
-	s.Counted, r.Compared = true, found.Tables
 	r.Plan = incident.Make(s)
-	return found.Close()
+	return err
 }
 
 func (r *Recovery) readIncidents(ctx context.Context) error {

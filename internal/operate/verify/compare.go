@@ -34,6 +34,8 @@ type Verifier struct {
 	gap    *records.OpenGap
 	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
 	settlements []outboxsql.Settlement
+	// inBridge means that this process is a bridge, and so must not start another one.
+	inBridge bool
 }
 
 // Gap returns the open gap that the last comparison has found, or nil. A repair that closes it resets it.
@@ -77,9 +79,16 @@ type Options struct {
 	Memory      *missing.Memory
 	Recent      bool
 	OnlyMissing bool // do not check the order
+	// OnlyGap calls missing.CompareGap.
+	OnlyGap bool
+	// OnlyConfirmed is for AsIs. It counts the rows that the slot may still hold as unpublished.
+	OnlyConfirmed bool
+	// OnCaughtUp is called when the bridge has confirmed everything that the comparison sees. It may be nil.
+	OnCaughtUp func()
 
-	gap    bool                        // compare only rows that a lost slot may not have delivered
-	attend func(context.Context) error // makes sure that a bridge is running; nil: nothing does
+	afterReplay bool                        // compare the rows that a replay has left for later
+	gap         bool                        // compare only rows that a lost slot may not have delivered
+	attend      func(context.Context) error // makes sure that a bridge is running; nil: nothing does
 }
 
 // verifying is one comparison of the outboxes with their streams.
@@ -122,6 +131,9 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		if err := c.wait(ctx, upto); err != nil {
 			return nil, err
 		}
+		if o.OnCaughtUp != nil {
+			o.OnCaughtUp()
+		}
 	}
 	return c.compare(ctx, tx, upto)
 }
@@ -152,8 +164,11 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			return err
 		}
 		now := time.Now()
+		gone := srv.Slot == nil || srv.Slot.Lost()
 		switch {
-		case srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Confirmed >= upto:
+		case gone && v.o.afterReplay:
+			return anotherIncident()
+		case gone || srv.Slot.Confirmed >= upto:
 			return nil
 		case holder.absent(srv.Slot, now) && v.o.attend == nil:
 			return &exitcode.Error{
@@ -237,7 +252,16 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if c.Dismissed, err = records.Of(v.Source, v.conn).DismissedAt(ctx); err != nil {
 		return nil, err
 	}
-	if v.gap != nil {
+	if c.ParkedIDs, err = records.Of(v.Source, v.conn).ParkedIDs(ctx); err != nil {
+		return nil, err
+	}
+	if v.o.OnlyConfirmed && cp != nil {
+		c.HeldFrom = max(history.HorizonOf(cp).XID, 1)
+	}
+	if v.o.afterReplay {
+		return v.compareOlder(ctx, c, cp)
+	}
+	if v.gap != nil && !v.gap.IsReplayed(cp) {
 		c.Gap = &v.gap.Gap
 	}
 	if v.o.Gap != nil {
@@ -254,6 +278,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 				return nil, err
 			}
 		}
+	}
+	if v.o.OnlyGap {
+		return missing.CompareGap(ctx, c)
 	}
 	found, err := missing.Compare(ctx, c)
 	if err != nil || v.o.attend == nil || v.Source.Polls() {

@@ -118,7 +118,7 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 		return err
 	}
 	now := time.Now()
-	if p.own != nil || now.Sub(p.holderReadAt) < attendEvery {
+	if p.own != nil || p.verifier.inBridge || now.Sub(p.holderReadAt) < attendEvery {
 		return nil
 	}
 	p.holderReadAt = now

@@ -23,6 +23,8 @@ type RepairOptions struct {
 	OnPublished func(Published)
 	// Dismiss is for Restore: the rows that it does not publish are left out for good.
 	Dismiss bool
+	// Replan is for Restore, if the plan has not compared all rows. It receives a comparison that counts the doubtful ones, before any is published.
+	Replan func(*missing.Found) error
 }
 
 // Repaired is the result of a repair. The caller closes it.

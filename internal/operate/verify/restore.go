@@ -18,7 +18,12 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	if r, err = v.fillIn(ctx, p, o, !replayed); err != nil {
+	if o.Replan != nil {
+		r, err = v.replanAndFillIn(ctx, p, o)
+	} else {
+		r, err = v.fillIn(ctx, p, o, !replayed)
+	}
+	if err != nil {
 		return nil, err
 	}
 	complete := len(r.Published.Refused) == 0 || r.After.Missing() == 0 // a refused row that is parked is not missing
@@ -31,6 +36,26 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 		return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 	}
 	return r, nil
+}
+
+// replanAndFillIn is fillIn, after a comparison for the plan. If that finds nothing to publish, it is the only one.
+func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+	counting := o
+	counting.Window.Doubtful = false
+	r, err := v.fillIn(ctx, p, counting, false)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.Replan(r.Before); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	if r.Before.Missing()+r.Before.LeftOut() == 0 {
+		return r, nil
+	}
+	if err := r.Close(); err != nil {
+		return nil, err
+	}
+	return v.fillIn(ctx, p, o, true)
 }
 
 // RequestCopies asks for a copy of each published table. The bridge begins them when it runs.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -42,6 +43,9 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
+		if side.Cut, err = r.cutOf(ctx, o, cp); err != nil {
+			return side, err
+		}
 	}
 	side.Boundary, err = r.ReadBoundary(ctx, o)
 	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == r.verified(o.Table.Name).Key { // it must not stop a replay
@@ -56,6 +60,30 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 	}
 	side.Takeover, err = r.Takeover(ctx, o)
 	return side, errorpolicy.FromNATS(err)
+}
+
+// cutOf returns how far verification had come in the history of a checkpoint. It is zero if no record shows that for all rows.
+func (r Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
+	v, err := r.ReadVerified(ctx, o.Table.Name)
+	sameHistory := v.Scope.Stream == o.StreamName && v.Scope.Accepted == max(0, cp.AcceptedAt.UnixMicro())
+	if err != nil || !sameHistory || v.Obstacle != "" || v.Scope.Where != "" {
+		return missing.Cut{}, kvrecord.UnlessDamaged(err)
+	}
+	return missing.Cut{
+		Seq:    min(v.Earlier.Seq, v.ReadFrom),
+		Column: v.Scope.Column, After: v.After, Type: v.Scope.Type,
+		XID: v.Earlier.XID, At: v.Earlier.At,
+	}, nil
+}
+
+// ParkedIDs returns the ids of the rows in the bucket of parked rows, by table.
+func (r Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
+	rows, err := parking.List(ctx, r.conn, r.sourceName())
+	ids := map[string][]string{}
+	for _, row := range rows {
+		ids[row.Table] = append(ids[row.Table], event.KeyID(row.Key))
+	}
+	return ids, errorpolicy.FromNATS(err)
 }
 
 // ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -25,6 +26,15 @@ type OpenGap struct {
 	// Dismissed is when an operator last left rows out. It stays when the gap is closed.
 	Dismissed time.Time `json:"dismissed,omitzero"`
 	version   kvrecord.Version
+}
+
+// IsReplayed reports whether a replay has published the gap's rows, so that only the comparison of the older ones is left. The gap must then
+// select no row: if its message had expired since, it would be published again. g and cp may be nil.
+func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
+	if g == nil || g.Why != missing.NotCompared || cp == nil {
+		return false
+	}
+	return cp.Phase == "" && cp.AcceptedAt.Before(g.Until) // an accept can end the phase of an unfinished replay
 }
 
 func (r Store) gap() kvrecord.Record[OpenGap] {
@@ -61,13 +71,13 @@ func (r Store) readGap(ctx context.Context) (*OpenGap, error) {
 	return &gap, nil
 }
 
-// WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
-func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
+// WithOpenGap returns a gap that also covers the source's open one, and the cause of that, which is "" if there is none.
+func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
 	stored, err := r.ReadGap(ctx)
 	if stored == nil {
-		return &gap, false, err
+		return &gap, "", err
 	}
-	return gap.With(&stored.Gap), true, nil
+	return gap.With(&stored.Gap), stored.Why, nil
 }
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
@@ -92,7 +102,13 @@ func (r Store) putGap(ctx context.Context, gap *OpenGap) error {
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
 func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
-	return r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, version: gap.version})
+	err := r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, version: gap.version})
+	if errors.Is(err, publish.ErrChanged) {
+		if now, unread := r.ReadGap(ctx); unread == nil && now == nil { // a bridge and a command have compared at the same time
+			return nil
+		}
+	}
+	return err
 }
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.

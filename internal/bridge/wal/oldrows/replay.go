@@ -35,7 +35,15 @@ type ReplayOptions struct {
 	Progress func(missing.Progress)
 	// Memory is that of the comparison for a recovery's plan, or nil.
 	Memory *missing.Memory
+	// Whole means that the plan has compared all rows, so that the replay need not try the gap alone.
+	Whole bool
+	// OnWhole is called if all rows have to be compared first, with a clause that says why. It may be nil.
+	OnWhole func(why string)
+	// Replan, if set, then receives a comparison that counts the doubtful rows, before any is published.
+	Replan func(*missing.Found)
 
+	// OnlyGap is set by CopyMissing if it has left the older rows to a later comparison. A gap with the cause missing.NotCompared is then open.
+	OnlyGap bool
 	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
 	Missing, LeftOut int64
 	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
@@ -58,9 +66,20 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if err != nil {
 			return err
 		}
-		found, err := r.compare(ctx, s, tx, now, from, &left, gap)
+		c, err := r.comparison(ctx, s, &left)
 		if err != nil {
 			return err
+		}
+		c.Tx, c.Now, c.Upto, c.Gap = tx, now, from.ConsistentPoint, gap
+		resumes := open == missing.NotCompared && r.Window.IsUnrestricted()
+		otherGap := open != "" && !resumes
+		found, err := r.compare(ctx, s, *c, otherGap)
+		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
+			warnIfRewritten(s.Log, err)
+			return err
+		}
+		if err != nil {
+			return errorpolicy.FromNATS(err)
 		}
 		defer func() { _ = found.Close() }()
 		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
@@ -73,7 +92,10 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
 		leavesWantedRows := r.LeftOut > 0 && !r.Window.Bounded()
-		if open || r.Window.Recovery || leavesWantedRows { // a recovery closes the gap when it has verified it
+		if r.OnlyGap {
+			gap.Why = missing.NotCompared
+		}
+		if r.OnlyGap || otherGap || r.Window.Recovery || leavesWantedRows { // a recovery closes the gap when it has verified it
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}
@@ -112,8 +134,44 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	return s.Resources.ShowGap(ctx)
 }
 
-// compare compares the snapshot with the streams.
-func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint, gap *missing.Gap) (*missing.Found, error) {
+// compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open.
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (*missing.Found, error) {
+	r.OnlyGap = false
+	if r.Whole || len(c.Sides) == 0 {
+		return missing.Compare(ctx, c)
+	}
+
+	why := "an earlier gap is open"
+	if !otherGap {
+		found, err := missing.CompareGap(ctx, c)
+		noProof, lacksProof := errors.AsType[*missing.NoProofError](err)
+		if !lacksProof {
+			r.OnlyGap = !r.Window.Bounded() // otherwise the operator wants no older row
+			return found, err
+		}
+		why = noProof.Why
+	}
+
+	s.Log.Info("comparing all rows before new events flow", "reason", why)
+	if r.OnWhole != nil {
+		r.OnWhole(why)
+	}
+	if r.Replan != nil {
+		counting := c
+		counting.Window.Doubtful, counting.Recent = false, false
+		found, err := missing.Compare(ctx, counting)
+		if err != nil {
+			return nil, err
+		}
+		r.Replan(found)
+		r.Whole = true
+		_ = found.Close() // only its counts were needed
+	}
+	return missing.Compare(ctx, c)
+}
+
+// comparison returns the input of a comparison, without the snapshot and the gap.
+func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, left *publish.Checkpoint) (*missing.Comparison, error) {
 	b := s.Resources
 	if err := b.Source.RequireKeptRows("replay"); err != nil && len(b.Source.Tables) == 0 && !r.Window.Recovery {
 		return nil, err
@@ -143,11 +201,8 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 	if err != nil {
 		return nil, err
 	}
-	found, err := missing.Compare(ctx, missing.Comparison{
+	return &missing.Comparison{
 		Source:      b.Config.Source.Name,
-		Tx:          tx,
-		Now:         now,
-		Upto:        from.ConsistentPoint,
 		Sides:       sides,
 		Memory:      r.Memory,
 		Recent:      true,
@@ -158,13 +213,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		Parked:      parked,
 		Progress:    r.report(s),
 		NotBefore:   records.GapStart(left),
-		Gap:         gap,
-	})
-	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
-		warnIfRewritten(s.Log, err)
-		return nil, err
-	}
-	return found, errorpolicy.FromNATS(err)
+	}, nil
 }
 
 // publish publishes the rows that were found missing, at the configured rate.

@@ -1,0 +1,124 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+)
+
+// counting returns the options of a comparison for the plan.
+func (r *Recovery) counting() verify.Options {
+	o := r.comparison(false)
+	o.Gap = r.accepted.WholeGap()
+	o.AsIs = r.State.Slot != incident.Held
+	o.Absent = r.accepted.Absent()
+	o.OnlyMissing = true
+	return o
+}
+
+// count adds a comparison to the state. After a lost slot, it compares only the gap if that has proof.
+func (r *Recovery) count(ctx context.Context) error {
+	gapFirst, whyNot := r.State.GapFirst()
+	if gapFirst {
+		err := r.compare(ctx, true)
+		noProof, lacksProof := errors.AsType[*missing.NoProofError](err)
+		if !lacksProof {
+			return err
+		}
+		whyNot = noProof.Why
+	}
+	if whyNot != "" {
+		r.verifier.Source.Log.Info("comparing all rows before new events flow", "reason", whyNot)
+		if r.o.OnWhole != nil {
+			r.o.OnWhole(whyNot)
+		}
+	}
+	return r.compare(ctx, false)
+}
+
+func (r *Recovery) compare(ctx context.Context, onlyGap bool) error {
+	o := r.counting()
+	o.OnlyGap = onlyGap
+	found, err := r.verifier.Verify(ctx, o)
+	if err != nil {
+		return err
+	}
+	r.takeCounts(found)
+	r.State.OnlyGap = onlyGap
+	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
+		r.State.Gap = gap.String()
+	}
+	return found.Close()
+}
+
+// countConfirmed compares the rows that a stopped bridge had finished. That can show an incident, but not that there is none.
+func (r *Recovery) countConfirmed(ctx context.Context) error {
+	o := r.counting()
+	o.OnlyConfirmed = true
+	found, err := r.verifier.Verify(ctx, o)
+	if err != nil {
+		return err
+	}
+	if found.Missing()+found.LeftOut() > 0 {
+		r.takeCounts(found)
+	}
+	return found.Close()
+}
+
+func (r *Recovery) outbox(table string) *incident.Outbox {
+	outboxes := r.State.Outboxes
+	return &outboxes[slices.IndexFunc(outboxes, func(o incident.Outbox) bool { return o.Table == table })]
+}
+
+// takeCounts puts the result of a comparison into the state.
+func (r *Recovery) takeCounts(found *missing.Found) {
+	for i := range found.Tables {
+		c := &found.Tables[i]
+		out := r.outbox(c.Table)
+		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
+		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
+		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
+		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
+		out.Marked = c.Marked
+		as := found.PublishedAs(i)
+		out.OtherIDs, out.UnknownIDs = as.OtherIDs, as.Unrecorded && !as.Keys.IsUUID()
+	}
+	r.State.Counted, r.State.OnlyGap = true, false
+	r.Compared = slices.Clone(found.Tables)
+}
+
+// More is what a comparison has added to a plan that is being carried out.
+type More struct {
+	// Plan has no steps.
+	incident.Plan
+	// Tables counts the rows that the streams lack now.
+	Tables []missing.Counts
+}
+
+// replan completes the plan with a comparison of all rows. The steps stay. replayed means that the rows which it had counted are published.
+func (r *Recovery) replan(found *missing.Found, replayed bool) {
+	gap := r.Compared
+	r.takeCounts(found)
+	for i := 0; replayed && i < len(gap); i++ {
+		r.Compared[i].Missing += gap[i].Missing
+		out := r.outbox(gap[i].Table)
+		out.Missing += gap[i].Missing
+		out.Marked += gap[i].Marked
+	}
+
+	was := r.Plan
+	r.Plan = incident.Make(&r.State)
+	r.Steps = was.Steps
+	if r.o.OnMore != nil {
+		added := incident.Plan{Happened: without(r.Happened, was.Happened), Lost: without(r.Lost, was.Lost), Twice: without(r.Twice, was.Twice)}
+		r.o.OnMore(More{added, found.Tables})
+	}
+}
+
+func without[T comparable](all, known []T) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return slices.Contains(known, one) })
+}

@@ -1,0 +1,143 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// CatchUp is how long a bridge may take for the rows that were written during a replay.
+const CatchUp = time.Hour
+
+// NewBridge returns a relay that finishes its replays by itself.
+func NewBridge(cfg *config.Config, log *slog.Logger) (*relay.Relay, error) {
+	b, err := relay.New(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	b.FinishReplay = func(ctx context.Context) error { return FinishInBridge(ctx, cfg, log, 0) }
+	return b, nil
+}
+
+// FinishInBridge is FinishReplay for a process that is the bridge. It logs its progress. rate is as in RepairOptions.
+func FinishInBridge(ctx context.Context, cfg *config.Config, log *slog.Logger, rate float64) error {
+	v, err := New(cfg, log)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	v.inBridge = true
+
+	logged := time.Now()
+	o := RepairOptions{Rate: rate}
+	o.Timeout = CatchUp
+	o.OnCaughtUp = func() { log.Info("new events flow; comparing the older rows") }
+	o.Progress = func(p missing.Progress) {
+		if time.Since(logged) > 10*time.Second {
+			logged = time.Now()
+			log.Info("comparing the older rows", "doing", p.Doing, "done", p.Done, "of", p.Of)
+		}
+	}
+	done, err := v.FinishReplay(ctx, o)
+	if err == nil && done != nil {
+		log.Info("the replay is complete", "compared", done.Compared, "published_late", done.Published.Rows)
+	}
+	return err
+}
+
+// Finished is the result of FinishReplay.
+type Finished struct {
+	// Compared counts rows.
+	Compared  int64
+	Published Published
+}
+
+// OwesComparison reports whether a replay has published its gap, and has not compared the older rows. Errors are *exitcode.Error.
+func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
+	if v.Source.Polls() {
+		return false, nil
+	}
+	if err := v.dialNATS(ctx); err != nil {
+		return false, errorpolicy.ToExit(err)
+	}
+	gap, err := records.Of(v.Source, v.conn).ReadGap(ctx)
+	if gap == nil {
+		return false, errorpolicy.ToExit(err)
+	}
+	cp, err := v.conn.ReadCheckpoint(ctx, v.Source.Config.Source.Name)
+	return gap.IsReplayed(cp), errorpolicy.ToExit(errorpolicy.FromNATS(err))
+}
+
+// FinishReplay makes that comparison while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
+// Errors are *exitcode.Error.
+func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Finished, err error) {
+	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
+		return nil, err
+	}
+	p, err := v.publisher(ctx, true, func(*pgx.Conn) error { return nil })
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, p.close()) }()
+
+	o.afterReplay = true
+	o.OnlyMissing = true
+	o.Late = event.LateReplay
+	r, err := v.fillIn(ctx, p, o, true)
+	if errors.Is(err, errClosed) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+
+	if n := r.After.Missing(); n > 0 && len(r.Published.Refused) > 0 { // a refused row that is parked is not missing
+		return nil, &exitcode.Error{
+			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: %d of the older rows cannot be published, so the gap stays open", n),
+			Hint: "tidegate recover --yes shows why each is refused",
+		}
+	}
+	done = &Finished{Published: r.Published}
+	for i := range r.After.Tables {
+		done.Compared += r.After.Tables[i].Rows
+	}
+	return done, errorpolicy.ToExit(records.Of(v.Source, v.conn).CloseGap(ctx, r.firstGap))
+}
+
+// errClosed means that another process has made the comparison.
+var errClosed = errors.New("the gap is closed")
+
+// compareOlder selects the rows that the replay would have, had it compared them first.
+func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison, cp *publish.Checkpoint) (*missing.Found, error) {
+	if v.gap == nil {
+		return nil, errClosed
+	}
+	if !v.gap.IsReplayed(cp) {
+		return nil, anotherIncident()
+	}
+	c.Begun = true
+	c.NotBefore = v.gap.Since.Add(-missing.LookBack)
+	for i := range c.Sides {
+		c.Sides[i].Replay = true
+	}
+	return missing.Compare(ctx, c)
+}
+
+// anotherIncident returns the error of a comparison that would find the rows of a new gap. They belong to the next replay.
+func anotherIncident() error {
+	return &exitcode.Error{Code: exitcode.Found, Err: errors.New("finish the replay: there has been another incident"), Hint: "tidegate recover shows it"}
+}

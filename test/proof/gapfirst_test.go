@@ -1,0 +1,130 @@
+package proof_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// cutHere lets verification begin at the present, without a look at the earlier rows.
+func (s *scene) cutHere() {
+	s.Helper()
+	s.must(s.records().BeginVerifiedAnew(s.Context(), "public.outbox"))
+	s.runBridge()
+}
+
+// loseSlotWith writes rows that no slot sends.
+func (s *scene) loseSlotWith(ids string) {
+	s.Helper()
+	testkit.DropSlots(s, s.url)
+	s.insert(ids, young)
+}
+
+// replayGap is a replay that ends before its second comparison.
+func (s *scene) replayGap(w missing.Window) {
+	s.Helper()
+	bridge, err := relay.New(s.config(), s.log())
+	s.must(err)
+	bridge.SetReplay(&oldrows.ReplayOptions{Window: w, OnWhole: func(why string) { s.Errorf("all rows are compared, because %s", why) }})
+	s.must(bridge.RunSessions(s.Context()))
+	s.awaitFreeSlot()
+}
+
+func TestOnlyANewRowIsMissingWithoutAWholeComparison(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.insert("kept", young)
+	s.runBridge()
+	s.cutHere()
+	s.loseSlotWith("gap")
+	want := func(after string, onlyGap bool) {
+		t.Helper()
+		if state := s.plan(flags{}).State; state.OnlyGap != onlyGap || onlyGap && state.Outboxes[0].Missing != 1 {
+			t.Errorf("after %s, the plan has compared only the gap: %t, with %+v", after, state.OnlyGap, state.Outboxes)
+		}
+	}
+
+	s.exec("UPDATE outbox SET payload = 'seen' WHERE id = 'kept'")
+	want("an update of a row with a message", true)
+	for id, change := range map[string]string{"expired1": "seq = DEFAULT", "expired2": "created_at = now()"} {
+		s.exec("UPDATE outbox SET "+change+" WHERE id = $1", id)
+		want(change, false)
+		s.exec("DELETE FROM outbox WHERE id = $1", id)
+	}
+	s.exec("DELETE FROM outbox WHERE id = 'kept'")
+	s.expire()
+	want("the cut has expired", false)
+}
+
+// This is the one way in which the order differs from that after a whole comparison.
+func TestAnOlderLossFollowsTheGap(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("first", young))
+	s.runBridge()
+	loseWithoutTrace := func(id string) {
+		s.insert(id, young)
+		s.passOver()
+		s.cutHere()
+		s.editCheckpoint(func(cp *publish.Checkpoint) { cp.CommittedAt = time.Now() })
+	}
+
+	loseWithoutTrace("older1")
+	s.loseSlotWith("gap1")
+	s.replayGap(missing.Window{})
+	s.wantGap(true)
+	s.insert("new", young)
+	v, err := verify.New(s.config(), s.log())
+	s.must(err)
+	defer v.Close()
+	_, err = v.FinishReplay(t.Context(), verify.RepairOptions{Options: verify.Options{Timeout: verify.CatchUp}})
+	s.must(err)
+	s.wantStored("first gap1 new older1")
+	s.wantGap(false)
+	s.awaitFreeSlot()
+
+	loseWithoutTrace("older2")
+	s.loseSlotWith("gap2")
+	s.recover(flags{})
+	s.wantStored("gap2 older2")
+	s.wantGap(false)
+}
+
+func TestAReplayedGapIsNotPublishedAgain(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.loseSlotWith("chosen")
+	s.replayGap(missing.Window{Since: time.Now().Add(-time.Hour)})
+	s.wantGap(false)
+
+	s.loseSlotWith("gap")
+	s.replayGap(missing.Window{})
+	s.expire()
+	s.recover(flags{})
+	s.wantStored("chosen gap")
+	s.wantGap(false)
+}
+
+// Between the plan and the replay, a row is written that needs a decision.
+func TestAPlanIsCompletedIfTheReplayLacksProof(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.cutHere()
+	s.loseSlotWith("gap")
+	r := s.plan(flags{})
+	wasBrief := r.State.OnlyGap
+	s.insert("backdated", old)
+	_, err := r.Apply(t.Context())
+	s.must(err)
+	if o := r.State.Outboxes[0]; !wasBrief || o.Missing != 1 || o.Doubtful != 1 {
+		t.Errorf("the plan was brief: %t, and ends with %+v", wasBrief, o)
+	}
+	s.wantStored("gap backdated")
+	s.wantGap(false)
+}
