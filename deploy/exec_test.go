@@ -209,6 +209,7 @@ ExecStartPre=/bin/false`)
 	want := `User=tidegate
 LoadCredential=postgres_url:/etc/tidegate/postgres_url
 Environment=TIDEGATE_POSTGRES_URL_FILE=/run/credentials/UNIT/postgres_url
+Environment=TMPDIR=/var/tmp
 Environment=GOTRACEBACK=crash
 DynamicUser=yes
 UMask=0077
