@@ -61,6 +61,7 @@ podDisruptionBudget:
   enabled: true
 
 # Of the bridge, and of the pod for commands. The memory is publish.max_in_flight_bytes and what the process needs in addition.
+# A recovery writes about 200 bytes for each stored message to the node's disk. requests.ephemeral-storage reserves that.
 resources:
   requests: {cpu: 100m, memory: 192Mi}
   limits: {memory: 256Mi}
