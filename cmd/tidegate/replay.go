@@ -87,7 +87,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	end := f.settings.working("checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	unfinished := false
-	if err == nil && !needed && window == (missing.Window{}) {
+	if err == nil && !needed && !f.dryRun && window == (missing.Window{}) {
 		unfinished, err = v.OwesComparison(ctx)
 	}
 	end()

@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -106,8 +107,15 @@ func TestAReplayedGapIsNotPublishedAgain(t *testing.T) {
 	s.loseSlotWith("gap")
 	s.replayGap(missing.Window{})
 	s.expire()
+	s.wantPlan(incident.GapOpen, 0, 0)
+
+	// No one makes the comparison before the next incident.
+	s.insert("later", young)
+	s.runBridge()
+	s.expire()
+	s.loseSlotWith("second")
 	s.recover(flags{})
-	s.wantStored("chosen gap")
+	s.wantStored("chosen gap later second")
 	s.wantGap(false)
 }
 

@@ -3,15 +3,14 @@ package instance
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
-// ShowGap reads whether the source has an open gap, and reports it.
+// ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published.
 func (r *Resources) ShowGap(ctx context.Context) error {
-	gap, err := records.Of(r.Source, r.Conn).ReadGap(ctx)
+	gap, err := records.Of(r.Source, r.Conn).NarrowGap(ctx)
 	if r.ReportDamage(err) { // no new row depends on it
 		r.hasGap.Store(true)
 		return nil
@@ -23,7 +22,7 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	if gap != nil {
 		why = gap.String() + "; " + records.GapHint
 	}
-	r.OwesComparison.Store(gap != nil && gap.Why == missing.NotCompared)
+	r.OwesComparison.Store(gap.OnlyOwesComparison())
 	hadGap := r.hasGap.Swap(gap != nil)
 	if gap != nil && !hadGap {
 		r.Log.WarnContext(notice.InResult.Mark(ctx), "a gap is open", "reason", gap.String(), "hint", records.GapHint)

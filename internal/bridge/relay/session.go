@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -40,6 +41,9 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, found *
 
 	// 2. Create the slot, or check the publications of the existing one. After a crash, the saved phase shows what a new slot was for.
 	if next.MakesSlot() {
+		if _, err := b.records().NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil { // the phase hides that an earlier replay has ended
+			return err
+		}
 		if err := pipeline.SavePhase(ctx, b.Resources, cp, next, streams); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ const LookBack = 24 * time.Hour
 // stream has removed its older messages.
 type Gap struct {
 	Why Cause `json:"why"`
-	// Since is a time after which no new row was published before the incident. It is zero if there are only Losses.
+	// Since is a time after which no new row was published before the incident. It is zero if there are only Losses, or no rows at all.
 	Since time.Time `json:"since,omitzero"`
 	// Floor is a transaction id below which every row was published or parked. If it is 0, the rows are estimated from Since.
 	Floor uint64 `json:"floor,omitempty"`

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -87,6 +88,7 @@ type Options struct {
 	OnCaughtUp func()
 
 	afterReplay bool                        // compare the rows that a replay has left for later
+	needsSlot   bool                        // fail if the slot is lost or being replaced
 	gap         bool                        // compare only rows that a lost slot may not have delivered
 	attend      func(context.Context) error // makes sure that a bridge is running; nil: nothing does
 }
@@ -166,7 +168,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		now := time.Now()
 		gone := srv.Slot == nil || srv.Slot.Lost()
 		switch {
-		case gone && v.o.afterReplay:
+		case gone && v.o.needsSlot:
 			return anotherIncident()
 		case gone || srv.Slot.Confirmed >= upto:
 			return nil
@@ -219,6 +221,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
+	if v.o.needsSlot && cp != nil && cp.Phase == pipeline.PhaseReplay {
+		return nil, anotherIncident()
+	}
 	inTable, err := (&format1.State{Source: v.Source, SQL: v.now, NATS: v.conn, Checkpoint: cp}).Parked(ctx)
 	if err != nil {
 		return nil, err
@@ -259,7 +264,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		c.HeldFrom = max(history.HorizonOf(cp).XID, 1)
 	}
 	if v.o.afterReplay {
-		return v.compareOlder(ctx, c, cp)
+		return v.compareOlder(ctx, c)
 	}
 	if v.gap != nil && !v.gap.IsReplayed(cp) {
 		c.Gap = &v.gap.Gap

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // CatchUp is how long a bridge may take for the rows that were written during a replay.
@@ -65,7 +64,8 @@ type Finished struct {
 	Published Published
 }
 
-// OwesComparison reports whether a replay has published its gap, and has not compared the older rows. Errors are *exitcode.Error.
+// OwesComparison reports whether a replay has published its gap, and has not compared the older rows. It may narrow that gap.
+// Errors are *exitcode.Error.
 func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 	if v.Source.Polls() {
 		return false, nil
@@ -73,12 +73,8 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 	if err := v.dialNATS(ctx); err != nil {
 		return false, errorpolicy.ToExit(err)
 	}
-	gap, err := records.Of(v.Source, v.conn).ReadGap(ctx)
-	if gap == nil {
-		return false, errorpolicy.ToExit(err)
-	}
-	cp, err := v.conn.ReadCheckpoint(ctx, v.Source.Config.Source.Name)
-	return gap.IsReplayed(cp), errorpolicy.ToExit(errorpolicy.FromNATS(err))
+	gap, err := records.Of(v.Source, v.conn).NarrowGap(ctx)
+	return gap.OnlyOwesComparison(), errorpolicy.ToExit(err)
 }
 
 // FinishReplay makes that comparison while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
@@ -94,6 +90,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	defer func() { err = errors.Join(err, p.close()) }()
 
 	o.afterReplay = true
+	o.needsSlot = true
 	o.OnlyMissing = true
 	o.Late = event.LateReplay
 	r, err := v.fillIn(ctx, p, o, true)
@@ -105,10 +102,10 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 
-	if n := r.After.Missing(); n > 0 && len(r.Published.Refused) > 0 { // a refused row that is parked is not missing
+	if n := r.After.Missing(); n > 0 { // a refused row that is parked is not missing
 		return nil, &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: %d of the older rows cannot be published, so the gap stays open", n),
-			Hint: "tidegate recover --yes shows why each is refused",
+			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: the streams still lack %d of the older rows, so the gap stays open", n),
+			Hint: "tidegate recover --yes publishes them, or shows why it cannot",
 		}
 	}
 	done = &Finished{Published: r.Published}
@@ -122,15 +119,15 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 var errClosed = errors.New("the gap is closed")
 
 // compareOlder selects the rows that the replay would have, had it compared them first.
-func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison, cp *publish.Checkpoint) (*missing.Found, error) {
+func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison) (*missing.Found, error) {
 	if v.gap == nil {
 		return nil, errClosed
 	}
-	if !v.gap.IsReplayed(cp) {
+	if !v.gap.OnlyOwesComparison() {
 		return nil, anotherIncident()
 	}
 	c.Begun = true
-	c.NotBefore = v.gap.Since.Add(-missing.LookBack)
+	c.NotBefore = v.gap.Until.Add(-missing.LookBack)
 	for i := range c.Sides {
 		c.Sides[i].Replay = true
 	}
@@ -139,5 +136,5 @@ func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison, cp *
 
 // anotherIncident returns the error of a comparison that would find the rows of a new gap. They belong to the next replay.
 func anotherIncident() error {
-	return &exitcode.Error{Code: exitcode.Found, Err: errors.New("finish the replay: there has been another incident"), Hint: "tidegate recover shows it"}
+	return &exitcode.Error{Code: exitcode.Found, Err: errors.New("compare the outboxes: there has been another incident"), Hint: "tidegate recover shows it"}
 }

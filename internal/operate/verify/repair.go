@@ -65,6 +65,9 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if err := v.settle(ctx, r, false, false); err != nil {
 		return nil, err
 	}
+	if v.gap.OnlyOwesComparison() && (!o.Window.Since.IsZero() || o.Window.FromID != "") { // the older rows are still not compared
+		return r, nil
+	}
 	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
 		return v.closeRepaired(ctx, r, v.gap, r.After.LeftOut() > 0)
 	}

@@ -40,6 +40,7 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 
 // replanAndFillIn is fillIn, after a comparison for the plan. If that finds nothing to publish, it is the only one.
 func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+	o.needsSlot = !v.Source.Polls()
 	counting := o
 	counting.Window.Doubtful = false
 	r, err := v.fillIn(ctx, p, counting, false)

@@ -31,10 +31,37 @@ type OpenGap struct {
 // IsReplayed reports whether a replay has published the gap's rows, so that only the comparison of the older ones is left. The gap must then
 // select no row: if its message had expired since, it would be published again. g and cp may be nil.
 func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
-	if g == nil || g.Why != missing.NotCompared || cp == nil {
+	switch {
+	case g == nil || g.Why != missing.NotCompared:
 		return false
+	case g.OnlyOwesComparison():
+		return true
 	}
-	return cp.Phase == "" && cp.AcceptedAt.Before(g.Until) // an accept can end the phase of an unfinished replay
+	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until) // an accept can end the phase of an unfinished replay
+}
+
+// OnlyOwesComparison reports whether NarrowGap has taken the rows out of a gap, which may be nil.
+func (g *OpenGap) OnlyOwesComparison() bool {
+	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
+}
+
+// NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed. Otherwise the next incident would widen that gap to all rows
+// since. Until then holds the time at which the gap began.
+func (r Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
+	gap, err := r.ReadGap(ctx)
+	if gap == nil || gap.Why != missing.NotCompared || gap.OnlyOwesComparison() {
+		return gap, err
+	}
+	cp, err := r.conn.ReadCheckpoint(ctx, r.sourceName())
+	if err != nil || !gap.IsReplayed(cp) {
+		return gap, errorpolicy.FromNATS(err)
+	}
+
+	gap.Gap = missing.Gap{Why: missing.NotCompared, Until: gap.Since}
+	if err := r.putGap(ctx, gap); err != nil && !errors.Is(err, publish.ErrChanged) {
+		return nil, err
+	}
+	return r.ReadGap(ctx)
 }
 
 func (r Store) gap() kvrecord.Record[OpenGap] {
