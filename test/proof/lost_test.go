@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 )
 
 // wantLost checks which rows are recorded as deleted before they were published.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 )
 
 // counting returns the options of a comparison for the plan.
