@@ -23,7 +23,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 	case r.State.Counted:
 		printNoIncident(out, r.Compared)
 	default:
-		out.Verdict(screen.Plain, "", "No incident was found, but the rows are not compared yet.")
+		out.Verdict(screen.Plain, "", "No incident was found, but not all rows are compared yet.")
 	}
 	for _, i := range r.Happened {
 		out.Verdict(screen.Bad, "", sentence(i.What))

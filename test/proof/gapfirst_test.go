@@ -136,3 +136,18 @@ func TestAPlanIsCompletedIfTheReplayLacksProof(t *testing.T) {
 	s.wantStored("gap backdated")
 	s.wantGap(false)
 }
+
+func TestARecoveryReportsAGapThatItsStreamCannotHold(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	testkit.DropSlots(s, s.url)
+	s.exec("INSERT INTO outbox (id) SELECT generate_series(1, $1::int)", streamHolds+5)
+	r := s.plan(flags{})
+	wasBrief := r.State.OnlyGap
+	done, err := r.Apply(t.Context())
+	s.must(err)
+	if stored := s.stream().CachedInfo().State.LastSeq; !wasBrief || stored != streamHolds+5 || done.Verified[0].Missing != 5 {
+		t.Errorf("the plan was brief: %t; %d rows were stored, with the result %+v", wasBrief, stored, done)
+	}
+}

@@ -127,6 +127,8 @@ type Found struct {
 	Tables []Counts
 	// At is when the snapshot was taken, by the server's clock.
 	At time.Time
+	// Streams holds the state of each table's stream.
+	Streams []publish.State
 
 	sides   []*side
 	missing *spool
@@ -211,6 +213,7 @@ func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) 
 		}
 	}
 	r.suspectLosses()
+	r.found.Streams = r.states
 	r.Memory.complete = true
 	r.Memory.floor = r.floor
 	return r.found, nil

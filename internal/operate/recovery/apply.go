@@ -155,6 +155,7 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	o.OnWhole = r.o.OnWhole
 	o.Replan = func(found *missing.Found) { r.replan(found, false) }
 	b.SetReplay(o)
+	r.lastReplay = o
 	if err := b.RunSessions(ctx); err != nil {
 		return err
 	}
@@ -173,9 +174,10 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	if r.Has(incident.Replay) && r.o.OnFlow != nil {
 		o.OnCaughtUp = sync.OnceFunc(r.o.OnFlow)
 	}
-	if r.State.OnlyGap || !r.State.Counted {
+	gapCameFirst := r.State.OnlyGap
+	if gapCameFirst || !r.State.Counted {
 		o.Replan = func(found *missing.Found) error {
-			r.replan(found, r.State.OnlyGap)
+			r.replan(found, gapCameFirst)
 			return r.requestCopies(ctx)
 		}
 	}
@@ -185,6 +187,16 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 		return err
 	}
 	done.Published, done.Refused = done.Published+repaired.Published.Rows, repaired.Published.Refused
+
+	// The gap's rows are no longer selected, so that none is published again. If limits have removed their messages already, the result must say so.
+	if gapCameFirst && len(done.Refused) == 0 && r.lastReplay.IsPushedOut(repaired.After) {
+		_ = repaired.Close() // only its counts were needed
+		o.Gap, o.Replan = r.lastReplay.Gap, nil
+		if repaired, err = r.verifier.Restore(ctx, o, true); err != nil {
+			return err
+		}
+	}
+
 	done.GapOpen = r.verifier.Gap() != nil
 	for i := range repaired.After.Tables {
 		c := &repaired.After.Tables[i]

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -53,11 +54,12 @@ type Recovery struct {
 	// Compared is the comparison on which the plan rests. It is nil unless State.Counted is set.
 	Compared []missing.Counts
 
-	o         Options
-	verifier  *verify.Verifier
-	accepted  *accept.Acceptance
-	memory    missing.Memory // so that each stream is read once
-	overtaken int            // see isOvertaken
+	o          Options
+	verifier   *verify.Verifier
+	accepted   *accept.Acceptance
+	memory     missing.Memory         // so that each stream is read once
+	overtaken  int                    // see isOvertaken
+	lastReplay *oldrows.ReplayOptions // nil before the first
 }
 
 // Read inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are

@@ -44,6 +44,9 @@ type ReplayOptions struct {
 
 	// OnlyGap is set by CopyMissing if it has left the older rows to a later comparison. A gap with the cause missing.NotCompared is then open.
 	OnlyGap bool
+	// Gap is the gap whose rows CopyMissing has published, and Streams holds the state of each outbox's stream before that.
+	Gap     *missing.Gap
+	Streams []publish.State
 	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
 	Missing, LeftOut int64
 	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
@@ -83,6 +86,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		defer func() { _ = found.Close() }()
 		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		r.Gap, r.Streams = gap, found.Streams
 		bucket, err := s.Resources.Bucket.Info(ctx)
 		if err != nil {
 			return errorpolicy.FromNATS(err)
@@ -108,6 +112,16 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		return r.publish(ctx, s, tx, found)
 	})
+}
+
+// IsPushedOut reports whether a stream had begun to remove the replay's messages by the time of a later comparison.
+func (r *ReplayOptions) IsPushedOut(later *missing.Found) bool {
+	for i, before := range r.Streams {
+		if later.Streams[i].First > before.Last+1 {
+			return true
+		}
+	}
+	return false
 }
 
 // CountParked sets Parked. It is called after the replay.
