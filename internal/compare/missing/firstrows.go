@@ -53,7 +53,7 @@ func (s *side) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMes
 	found := make([]*firstRow, len(messages))
 	var ev event.Event
 	sql := "SELECT " + strings.Join(columns, ", ") + ", " + s.identity() + s.t.From() + " WHERE "
-	take := func(row decoder.Tuple, _ outboxsql.Omitted) error {
+	take := func(row decoder.Tuple, _ outboxsql.Omitted) error { //nolint:unparam // Rows needs this type
 		s.identify(&ev, row[len(columns):])
 		xid, _ := strconv.ParseUint(string(row[0].Data), 10, 64) // a frozen row of an old cluster counts as 0
 		for _, i := range byID[undated(string(ev.Key))] {

@@ -33,8 +33,13 @@ func TestRowsThatTheServerCountsChangeNoResult(t *testing.T) {
 
 			proven := provenBoundary(t, s.url)
 			for _, w := range []missing.Window{
-				{}, {Recovery: true}, {Since: createdAt(aNew())}, {Since: createdAt(100 + anOld()), Until: createdAt(301)},
-				{FromID: fmt.Sprint(aNew())}, {Aggregate: fmt.Sprint("order/", twice%10)}, {All: true, Aggregate: "order/1"},
+				{},
+				{Recovery: true},
+				{Since: createdAt(aNew())},
+				{Since: createdAt(100 + anOld()), Until: createdAt(301)},
+				{FromID: fmt.Sprint(aNew())},
+				{Aggregate: fmt.Sprint("order/", twice%10)},
+				{All: true, Aggregate: "order/1"},
 			} {
 				comparing := func(parkedIDs ...string) func(*missing.Comparison) {
 					return func(c *missing.Comparison) {
