@@ -59,8 +59,8 @@ func (s RowSet) IsZero() bool { return len(s.IDs) == 0 && s.XID == 0 && !s.All }
 // that the statement can see, so a very old row may seem recent, but never the reverse.
 const RowXID = "(" + NextXID + " - ((" + NextXID + " - t.xmin::text::bigint) & 4294967295))"
 
-// NextXID is the lowest transaction id above all that the statement can see.
-const NextXID = "(SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint)"
+// NextXID is the lowest transaction id above all that the statement can see. In the snapshot that a new slot exports, xmin can be above xmax.
+const NextXID = "(SELECT greatest(pg_snapshot_xmin(seen), pg_snapshot_xmax(seen))::text::bigint FROM pg_current_snapshot() AS seen)"
 
 // In returns the condition for the rows of a set. It may be NULL.
 func (t *Table) In(s RowSet) string {

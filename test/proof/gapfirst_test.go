@@ -151,3 +151,36 @@ func TestARecoveryReportsAGapThatItsStreamCannotHold(t *testing.T) {
 		t.Errorf("the plan was brief: %t; %d rows were stored, with the result %+v", wasBrief, stored, done)
 	}
 }
+
+// A new slot waits twice for open transactions. Its snapshot sees the commits of the first wait, but its xmax can be below their ids.
+func TestRowsThatCommitWhileTheSlotIsCreatedAreReplayed(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.loseSlotWith("gap")
+	begin := func() (endOnceAwaited func(meanwhile func())) {
+		conn := testkit.Connect(t, s.url)
+		_, err := conn.Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()")
+		s.must(err)
+		return func(meanwhile func()) {
+			const awaited = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE $1 = ANY(pg_blocking_pids(pid)))"
+			testkit.Eventually(t, timeout, func() bool { return testkit.Value[bool](t, s.url, awaited, conn.PgConn().PID()) }, "the slot waits")
+			meanwhile()
+			s.must(conn.Close(t.Context()))
+		}
+	}
+	bridge, err := relay.New(s.config(), s.log())
+	s.must(err)
+	bridge.SetReplay(&oldrows.ReplayOptions{Window: missing.Window{Recovery: true, Doubtful: true}})
+
+	end := begin()
+	replayed := make(chan error, 1)
+	go func() { replayed <- bridge.RunSessions(t.Context()) }()
+	end(func() {
+		s.insert("during1", old)
+		s.insert("during2", old)
+		end = begin()
+	})
+	end(func() { begin() })
+	s.must(<-replayed)
+	s.wantStored("gap during1 during2")
+}

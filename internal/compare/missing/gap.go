@@ -101,7 +101,7 @@ func (g *Gap) Rows(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, stream st
 // openGap sets the conditions for the rows of a gap. With doubtful, all of them count as certain.
 func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) error {
 	var next uint64
-	if err := tx.QueryRow(ctx, "SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint").Scan(&next); err != nil {
+	if err := tx.QueryRow(ctx, "SELECT "+outboxsql.NextXID).Scan(&next); err != nil {
 		return err
 	}
 	// xmin has 32 bits. It is extended to the latest id with these bits, so a very old row may seem recent, but never the reverse.
