@@ -36,6 +36,7 @@ func followWithTable(t *testing.T, i incident, alone bool) {
 		p.commands = slices.DeleteFunc(p.commands, func(c command) bool { return strings.HasPrefix(c.text, "tidegate verify") })
 	}
 	s := newSystem(t, &i)
+	awaitCopies(t, s.System, 1) // the incident would cut the first copy short
 	i.cause(s)
 	s.awaitSymptoms(p)
 	s.follow(p)
