@@ -30,9 +30,14 @@ func (s *scene) loseSlotWith(ids string) {
 // replayGap is a replay that ends before its second comparison.
 func (s *scene) replayGap(w missing.Window) {
 	s.Helper()
+	s.replay(&oldrows.ReplayOptions{Window: w, OnWhole: func(why string) { s.Errorf("all rows are compared, because %s", why) }})
+}
+
+func (s *scene) replay(o *oldrows.ReplayOptions) {
+	s.Helper()
 	bridge, err := relay.New(s.config(), s.log())
 	s.must(err)
-	bridge.SetReplay(&oldrows.ReplayOptions{Window: w, OnWhole: func(why string) { s.Errorf("all rows are compared, because %s", why) }})
+	bridge.SetReplay(o)
 	s.must(bridge.RunSessions(s.Context()))
 	s.awaitFreeSlot()
 }
@@ -114,6 +119,7 @@ func TestAReplayedGapIsNotPublishedAgain(t *testing.T) {
 	s.runBridge()
 	s.expire()
 	s.loseSlotWith("second")
+	s.replay(&oldrows.ReplayOptions{})
 	s.recover(flags{})
 	s.wantStored("chosen gap later second")
 	s.wantGap(false)
