@@ -198,6 +198,8 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	d := newDriftEnv(t, inprocess.OutboxTable)
 	before := d.execInTx(t, "DROP PUBLICATION tidegate; "+insertRow)
 	testkit.Exec(t, d.url, insertRow)
+	_ = d.wantDrift(t, before, "publication tidegate")
+	d.Bridge = inprocess.Start(t, d.cfg) // a running bridge may meet the row before it sees the catalog, and then advises otherwise
 	err := d.wantDrift(t, before, "publication tidegate")
 	sql, _, _ := strings.Cut(exitcode.Hint(err), ";")
 	testkit.Exec(t, d.url, sql)
