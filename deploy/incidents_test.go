@@ -10,9 +10,12 @@ import (
 // incident is a row of the table of incidents.
 type incident struct {
 	name string
-	// alert names the cause, and is the only alert that may ever fire. It is empty if none may.
-	alert string
-	pages bool
+	// alert names the cause, and is the only alert that may ever fire, except for warnings. It is empty if none may.
+	alert    string
+	warnings []string
+	pages    bool
+	// cause is the label of tidegate_problem_cause that the page shows, if the alert alone does not name the cause.
+	cause string
 	// firstStep is in the first paragraph of the alert's runbook.
 	firstStep string
 	// only is the kind of source that can have the incident, if the other cannot.
@@ -37,10 +40,26 @@ var incidents = []incident{
 	{name: "postgres-down", alert: "TidegatePostgresDown", pages: true, firstStep: "Check that PostgreSQL is running", blinds: true, happen: (*source).stopPostgres},
 	{name: "password-refused", alert: "TidegateLoginRefused", pages: true, firstStep: "Renew the password", blinds: true, happen: (*source).changePassword},
 	{name: "slot-lost", alert: "TidegateSlotLost", pages: true, firstStep: "tidegate recover", only: "wal", happen: (*source).loseSlot},
+	{name: "slot-dropped", alert: "TidegateSlotLost", pages: true, firstStep: "deletes outbox rows", only: "wal", happen: (*source).dropSlot},
+	{name: "stream-full", alert: "TidegateProblem", pages: true, cause: "stream_full", firstStep: "tidegate status", happen: (*source).fillStream},
+	{
+		name: "grant-revoked", alert: "TidegateProblem", pages: true, cause: "postgres_permission", warnings: []string{"TidegateSlotNotSeen"},
+		firstStep: "tidegate status", happen: (*source).revokeGrants,
+	},
+	{
+		name: "outbox-locked", alert: "TidegateStandstill", pages: true, warnings: []string{"TidegateRestricted", "TidegateSlotNotSeen"},
+		firstStep: "tidegate status", only: "poll", happen: (*source).lockOutbox,
+	},
 	{name: "row-parked", alert: "TidegateRowsParked", firstStep: "tidegate parked", happen: (*source).parkRow},
 	{name: "monitor-dead", alert: "TidegateMonitorGone", firstStep: "Start the process again", only: "wal", happen: (*source).killMonitor},
 	{name: "second-bridge-dead", alert: "TidegateInstanceDown", firstStep: "start it again", happen: (*source).killSecondBridge},
 	{name: "rolling-restart", happen: (*source).restartInTurn},
+}
+
+// isAlone reports whether the incident's alert is the only one of these, apart from its warnings.
+func (in incident) isAlone(alerts []string) bool {
+	others := slices.DeleteFunc(slices.Clone(alerts), func(name string) bool { return slices.Contains(in.warnings, name) })
+	return slices.Equal(others, strings.Fields(in.alert))
 }
 
 // ofKind returns the incidents that a kind of source can have.
@@ -56,31 +75,36 @@ func TestEachIncidentRaisesOneAlert(t *testing.T) {
 // checkIncidents puts all incidents into one Prometheus, so it also shows that sources do not silence each other.
 func checkIncidents(t *testing.T, all recordings) {
 	t.Helper()
-	var scenes []scene
-	wanted := map[string]incident{}
-	for _, kind := range sourceKinds {
-		for _, in := range ofKind(kind, incidents...) {
-			for _, pods := range []bool{false, true} {
-				s := all.scene(kind, in)
-				s.pods = pods
-				if pods {
-					s.name += "-pods"
-				}
-				scenes = append(scenes, s)
-				wanted[s.name] = in
-			}
-		}
-	}
+	scenes, wanted := all.singleIncidents(false, true)
 	raised := evaluate(t, scenes, incidentMinutes, 1)
 	for name, in := range wanted {
 		got, want := raised[name], strings.Fields(in.alert)
-		if !slices.Equal(got.ever, want) || !slices.Equal(got.atEnd, want) {
+		if !in.isAlone(got.ever) || !in.isAlone(got.atEnd) {
 			t.Errorf("%s: %v have fired, and %v still do; want %v", name, got.ever, got.atEnd, want)
 		}
 		if got.pagesAtEnd != in.pages {
 			t.Errorf("%s: pages is %v", name, got.pagesAtEnd)
 		}
 	}
+}
+
+// singleIncidents returns a scene for each incident of each kind of source, with each value of scene.pods, and the incidents by scene.
+func (all recordings) singleIncidents(withPods ...bool) (scenes []scene, byScene map[string]incident) {
+	byScene = map[string]incident{}
+	for _, kind := range sourceKinds {
+		for _, in := range ofKind(kind, incidents...) {
+			for _, pods := range withPods {
+				s := all.scene(kind, in)
+				s.pods = pods
+				if pods {
+					s.name += "-pods"
+				}
+				scenes = append(scenes, s)
+				byScene[s.name] = in
+			}
+		}
+	}
+	return scenes, byScene
 }
 
 func TestNoIncidentSilencesAnother(t *testing.T) {
@@ -137,7 +161,7 @@ func TestQuietNightRaisesNothing(t *testing.T) {
 }
 
 func TestRunbookBeginsWithTheStepForTheIncident(t *testing.T) {
-	page := read(t, "docs/deploy.md")
+	page := read(t, runbooks)
 	for _, in := range incidents {
 		if in.alert == "" {
 			continue
@@ -150,15 +174,14 @@ func TestRunbookBeginsWithTheStepForTheIncident(t *testing.T) {
 }
 
 func TestTableBeforeTheRunbooksListsEveryAlert(t *testing.T) {
-	_, section, _ := strings.Cut(read(t, "docs/deploy.md"), "\n## Alerts\n")
-	table, _, _ := strings.Cut(section, "\n### ")
+	table, _, _ := strings.Cut(read(t, runbooks), "\n### ")
 	for _, group := range document[ruleFile](t, "deploy/"+rulesFile).Groups {
 		for _, rule := range group.Rules {
 			_, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "#")
 			link := regexp.QuoteMeta("[" + rule.Alert + "](#" + anchor + ")")
 			cellsBefore := map[string]string{"critical": "1", "warning": "2"}[rule.Labels["severity"]]
 			if rule.Alert != "" && !regexp.MustCompile(`(?m)^\|([^|\n]*\|){`+cellsBefore+`}[^|\n]*`+link).MatchString(table) {
-				t.Errorf("docs/deploy.md does not list %s as %s", rule.Alert, rule.Labels["severity"])
+				t.Errorf("%s does not list %s as %s", runbooks, rule.Alert, rule.Labels["severity"])
 			}
 		}
 	}

@@ -29,8 +29,7 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 		"tables": {`tidegate_table_state{job="tidegate",table="t",state="suspended"}`, `alertname="TidegateTableStalled",severity="warning"`},
 	}
 	var tests []object
-	_, runbook, _ := strings.Cut(read(t, "docs/deploy.md"), "\n### TidegateRowsSkipped\n")
-	runbook += read(t, "docs/incidents/bridge-stuck.md")
+	runbook := read(t, runbooks) + read(t, "docs/incidents/bridge-stuck.md")
 	for _, s := range healthStates(t) {
 		metric, name := s.exported(t)
 		input := []object{{"series": fmt.Sprintf(`%s{job="tidegate",name=%q}`, metric, name), "values": "1x60"}}
@@ -123,11 +122,11 @@ func healthStates(t *testing.T) []healthState {
 	for _, f := range files {
 		for node := range ast.Preorder(f) {
 			call, ok := node.(*ast.CallExpr)
-			if !ok || len(call.Args) != 2 {
+			if !ok || len(call.Args) < 2 {
 				continue
 			}
-			if m, ok := call.Fun.(*ast.SelectorExpr); ok && (m.Sel.Name == "Report" || m.Sel.Name == "Degrade") {
-				if s := (healthState{m.Sel.Name, values.text(f.Name.Name, call.Args[0])}); !slices.Contains(states, s) {
+			if m, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"Report", "ReportCause", "Degrade"}, m.Sel.Name) && f.Name.Name != "health" {
+				if s := (healthState{strings.TrimSuffix(m.Sel.Name, "Cause"), values.text(f.Name.Name, call.Args[0])}); !slices.Contains(states, s) {
 					states = append(states, s)
 				}
 			}

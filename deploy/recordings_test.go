@@ -68,6 +68,9 @@ func TestRecordedIncidentsAreFresh(t *testing.T) {
 					t.Parallel()
 					s := startSource(t, kind)
 					in.happen(s)
+					if in.cause != "" && s.sum("tidegate_problem_cause", `cause="`+in.cause+`"`) == 0 {
+						t.Errorf("no process names the cause %s", in.cause)
+					}
 					mu.Lock()
 					defer mu.Unlock()
 					fresh[kind+"/"+in.name] = s.phases
@@ -155,7 +158,10 @@ func course(name, first, last string) string {
 	return last
 }
 
-var sampleLine = regexp.MustCompile(`(?m)^((\w+)(?:\{.*\})?) (\S+)$`)
+var (
+	sampleLine  = regexp.MustCompile(`(?m)^((\w+)(?:\{.*\})?) (\S+)$`)
+	serverLabel = regexp.MustCompile(`server="[^"]*"`)
+)
 
 func (s *source) scrape() phase {
 	used := metricName.FindAllString(read(s.t, "deploy/"+rulesFile), -1)
@@ -173,8 +179,11 @@ func (s *source) scrape() phase {
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			if metric == "tidegate_build_info" { // its labels change with each commit
+			switch metric { // These have labels that change with each commit or run.
+			case "tidegate_build_info":
 				series = metric
+			case "tidegate_slot_server":
+				series = serverLabel.ReplaceAllString(series, `server="recorded"`)
 			}
 			if slices.Contains(used, metric) {
 				now[name][series] = strconv.FormatFloat(value, 'f', -1, 64) // promtool reads the + of an exponent as a step

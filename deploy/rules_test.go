@@ -12,6 +12,7 @@ import (
 const (
 	rulesFile = "prometheus/tidegate.rules.yml"
 	testsFile = "prometheus/tidegate.rules.test.yml"
+	runbooks  = "docs/alerts.md"
 )
 
 // promtool runs the checker of Prometheus.
@@ -52,9 +53,9 @@ type ruleFile struct {
 const repository = "https://github.com/tidegate-cdc/tidegate/blob/main/"
 
 // TestEveryAlertHasTestsAndARunbook requires for each alert a test case in which it fires, one in which it does not, and a section in
-// docs/deploy.md.
+// the runbooks.
 func TestEveryAlertHasTestsAndARunbook(t *testing.T) {
-	cases, page := read(t, "deploy/"+testsFile), read(t, "docs/deploy.md")
+	cases, page := read(t, "deploy/"+testsFile), read(t, runbooks)
 	seen := 0
 	for _, group := range document[ruleFile](t, "deploy/"+rulesFile).Groups {
 		for _, rule := range group.Rules {
@@ -71,7 +72,7 @@ func TestEveryAlertHasTestsAndARunbook(t *testing.T) {
 				t.Errorf("%s: severity %q", rule.Alert, s)
 			}
 			file, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "#")
-			if file != repository+"docs/deploy.md" || !strings.Contains(anchors(page), " "+anchor+" ") || !strings.Contains(anchor, strings.ToLower(rule.Alert)) {
+			if file != repository+runbooks || !strings.Contains(anchors(page), " "+anchor+" ") || !strings.Contains(anchor, strings.ToLower(rule.Alert)) {
 				t.Errorf("%s: runbook_url %s is not a section about the alert", rule.Alert, rule.Annotations["runbook_url"])
 			}
 		}

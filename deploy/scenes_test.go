@@ -1,17 +1,13 @@
 package deploy_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // A scene is quiet for some steps. Then each phase of its incidents takes one step, and the last phase lasts.
@@ -124,51 +120,29 @@ type outcome struct {
 	pagesAtEnd  bool
 }
 
-var (
-	labelSet  = regexp.MustCompile(`\{[^{}]*alertname="[^{}]*\}`)
-	labelPair = regexp.MustCompile(`(\w+)="([^"]*)"`)
-)
-
 // evaluate runs the rules over scenes every step minutes, and returns the outcome of each scene that has raised an alert.
 func evaluate(t *testing.T, scenes []scene, minutes, step int) map[string]outcome {
 	t.Helper()
-	var input []object
-	for _, s := range scenes {
-		input = append(input, s.input(minutes, step)...)
-	}
-	rules, err := filepath.Abs(rulesFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const firing = `ALERTS{alertstate="firing"}`
-	question := object{"eval_time": fmt.Sprint(minutes, "m"), "expr": firing + ` or label_replace(count_over_time(` + firing + `[1d]), "ever", "yes", "", "")`}
-	interval := fmt.Sprint(step, "m")
-	body, err := json.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": interval, "tests": []object{
-		{"interval": interval, "input_series": input, "promql_expr_test": []object{question}},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(t.TempDir(), "scenes.test.yml")
-	if err := os.WriteFile(path, body, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	// The question expects nothing, so promtool fails and prints the result.
-	out, err := exec.CommandContext(t.Context(), "../bin/tools/promtool", "test", "rules", path).CombinedOutput()
-	_, result, answered := strings.Cut(string(out), "got:")
-	if err != nil && !answered {
-		t.Fatalf("promtool, which make bin/tools/promtool installs: %v\n%s", err, out)
-	}
-	return outcomes(result)
+	return evaluateWith(t, shippedRules(t), scenes, minutes, step)
 }
 
-func outcomes(result string) map[string]outcome {
+// evaluateWith is evaluate for the text of other rules.
+func evaluateWith(t *testing.T, rules string, scenes []scene, minutes, step int) map[string]outcome {
+	t.Helper()
+	interval := time.Duration(step) * time.Minute
+	run := ruleRun{rules: rules, inputEvery: interval, evaluateEvery: interval, length: time.Duration(minutes) * time.Minute}
+	for _, s := range scenes {
+		run.input = append(run.input, s.input(minutes, step)...)
+	}
+
+	const firing = `ALERTS{alertstate="firing"}`
+	return outcomes(run.ask(t, firing+` or label_replace(count_over_time(`+firing+`[1d]), "ever", "yes", "", "")`))
+}
+
+func outcomes(alerts []sample) map[string]outcome {
 	all := map[string]outcome{}
-	for _, set := range labelSet.FindAllString(result, -1) {
-		labels := map[string]string{}
-		for _, pair := range labelPair.FindAllStringSubmatch(set, -1) {
-			labels[pair[1]] = pair[2]
-		}
+	for _, alert := range alerts {
+		labels := alert.labels
 		name := labels["job"]
 		if labels["namespace"] != "" {
 			name = labels["namespace"]

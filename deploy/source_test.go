@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -168,6 +170,52 @@ func (s *source) loseSlot() {
 	for _, name := range bridges {
 		s.processes[name].Wait(s.t, patience)
 	}
+	s.record()
+}
+
+func (s *source) dropSlot() {
+	for _, name := range bridges {
+		s.processes[name].Kill(s.t)
+	}
+	s.until("the slot is dropped", func() bool {
+		s.exec("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")
+		return s.sum("tidegate_slot_wal_status") == 0
+	})
+	s.insert("waits", 1)
+	s.record()
+}
+
+func (s *source) fillStream() {
+	js := s.nats.JetStream(s.t)
+	stream, err := js.Stream(s.t.Context(), "OUTBOX")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	config := stream.CachedInfo().Config
+	config.MaxMsgs, config.Discard = 1, jetstream.DiscardNew
+	if _, err := js.UpdateStream(s.t.Context(), config); err != nil {
+		s.t.Fatal(err)
+	}
+
+	s.insert("waits", 1)
+	s.until("the row is refused", func() bool { return s.sum("tidegate_problem", `name="publish"`) > 0 })
+	s.until("the row is counted", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > 0 })
+	s.record()
+}
+
+func (s *source) revokeGrants() {
+	s.exec("ALTER ROLE bridge NOSUPERUSER")
+	s.exec("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
+	s.insert("waits", 1)
+	s.until("the bridges have a problem", func() bool { return s.sum("tidegate_problem_cause") >= float64(len(bridges)) })
+	s.record()
+}
+
+func (s *source) lockOutbox() {
+	if _, err := testkit.Connect(s.t, s.admin).Exec(s.t.Context(), "BEGIN; LOCK outbox"); err != nil {
+		s.t.Fatal(err)
+	}
+	s.until("the bridges notice the lock", func() bool { return s.sum("tidegate_restriction", `name="lock"`) == float64(len(bridges)) })
 	s.record()
 }
 

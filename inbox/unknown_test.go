@@ -27,14 +27,17 @@ func TestGaugesAreUnknownWhileTheyCannotBeRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			right := 0
+			exported := 0
 			for _, f := range families {
-				if slices.Contains(names, f.GetName()) && math.IsNaN(f.GetMetric()[0].GetGauge().GetValue()) == unknown {
-					right++
+				if slices.Contains(names, f.GetName()) {
+					exported++
+				}
+				if math.IsNaN(f.GetMetric()[0].GetGauge().GetValue()) {
+					t.Fatalf("%s is NaN", f.GetName())
 				}
 			}
-			return right == len(names)
-		}, "%v are NaN: %v", names, unknown)
+			return unknown && exported == 0 || !unknown && exported == len(names)
+		}, "%v are absent: %v", names, unknown)
 	}
 	const behind, parked, waiting = "tidegate_inbox_behind_events", "tidegate_inbox_parked_events", "tidegate_inbox_waiting_events"
 	await(true, behind, parked, waiting)

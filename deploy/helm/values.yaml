@@ -47,6 +47,8 @@ maintain:
 alerts:
   enabled: false
   labels: {} # of the ServiceMonitor and the PrometheusRule
+  disabled: {} # such as {TidegateRowsParked: true}
+  thresholds: {} # by their names in docs/alerts.md, such as {walWithoutLimitGiB: 50, walUsedCritical: 0.9}
 
 # The HTTP ports have no authentication. The policy always admits the monitor and the pod for commands.
 networkPolicy:

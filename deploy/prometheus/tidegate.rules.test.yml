@@ -28,7 +28,7 @@ tests:
           - exp_labels: {job: tidegate, slot: tidegate, severity: warning}
             exp_annotations:
               summary: 'Slot tidegate has used 57% of its WAL limit'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
       - eval_time: 80m
         alertname: TidegateWALNearlyUsed
         exp_alerts: []
@@ -37,8 +37,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate has used 81% of its WAL limit'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+              summary: 'Slot tidegate has used 81% of its WAL limit. Cause: unknown'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
 
   - name: without a limit there is no share of it
     interval: 1m
@@ -74,8 +74,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate has been inactive for 6 minutes: WAL accumulates'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotinactive
+              summary: 'No process reads slot tidegate: WAL accumulates'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotinactive
 
   - name: one instance has looked a moment before the other took over
     interval: 1m
@@ -107,8 +107,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'The next checkpoint of PostgreSQL may remove WAL that slot tidegate needs'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotatrisk
+              summary: 'The next checkpoint of PostgreSQL may remove WAL that slot tidegate needs. Cause: unknown'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotatrisk
       - eval_time: 7m
         alertname: TidegateSlotLost
         exp_alerts: []
@@ -117,8 +117,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate is lost: its unpublished rows are only in the outbox table'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotlost
+              summary: 'Slot tidegate is lost or missing: its unpublished rows are only in the outbox table, so do not delete any'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotlost
       - eval_time: 12m
         alertname: TidegateSlotAtRisk
         exp_alerts: []
@@ -146,7 +146,7 @@ tests:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
               summary: 'The active instance of tidegate has written no checkpoint for 6m 0s: nothing is confirmed'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatecheckpointstale
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatecheckpointstale
 
   - name: an idle source needs no checkpoint
     interval: 1m
@@ -191,7 +191,7 @@ tests:
           - exp_labels: {job: tidegate, table: public.piers, severity: warning}
             exp_annotations:
               summary: 'Table public.piers of tidegate is not published, or its copy does not finish'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatetablestalled
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatetablestalled
 
   - name: rows are parked, then very many
     interval: 1m
@@ -211,7 +211,7 @@ tests:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
               summary: '3 rows of tidegate are parked, or wait behind a parked row'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsparked-tidegateparkingnearlyfull
       - eval_time: 20m
         alertname: TidegateParkingNearlyFull
         exp_alerts: []
@@ -221,7 +221,7 @@ tests:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
               summary: '8001 rows of tidegate are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsparked-tidegateparkingnearlyfull
 
   - name: messages are sent again and again
     interval: 1m
@@ -240,7 +240,7 @@ tests:
           - exp_labels: {job: tidegate, reason: timeout, severity: warning}
             exp_annotations:
               summary: 'Messages of tidegate are being retried: timeout'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepublishretries
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepublishretries
 
   - name: all instances are standbys
     interval: 1m
@@ -262,7 +262,7 @@ tests:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
               summary: 'No instance of tidegate holds the slot or polls: nothing is published'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenoactiveinstance
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenoactiveinstance
       - eval_time: 20m
         alertname: TidegateNoData
         exp_alerts: []
@@ -399,11 +399,11 @@ tests:
           - exp_labels: {job: tidegate, instance: b, severity: warning}
             exp_annotations:
               summary: 'Instance b of tidegate does not answer'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinstancedown
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinstancedown
           - exp_labels: {job: tidegate, instance: monitor, severity: warning}
             exp_annotations:
               summary: 'Instance monitor of tidegate does not answer'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinstancedown
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinstancedown
 
   - name: Prometheus scrapes no bridge any more
     interval: 1m
@@ -418,8 +418,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
-              summary: 'No instance of tidegate answers: the bridge is down'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
+              summary: 'No instance of tidegate stays up: the bridge is down'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatebridgedown
       - eval_time: 12m
         alertname: TidegateNoData
         exp_alerts: []
@@ -429,7 +429,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: 'Prometheus has no metrics of any tidegate instance'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenodata
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenodata
 
   - name: one bridge of two does not answer
     interval: 1m
@@ -457,8 +457,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: one, severity: critical}
             exp_annotations:
-              summary: 'No instance of one answers: the bridge is down'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
+              summary: 'No instance of one stays up: the bridge is down'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatebridgedown
 
   - name: the monitor has never reached PostgreSQL
     interval: 1m
@@ -476,8 +476,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
-              summary: 'An instance or the monitor of tidegate cannot read the replication slots of PostgreSQL'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotnotseen
+              summary: 'An instance or the monitor of tidegate cannot read the replication slots, or count a polled outbox'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotnotseen
 
   - name: an instance that restarts repeatedly is rarely scraped
     interval: 1m
@@ -493,7 +493,7 @@ tests:
           - exp_labels: {job: tidegate, instance: a, severity: critical}
             exp_annotations:
               summary: 'Instance a of tidegate has restarted 4 times in 15 minutes: its last log line says why'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestarting
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestarting
 
   - name: an instance restarts
     interval: 1m
@@ -512,13 +512,13 @@ tests:
       - eval_time: 7m
         alertname: TidegateRestarting
         exp_alerts: []
-      - eval_time: 12m
+      - eval_time: 13m
         alertname: TidegateRestarting
         exp_alerts:
           - exp_labels: {job: tidegate, instance: a, severity: critical}
             exp_annotations:
               summary: 'Instance a of tidegate has restarted 4 times in 15 minutes: its last log line says why'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestarting
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestarting
       - eval_time: 29m
         alertname: TidegateRestarting
         exp_alerts: []
@@ -543,14 +543,14 @@ tests:
           - exp_labels: {job: tidegate, slot: tidegate, severity: warning}
             exp_annotations:
               summary: 'Slot tidegate reaches its WAL limit in 22h 13m 20s at the current growth'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalfullinaday-tidegatewalfullinfourhours
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalfullinaday-tidegatewalfullinfourhours
       - eval_time: 50m
         alertname: TidegateWALFullInFourHours
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate reaches its WAL limit in 3h 53m 20s at the current growth'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalfullinaday-tidegatewalfullinfourhours
+              summary: 'Slot tidegate reaches its WAL limit in 3h 53m 20s at the current growth. Cause: unknown'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalfullinaday-tidegatewalfullinfourhours
 
   - name: the oldest row waits
     interval: 1m
@@ -570,14 +570,14 @@ tests:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
               summary: 'A committed row of tidegate has not been published for 10m 0s'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
       - eval_time: 29m
         alertname: TidegateOldestUnpublishedLong
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
               summary: 'A committed row of tidegate has not been published for 19m 0s'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
 
   - name: the publication was altered
     interval: 1m
@@ -596,7 +596,7 @@ tests:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
               summary: 'The publication of slot tidegate leaves out outbox rows'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatedrift
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatedrift
 
   - name: heartbeats do not come back
     interval: 1m
@@ -613,7 +613,7 @@ tests:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
               summary: 'No heartbeat has come back through slot tidegate for 6m 0s: rows are delayed too'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateheartbeatlate
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateheartbeatlate
 
   - name: maintenance does not succeed any more
     interval: 1m
@@ -629,8 +629,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
-              summary: 'Published rows of tidegate have not been deleted for more than 6 hours: the outbox grows'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemaintainfails
+              summary: 'Published rows of tidegate are no longer deleted: the outbox grows'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemaintainfails
 
   - name: no partitions are created ahead
     interval: 1m
@@ -647,7 +647,7 @@ tests:
           - exp_labels: {job: tidegate, table: public.outbox, severity: warning}
             exp_annotations:
               summary: 'Future partitions of outbox public.outbox: 1. Later rows go to the default partition'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepartitionsend
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepartitionsend
 
   - name: restart_lsn stands still for an hour while WAL grows
     interval: 1m
@@ -682,11 +682,11 @@ tests:
           - exp_labels: {job: tidegate, slot: tidegate, severity: warning}
             exp_annotations:
               summary: 'Slot tidegate has released no WAL for 30 minutes, and retains 350MiB. Cause: bridge_slow long_transaction'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotstalled
           - exp_labels: {job: tidegate, slot: other, severity: warning}
             exp_annotations:
               summary: 'Slot other has released no WAL for 30 minutes, and retains 350MiB. Cause: unknown'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotstalled
       - eval_time: 61m
         alertname: TidegateSlotStalled
         exp_alerts: []
@@ -753,7 +753,7 @@ tests:
           - exp_labels: {job: tidegate, name: publish, severity: critical}
             exp_annotations:
               summary: 'An instance of tidegate cannot publish or confirm: publish'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateproblem
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateproblem
       - eval_time: 21m
         alertname: TidegateProblem
         exp_alerts: []
@@ -773,7 +773,7 @@ tests:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
               summary: 'New rows of tidegate are skipped: PostgreSQL was probably restored'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsskipped
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsskipped
       - eval_time: 30m
         alertname: TidegateRestricted
         exp_alerts: []
@@ -797,7 +797,7 @@ tests:
           - exp_labels: {job: tidegate, name: gap, severity: warning}
             exp_annotations:
               summary: 'An instance of tidegate publishes with a restriction: gap'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestricted
 
   - name: beside a healthy bridge, one vanishes and one stays down
     interval: 1m
@@ -876,7 +876,7 @@ tests:
           - exp_labels: {job: tidegate, namespace: gone, severity: warning}
             exp_annotations:
               summary: 'The monitor of tidegate is down or gone: no alert warns of WAL if the bridge stops'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemonitorgone-tidegatemaintaingone
       - eval_time: 10m
         alertname: TidegateMaintainGone
         exp_alerts: []
@@ -889,7 +889,7 @@ tests:
           - exp_labels: {job: tidegate, namespace: gone, severity: warning}
             exp_annotations:
               summary: 'The maintenance of tidegate is gone. If it was removed on purpose, this alert ends after 6 hours'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemonitorgone-tidegatemaintaingone
 
   - name: only the active instance knows how many rows are parked
     interval: 1m
@@ -955,11 +955,11 @@ tests:
           - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
             exp_annotations:
               summary: 'Consumer stuck of S is not moving on'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
           - exp_labels: {job: app, stream: S, consumer: gone, severity: warning}
             exp_annotations:
               summary: 'Consumer gone of S is not moving on'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
       - eval_time: 14m
         alertname: TidegateConsumerFailing
         exp_alerts: []
@@ -969,7 +969,7 @@ tests:
           - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
             exp_annotations:
               summary: 'Consumer stuck of S fails on events'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
       - eval_time: 20m
         alertname: TidegateUnreadEventsAgeing
         exp_alerts: []
@@ -978,12 +978,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
             exp_annotations:
-              summary: 'Consumer stuck of S is behind by half of max_age'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+              summary: 'Consumer stuck of S is behind by 52.5% of max_age'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
           - exp_labels: {job: app, stream: S, consumer: gone, severity: warning}
             exp_annotations:
-              summary: 'Consumer gone of S is behind by half of max_age'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+              summary: 'Consumer gone of S is behind by 52.5% of max_age'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
       - eval_time: 32m
         alertname: TidegateUnreadEventsExpiring
         exp_alerts: []
@@ -993,11 +993,11 @@ tests:
           - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: critical}
             exp_annotations:
               summary: 'Consumer stuck of S is about to lose unread events, or has lost some'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
           - exp_labels: {job: app, stream: S, consumer: gone, severity: critical}
             exp_annotations:
               summary: 'Consumer gone of S is about to lose unread events, or has lost some'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
   - name: a pause pages only if it outlasts max_age
     interval: 1m
@@ -1091,7 +1091,7 @@ tests:
           - exp_labels: {job: tidegate, stream: S, consumer: picky, severity: warning}
             exp_annotations:
               summary: 'NATS has given up events of consumer picky of S'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateeventsgivenup
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateeventsgivenup
       - eval_time: 20m
         alertname: TidegateEventsGivenUp
         exp_alerts: []
@@ -1107,7 +1107,7 @@ tests:
           - exp_labels: {job: tidegate, severity: warning}
             exp_annotations:
               summary: 'tidegate cannot see all consumers, and would not notice their losses'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumersunseen
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumersunseen
 
   - name: an inbox misses events before its first scrape, later, or never
     interval: 1m
@@ -1125,11 +1125,11 @@ tests:
           - exp_labels: {job: app, stream: S, consumer: first, severity: warning}
             exp_annotations:
               summary: 'Consumer first of S may have lost events'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinboxmissedevents
           - exp_labels: {job: app, stream: S, consumer: later, severity: warning}
             exp_annotations:
               summary: 'Consumer later of S may have lost events'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinboxmissedevents
       - eval_time: 370m
         alertname: TidegateInboxMissedEvents
         exp_alerts: []
@@ -1185,18 +1185,18 @@ tests:
           - exp_labels: {job: tidegate, table: large, severity: warning}
             exp_annotations:
               summary: 'New rows of outbox large of tidegate have not been verified for an hour, although events flow'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateverificationstopped
           - exp_labels: {job: tidegate, table: lower_ids, severity: warning}
             exp_annotations:
               summary: 'New rows of outbox lower_ids of tidegate have not been verified for an hour, although events flow'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateverificationstopped
       - eval_time: 110m
         alertname: TidegateVerificationStopped
         exp_alerts:
           - exp_labels: {job: tidegate, table: lower_ids, severity: warning}
             exp_annotations:
               summary: 'New rows of outbox lower_ids of tidegate have not been verified for an hour, although events flow'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateverificationstopped
 
   - name: three sources cannot connect
     interval: 1m
@@ -1223,21 +1223,21 @@ tests:
           - exp_labels: {job: one, severity: critical}
             exp_annotations:
               summary: 'NATS is down, or one cannot connect to it'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenatsdown
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenatsdown
       - eval_time: 2m
         alertname: TidegatePostgresDown
         exp_alerts:
           - exp_labels: {job: two, severity: critical}
             exp_annotations:
               summary: 'PostgreSQL is down, or two cannot connect to it'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepostgresdown
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepostgresdown
       - eval_time: 2m
         alertname: TidegateLoginRefused
         exp_alerts:
           - exp_labels: {job: three, side: nats, severity: critical}
             exp_annotations:
               summary: 'NATS refuses the login of three: check the password, key or certificate'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateloginrefused
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateloginrefused
 
   - name: a standby without NATS does not explain the backlog of the active bridge
     interval: 1m
@@ -1312,7 +1312,7 @@ tests:
       - series: 'tidegate_connection_fault{instance="a",job="tidegate",side="postgres",reason="login"}'
         values: '_ 1 stale'
     promql_expr_test:
-      - eval_time: 12m
+      - eval_time: 13m
         expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         exp_samples: []
       - eval_time: 30m
@@ -1398,18 +1398,18 @@ tests:
           - exp_labels: {job: tidegate, slot: full, severity: critical}
             exp_annotations:
               summary: 'Slot full is not ours, but endangers the disk of PostgreSQL: it retains 900B of WAL'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
           - exp_labels: {job: tidegate, slot: unlimited, severity: critical}
             exp_annotations:
               summary: 'Slot unlimited is not ours, but endangers the disk of PostgreSQL: it retains 20GiB of WAL'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
       - eval_time: 10m
         alertname: TidegateOtherSlotRetainsWAL
         exp_alerts:
           - exp_labels: {job: tidegate, slot: half, severity: warning}
             exp_annotations:
               summary: 'Slot half is not ours, and retains 600B of WAL'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
     promql_expr_test:
       - eval_time: 10m
         expr: ALERTS{alertname!~"TidegateOtherSlot.*"}
@@ -1430,8 +1430,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
             exp_annotations:
-              summary: 'Slot tidegate has used 85% of its WAL limit'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+              summary: 'Slot tidegate has used 85% of its WAL limit. Cause: unknown'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
 
   - name: a run of the timer fails, and so does the next
     interval: 1m
@@ -1448,4 +1448,253 @@ tests:
           - exp_labels: {job: node, instance: db, severity: warning}
             exp_annotations:
               summary: 'The last run of tidegate-maintain.service on db has failed: the outbox grows'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemaintaintimerfails
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemaintaintimerfails
+
+  - name: our slot retains much WAL, and there is no limit
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="tidegate"}'
+        values: '10737418240x1 21474836480x8'
+      - series: 'tidegate_slot_safe_bytes{instance="a",job="tidegate",slot="tidegate"}'
+        values: '+Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf +Inf'
+      - series: 'tidegate_slot_cause{instance="a",job="tidegate",slot="tidegate",cause="long_transaction"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: TidegateSlotFillsDisk
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: TidegateSlotFillsDisk
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'Slot tidegate retains 20GiB of WAL, and no limit protects the disk of PostgreSQL. Cause: long_transaction'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotfillsdisk
+
+  - name: a forgotten transaction has one page at a time, and is named
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_used_ratio{instance="a",job="tidegate",slot="tidegate"}'
+        values: '0.2+0.05x20'
+      - series: 'tidegate_slot_eta_seconds{instance="a",job="tidegate",slot="tidegate"}'
+        values: '1200-60x20'
+      - series: 'tidegate_slot_wal_status{instance="a",job="tidegate",slot="tidegate",status="unreserved"}'
+        values: '_x16 1x4'
+      - series: 'tidegate_slot_cause{instance="a",job="tidegate",slot="tidegate",cause="long_transaction"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: TidegateWALNearlyUsed
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'Slot tidegate has used 110% of its WAL limit. Cause: long_transaction'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical",slot!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateWALFullInFourHours"}', value: 1}
+      - eval_time: 20m
+        expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical",slot!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateWALNearlyUsed"}', value: 1}
+
+  - name: the slot of another source is left out only while that source pages for it on the same server
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_own{instance="monitor",job="owner",slot="tidegate"}'
+        values: '1x20'
+      - series: 'tidegate_slot_server{instance="monitor",job="owner",slot="tidegate",server="one"}'
+        values: '1x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="owner",slot="tidegate"}'
+        values: '900x20'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="owner",slot="tidegate"}'
+        values: '0.9x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="neighbour",slot="tidegate"}'
+        values: '0x20'
+      - series: 'tidegate_slot_server{instance="monitor",job="neighbour",slot="tidegate",server="one"}'
+        values: '1x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="neighbour",slot="tidegate"}'
+        values: '900x20'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="neighbour",slot="tidegate"}'
+        values: '0.9x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="elsewhere",slot="tidegate"}'
+        values: '0x20'
+      - series: 'tidegate_slot_server{instance="monitor",job="elsewhere",slot="tidegate",server="two"}'
+        values: '1x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="elsewhere",slot="tidegate"}'
+        values: '900x20'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="elsewhere",slot="tidegate"}'
+        values: '0.9x20'
+      # Only the neighbour of this source knows the size of the disk.
+      - series: 'tidegate_slot_own{instance="monitor",job="unaware",slot="tidegate"}'
+        values: '1x20'
+      - series: 'tidegate_slot_server{instance="monitor",job="unaware",slot="tidegate",server="three"}'
+        values: '1x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="unaware",slot="tidegate"}'
+        values: '900x20'
+      - series: 'tidegate_slot_own{instance="monitor",job="aware",slot="tidegate"}'
+        values: '0x20'
+      - series: 'tidegate_slot_server{instance="monitor",job="aware",slot="tidegate",server="three"}'
+        values: '1x20'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="aware",slot="tidegate"}'
+        values: '900x20'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="aware",slot="tidegate"}'
+        values: '0.9x20'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, job) (count_over_time(ALERTS{alertstate="firing",slot!=""}[1h]))
+        exp_samples:
+          - {labels: '{alertname="TidegateWALHalfUsed",job="owner"}', value: 1}
+          - {labels: '{alertname="TidegateWALNearlyUsed",job="owner"}', value: 1}
+          - {labels: '{alertname="TidegateOtherSlotFillsDisk",job="elsewhere"}', value: 1}
+          - {labels: '{alertname="TidegateOtherSlotFillsDisk",job="aware"}', value: 1}
+
+  - name: a page about WAL outlasts the monitor, but not the slot
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_own{instance="monitor",job="dies",slot="tidegate"}'
+        values: '1x10 stale'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="dies",slot="tidegate"}'
+        values: '0.9x10 stale'
+      - series: 'tidegate_slot_own{instance="monitor",job="dies",slot="other"}'
+        values: '0x10 stale'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="dies",slot="other"}'
+        values: '0.9x10 stale'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="dies",slot="other"}'
+        values: '900x10 stale'
+      - series: 'tidegate_slot_own{instance="monitor",job="dropped",slot="tidegate"}'
+        values: '1x30'
+      - series: 'tidegate_slot_own{instance="monitor",job="dropped",slot="other"}'
+        values: '0x10 stale'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="dropped",slot="other"}'
+        values: '0.9x10 stale'
+      - series: 'tidegate_slot_retained_bytes{instance="monitor",job="dropped",slot="other"}'
+        values: '900x10 stale'
+      - series: 'tidegate_slot_own{instance="monitor",job="polls",slot="tidegate"}'
+        values: '1x10 stale'
+      - series: 'tidegate_slot_used_ratio{instance="monitor",job="polls",slot="tidegate"}'
+        values: '0.9x10 stale'
+      - series: 'outbox_unpublished_rows{instance="poller",job="polls"}'
+        values: '_x12 0x20'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing",severity="critical",slot!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateWALNearlyUsed",job="dies"}', value: 1}
+          - {labels: '{alertname="TidegateOtherSlotFillsDisk",job="dies"}', value: 1}
+
+  - name: a slot is missing after it was seen, or before the first start
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_wal_status{instance="monitor",job="seen",slot="tidegate",status="reserved"}'
+        values: '1x2 stale'
+      - series: 'tidegate_slot_own{instance="monitor",job="seen",slot="tidegate"}'
+        values: '1x5 stale'
+      - series: 'tidegate_slot_own{instance="new-monitor",job="seen",slot="tidegate"}'
+        values: '_x15 1x10 stale'
+      - series: 'tidegate_active{instance="bridge",job="seen"}'
+        values: '1x2 stale'
+      - series: 'tidegate_slot_own{instance="monitor",job="first",slot="tidegate"}'
+        values: '1x20'
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing",severity="critical"})
+        exp_samples:
+          - {labels: '{alertname="TidegateSlotLost",job="seen"}', value: 1}
+      - eval_time: 12m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing",severity="critical"})
+        exp_samples:
+          - {labels: '{alertname="TidegateSlotLost",job="seen"}', value: 1}
+      - eval_time: 20m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing",severity="critical"})
+        exp_samples:
+          - {labels: '{alertname="TidegateSlotLost",job="seen"}', value: 1}
+      # The source was removed, with all its targets.
+      - eval_time: 6h10m
+        expr: count by (job) (ALERTS{alertstate="firing",job!=""})
+        exp_samples: []
+
+  - name: a bridge that knows of no problem publishes nothing, and then it does
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x40'
+      - series: 'outbox_oldest_unpublished_age_seconds{instance="a",job="tidegate"}'
+        values: '0x4 0+60x35'
+      - series: 'outbox_rows_relayed_total{instance="a",job="tidegate"}'
+        values: '5x30 6+1x10'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: TidegateStandstill
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: TidegateStandstill
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'tidegate has not been seen to publish for 11m 0s'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestandstill
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateStandstill"}', value: 1}
+      - eval_time: 31m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples: []
+
+  - name: a problem is named by its cause
+    interval: 1m
+    input_series:
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="publish"}'
+        values: '1x5'
+      - series: 'tidegate_problem_cause{instance="a",job="tidegate",name="publish",cause="stream_full"}'
+        values: '1x5'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: TidegateProblem
+        exp_alerts:
+          - exp_labels: {job: tidegate, name: publish, severity: critical}
+            exp_annotations:
+              summary: 'An instance of tidegate cannot publish or confirm: stream_full'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateproblem
+
+  - name: the page for expiring events outlasts the bridge, but not the consumer
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="dies",stream="S",consumer="dies",kind="inbox"}'
+        values: '0x9 stale'
+      - series: 'tidegate_consumer_max_age_seconds{job="dies",stream="S",consumer="dies",kind="inbox"}'
+        values: '600x9 stale'
+      - series: 'tidegate_consumer_behind_events{job="dies",stream="S",consumer="dies",kind="inbox"}'
+        values: '1x9 stale'
+      - series: 'tidegate_consumers_unseen{job="dies"}'
+        values: '0x9 stale'
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="blind",stream="S",consumer="blind",kind="inbox"}'
+        values: '0x9 stale'
+      - series: 'tidegate_consumer_max_age_seconds{job="blind",stream="S",consumer="blind",kind="inbox"}'
+        values: '600x9 stale'
+      - series: 'tidegate_consumer_behind_events{job="blind",stream="S",consumer="blind",kind="inbox"}'
+        values: '1x9 stale'
+      - series: 'tidegate_consumers_unseen{job="blind"}'
+        values: '0x9 1x80'
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="forgotten",stream="S",consumer="forgotten",kind="inbox"}'
+        values: '0x9 stale'
+      - series: 'tidegate_consumer_max_age_seconds{job="forgotten",stream="S",consumer="forgotten",kind="inbox"}'
+        values: '600x9 stale'
+      - series: 'tidegate_consumer_behind_events{job="forgotten",stream="S",consumer="forgotten",kind="inbox"}'
+        values: '1x9 stale'
+      - series: 'tidegate_consumers_unseen{job="forgotten"}'
+        values: '0x9 0x80'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="forgotten"}'
+        values: '1 stale'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="forgotten"}'
+        values: '600 stale'
+    promql_expr_test:
+      - eval_time: 80m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="dies"}', value: 1}
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="blind"}', value: 1}

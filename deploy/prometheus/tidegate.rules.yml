@@ -1,61 +1,131 @@
-# Alerts for tidegate. A critical alert needs action now, a warning within the working day. docs/deploy.md explains each one.
-# All instances of a bridge and its monitor are scraped as one job, so an alert that several of them see is raised once.
-# One incident pages once: a symptom is silent while the alert for its cause is firing. No incident silences the alerts about WAL, a lost
-# slot or expiring events.
+# Alerts for tidegate. A critical alert needs action now, and a warning within the working day. docs/alerts.md has their runbooks.
+# Scrape all instances of a bridge and its monitor as one job. The labels namespace and job then stand for one source.
+#
+# To adapt this file:
+# - A threshold is a number with a name after it, as in "> 0.5 # walUsedWarning". Change the number wherever that name stands.
+# - Change or add the "for" of an alert, change its severity, or remove the whole alert. None of that silences another incident.
+# - Keep the rules that begin with "record", and the order of all rules. Each one builds on those above it.
+# - Check the result with: promtool check rules tidegate.rules.yml
+#
+# One incident usually pages once, because a symptom is left out while a critical alert for its cause is firing. The symptoms have
+# a longer "for" than their causes. If you make a cause slower than its symptoms, one of them pages first.
 groups:
   - name: tidegate-wal
     rules:
-      # The share that tidegate status shows. Releases up to 0.6.0 do not export it, and the estimate for them is a little lower.
+      # The slots that no process can report at present: 1 for that of the source, 0 for the others, which only the monitor sees.
+      # The records below keep the last values of these slots, so that a page does not end with the process that has raised it.
+      - record: tidegate:slot_unseen:max
+        expr: |
+          (
+            max by (namespace, job, slot) (last_over_time(tidegate_slot_own[6h])) == 1
+              unless on (namespace, job) (tidegate_slot_own or outbox_unpublished_rows >= 0)
+          ) or (
+            max by (namespace, job, slot) (last_over_time(tidegate_slot_own[6h])) == 0
+              unless on (namespace, job) (tidegate_slot_own unless on (namespace, job, instance) tidegate_active)
+          )
+
+      # The slots that the monitor sees beside that of its source. They raise only the two alerts at the end of this group.
+      - record: tidegate:other_slot:group
+        expr: max by (namespace, job, slot) (tidegate_slot_own) == 0 or tidegate:slot_unseen:max == 0
+
+      # The share of the WAL limit that tidegate status shows, and 0 without a limit. The estimate is for releases up to 0.6.0.
       - record: tidegate:slot_used:ratio
         expr: |
           max by (namespace, job, slot) (
             tidegate_slot_used_ratio
               or label_replace(tidegate_slot_retained_bytes / (tidegate_slot_retained_bytes + tidegate_slot_safe_bytes), "estimated", "yes", "", "")
-          )
+          ) or (tidegate:slot_used:ratio and tidegate:slot_unseen:max)
 
-      # The slots that the monitor sees beside that of its source. They raise only the two alerts at the end of this group.
-      - record: tidegate:other_slot:group
-        expr: max by (namespace, job, slot) (tidegate_slot_own) == 0
+      - record: tidegate:slot_eta:seconds
+        expr: min by (namespace, job, slot) (tidegate_slot_eta_seconds) or (tidegate:slot_eta:seconds and tidegate:slot_unseen:max)
+
+      - record: tidegate:slot_retained:bytes
+        expr: max by (namespace, job, slot) (tidegate_slot_retained_bytes) or (tidegate:slot_retained:bytes and tidegate:slot_unseen:max)
+
+      # Without a WAL limit, the size of the disk is unknown. This size then pages, for our own slot and for any other.
+      - record: tidegate:slot_too_large:bytes
+        expr: |
+          tidegate:slot_retained:bytes > 1024 ^ 3 * 10 # walWithoutLimitGiB
+            and tidegate:slot_used:ratio == 0
 
       - alert: TidegateWALHalfUsed
-        expr: tidegate:slot_used:ratio > 0.5 unless on (namespace, job, slot) tidegate:other_slot:group
+        expr: |
+          tidegate:slot_used:ratio > 0.5 # walUsedWarning
+            unless tidegate:other_slot:group
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'Slot {{ $labels.slot }} has used {{ $value | humanizePercentage }} of its WAL limit'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
 
       - alert: TidegateWALNearlyUsed
-        expr: tidegate:slot_used:ratio > 0.8 unless on (namespace, job, slot) tidegate:other_slot:group
+        expr: |
+          tidegate:slot_used:ratio > 0.8 # walUsedCritical
+            unless tidegate:other_slot:group
         labels: {severity: critical}
         annotations:
-          summary: 'Slot {{ $labels.slot }} has used {{ $value | humanizePercentage }} of its WAL limit'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalhalfused-tidegatewalnearlyused
+          summary: >-
+            Slot {{ $labels.slot }} has used {{ $value | humanizePercentage }} of its WAL limit. Cause:
+            {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ else }} unknown{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalhalfused-tidegatewalnearlyused
+
+      - alert: TidegateSlotAtRisk
+        expr: |
+          max by (namespace, job, slot) (tidegate_slot_wal_status{status="unreserved"}) == 1
+            unless tidegate:other_slot:group
+            unless on (namespace, job, slot) ALERTS{alertstate="firing", severity="critical", alertname="TidegateWALNearlyUsed"}
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The next checkpoint of PostgreSQL may remove WAL that slot {{ $labels.slot }} needs. Cause:
+            {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ else }} unknown{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotatrisk
 
       - alert: TidegateWALFullInADay
-        expr: min by (namespace, job, slot) (tidegate_slot_eta_seconds) < 24 * 3600 unless on (namespace, job, slot) tidegate:other_slot:group
+        expr: |
+          tidegate:slot_eta:seconds < 3600 * 24 # walFullWarningHours
+            unless tidegate:other_slot:group
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: 'Slot {{ $labels.slot }} reaches its WAL limit in {{ $value | humanizeDuration }} at the current growth'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalfullinaday-tidegatewalfullinfourhours
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalfullinaday-tidegatewalfullinfourhours
 
       - alert: TidegateWALFullInFourHours
-        expr: min by (namespace, job, slot) (tidegate_slot_eta_seconds) < 4 * 3600 unless on (namespace, job, slot) tidegate:other_slot:group
+        expr: |
+          tidegate:slot_eta:seconds < 3600 * 4 # walFullCriticalHours
+            unless tidegate:other_slot:group
+            unless on (namespace, job, slot) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(WALNearlyUsed|SlotAtRisk)"}
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'Slot {{ $labels.slot }} reaches its WAL limit in {{ $value | humanizeDuration }} at the current growth'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalfullinaday-tidegatewalfullinfourhours
+          summary: >-
+            Slot {{ $labels.slot }} reaches its WAL limit in {{ $value | humanizeDuration }} at the current growth. Cause:
+            {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ else }} unknown{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatewalfullinaday-tidegatewalfullinfourhours
 
-      # This alert needs no WAL limit. The cause is not a label, because a changing label would restart the alert.
+      # Its threshold is walWithoutLimitGiB, above.
+      - alert: TidegateSlotFillsDisk
+        expr: tidegate:slot_too_large:bytes unless tidegate:other_slot:group
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Slot {{ $labels.slot }} retains {{ $value | humanize1024 }}B of WAL, and no limit protects the disk of PostgreSQL. Cause:
+            {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ else }} unknown{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotfillsdisk
+
       - alert: TidegateSlotStalled
         expr: |
-          max by (namespace, job, slot) (tidegate_slot_retained_bytes) > 128 * 1024 * 1024
+          max by (namespace, job, slot) (tidegate_slot_retained_bytes) > 1024 ^ 2 * 128 # slotStalledMiB
             and max by (namespace, job, slot) (tidegate_slot_restart_lsn) == max by (namespace, job, slot) (tidegate_slot_restart_lsn offset 30m)
             and max by (namespace, job, slot) (max_over_time(tidegate_slot_growth_bytes_per_second[15m])) > 0
             unless max by (namespace, job, slot) (tidegate_slot_active) == 0
-            unless on (namespace, job, slot) tidegate:other_slot:group
+            unless tidegate:other_slot:group
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -63,95 +133,156 @@ groups:
             Slot {{ $labels.slot }} has released no WAL for 30 minutes, and retains {{ $value | humanize1024 }}B. Cause:
             {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
             {{ .Labels.cause }}{{ else }} unknown{{ end }}
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotstalled
 
-      - alert: TidegateSlotAtRisk
-        expr: max by (namespace, job, slot) (tidegate_slot_wal_status{status="unreserved"}) == 1 unless on (namespace, job, slot) tidegate:other_slot:group
-        labels: {severity: critical}
-        annotations:
-          summary: 'The next checkpoint of PostgreSQL may remove WAL that slot {{ $labels.slot }} needs'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotatrisk
+      # The slot of each source, with its server. Slots on different servers often have the same name.
+      - record: tidegate:own_slot:group
+        expr: group by (namespace, job, server, slot) (tidegate_slot_server and on (namespace, job, slot) tidegate_slot_own == 1)
 
-      # Without a WAL limit, the size of the disk is unknown, and 10 GiB count as a danger.
+      # The slot of another source is left out while that source pages for it.
       - alert: TidegateOtherSlotFillsDisk
         expr: |
-          max by (namespace, job, slot) (tidegate_slot_retained_bytes)
-            and on (namespace, job, slot) tidegate:other_slot:group
-            and on (namespace, job, slot) (
-              tidegate:slot_used:ratio > 0.8
-                or min by (namespace, job, slot) (tidegate_slot_eta_seconds) < 4 * 3600
-                or max by (namespace, job, slot) (tidegate_slot_retained_bytes > 10 * 1024 ^ 3 and tidegate_slot_safe_bytes == +Inf)
+          tidegate:slot_retained:bytes
+            and tidegate:other_slot:group
+            and (
+              tidegate:slot_used:ratio > 0.8 # walUsedCritical
+                or tidegate:slot_eta:seconds < 3600 * 4 # walFullCriticalHours
+                or tidegate:slot_too_large:bytes
             )
-        for: 5m
+            unless on (namespace, job, slot) (
+              tidegate_slot_server and on (server, slot) (
+                tidegate:own_slot:group and on (namespace, job, slot)
+                  ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(WALNearlyUsed|SlotAtRisk|WALFullInFourHours|SlotFillsDisk)"}
+              )
+            )
+        for: 7m
         labels: {severity: critical}
         annotations:
           summary: 'Slot {{ $labels.slot }} is not ours, but endangers the disk of PostgreSQL: it retains {{ $value | humanize1024 }}B of WAL'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
 
+      # The slot of another source is left to the alerts of that source.
       - alert: TidegateOtherSlotRetainsWAL
         expr: |
-          max by (namespace, job, slot) (tidegate_slot_retained_bytes)
-            and on (namespace, job, slot) tidegate:other_slot:group
-            and on (namespace, job, slot) (
-              tidegate:slot_used:ratio > 0.5
-                or min by (namespace, job, slot) (tidegate_slot_eta_seconds) < 24 * 3600
+          tidegate:slot_retained:bytes
+            and tidegate:other_slot:group
+            and (
+              tidegate:slot_used:ratio > 0.5 # walUsedWarning
+                or tidegate:slot_eta:seconds < 3600 * 24 # walFullWarningHours
                 or max by (namespace, job, slot) (
-                  tidegate_slot_retained_bytes > 128 * 1024 * 1024 and tidegate_slot_restart_lsn == tidegate_slot_restart_lsn offset 30m
+                  tidegate_slot_retained_bytes > 1024 ^ 2 * 128 # slotStalledMiB
+                    and tidegate_slot_restart_lsn == tidegate_slot_restart_lsn offset 30m
                 )
             )
-            unless on (namespace, job, slot) ALERTS{alertstate="firing", alertname="TidegateOtherSlotFillsDisk"}
+            unless on (namespace, job, slot) (tidegate_slot_server and on (server, slot) tidegate:own_slot:group)
+            unless on (namespace, job, slot) ALERTS{alertstate="firing", severity="critical", alertname="TidegateOtherSlotFillsDisk"}
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: 'Slot {{ $labels.slot }} is not ours, and retains {{ $value | humanize1024 }}B of WAL'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateotherslotretainswal-tidegateotherslotfillsdisk
 
-  # The rules of a group are evaluated in order. Causes come first here, because later rules read from ALERTS whether they are firing.
-  # A symptom has a longer "for" than its causes, so that it does not page before them.
   - name: tidegate-incidents
     rules:
-      # Targets that were a bridge, and do not answer. The rule reads its own result, so that it remembers them for as long as they are down.
+      # Part 1: what is known about each source. These records do not depend on any alert.
+
+      # The bridges that stay up: the same process has answered for 90 seconds. A scrape that meets a process of a restart loop proves
+      # nothing. Once a bridge stays up, a missed scrape does not count against it.
+      - record: tidegate:steady_bridge:group
+        expr: |
+          group by (namespace, job, instance) (tidegate_active and last_over_time(tidegate_active[5m] offset 90s))
+            unless on (namespace, job, instance) (
+              process_start_time_seconds != last_over_time(process_start_time_seconds[5m] offset 90s)
+                or (avg_over_time(up[90s]) < 0.7 unless on (namespace, job, instance) last_over_time(tidegate:steady_bridge:group[2m]))
+            )
+
+      # The targets that were a bridge, and do not answer. The rule reads its own result, so that it remembers them for as long as they are down.
       - record: tidegate:silent_bridge:up
         expr: |
           up == 0 and on (namespace, job, instance) (last_over_time(tidegate_active[6h]) or last_over_time(tidegate:silent_bridge:up[6h]))
 
-      # 0 if no instance answers, or all targets have vanished. The monitor does not export tidegate_active, but it may see that no bridge reads the slot.
+      # 1 if a bridge stays up. 0 if none does, but Prometheus remembers one, or the monitor sees that none reads the slot.
       - record: tidegate:bridge_up:max
         expr: |
-          group by (namespace, job) (tidegate_active)
+          group by (namespace, job) (tidegate:steady_bridge:group)
             or 0 * group by (namespace, job) (last_over_time(tidegate_active[6h]) or tidegate:silent_bridge:up)
             or 0 * group by (namespace, job) (tidegate_slot_cause{cause="bridge_down"} or (tidegate_slot_own == 1 and tidegate_slot_active == 0))
 
       # The instances that publish, as far as they know.
       - record: tidegate:publishing:group
         expr: |
-          group by (namespace, job, instance) (
-            tidegate_active == 1 unless on (namespace, job, instance) (tidegate_problem or tidegate_connection_fault{side="nats"})
-          )
+          tidegate:steady_bridge:group
+            and on (namespace, job, instance) tidegate_active == 1
+            unless on (namespace, job, instance) (tidegate_problem or tidegate_connection_fault{side="nats"})
 
-      # A process ends if its login stays refused. The rule reads its own result, so that it remembers the refusal until a bridge stays up.
+      # The slot is invalidated, or it is missing although Prometheus has seen it. That holds until a process can read the server again.
+      - record: tidegate:slot_lost:group
+        expr: |
+          group by (namespace, job, slot) (tidegate_slot_wal_status{status="lost"} == 1 unless ignoring (status) tidegate_slot_own == 0)
+            or (
+              group by (namespace, job, slot) (tidegate_slot_own == 1)
+                and on (namespace, job, slot) (last_over_time(tidegate_slot_wal_status[6h]) or last_over_time(tidegate:slot_lost:group[6h]))
+                unless on (namespace, job, slot) tidegate_slot_wal_status
+            )
+            or (
+              tidegate:slot_lost:group
+                and on (namespace, job) tidegate:bridge_up:max
+                unless on (namespace, job) (tidegate_slot_own or outbox_unpublished_rows >= 0)
+            )
+
+      # A process ends if its login stays refused, so a refusal holds until a bridge stays up.
       - record: tidegate:login_refused:group
         expr: |
           group by (namespace, job, side) (tidegate_connection_fault{reason="login"})
+            or (tidegate:login_refused:group and on (namespace, job) tidegate:bridge_up:max == 0)
+
+      # The number of the active instance. Older standbys export one too. If no instance knows it, the last one holds.
+      - record: tidegate:parked_rows:max
+        expr: |
+          max by (namespace, job) (tidegate_parked_rows >= 0 and on (namespace, job, instance) tidegate_active == 1)
+            or max by (namespace, job) (tidegate_parked_rows >= 0)
+            or (tidegate:parked_rows:max and tidegate:bridge_up:max)
+
+      # With polling, a parked row and the rows behind it count as unpublished. These sources have little more than such rows.
+      - record: tidegate:parked_backlog:group
+        expr: |
+          group by (namespace, job) (tidegate:publishing:group)
+            and tidegate:parked_rows:max > 0
+            and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
+            unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record"})
+
+      # The sources with evidence of health: a bridge stores events, or it is able to, and none waits.
+      - record: tidegate:events_flowing:group
+        expr: |
+          group by (namespace, job) (increase(outbox_rows_relayed_total[3m]) > 0 and on (namespace, job, instance) tidegate:steady_bridge:group)
             or (
-              group by (namespace, job, side) (tidegate:login_refused:group)
-                and on (namespace, job) tidegate:bridge_up:max
-                unless on (namespace, job) (tidegate_active and on (namespace, job, instance) min_over_time(up[1m]) == 1 and on (namespace, job, instance) tidegate_active offset 1m)
+              group by (namespace, job) (tidegate:publishing:group)
+                unless (max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 unless tidegate:parked_backlog:group)
+                unless on (namespace, job) (tidegate_heartbeat_seconds > 60 or tidegate_restriction{name="lock"})
             )
 
+      # The last time with such evidence, or else the time at which Prometheus first saw the source.
+      - record: tidegate:events_flowed:timestamp
+        expr: |
+          tidegate:events_flowing:group * time()
+            or (tidegate:events_flowed:timestamp and tidegate:bridge_up:max)
+            or tidegate:bridge_up:max * 0 + time()
+
+      # Part 2: the causes of an outage.
+
       - alert: TidegateSlotLost
-        expr: max by (namespace, job, slot) (tidegate_slot_wal_status{status="lost"}) == 1 unless on (namespace, job, slot) tidegate:other_slot:group
+        expr: tidegate:slot_lost:group
         labels: {severity: critical}
         annotations:
-          summary: 'Slot {{ $labels.slot }} is lost: its unpublished rows are only in the outbox table'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotlost
+          summary: 'Slot {{ $labels.slot }} is lost or missing: its unpublished rows are only in the outbox table, so do not delete any'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotlost
 
       - alert: TidegateDrift
         expr: max by (namespace, job, slot) (tidegate_slot_cause{cause="drift"}) == 1
         labels: {severity: critical}
         annotations:
           summary: 'The publication of slot {{ $labels.slot }} leaves out outbox rows'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatedrift
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatedrift
 
       - alert: TidegateLoginRefused
         expr: |
@@ -161,7 +292,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ if eq $labels.side "nats" }}NATS{{ else }}PostgreSQL{{ end }} refuses the login of {{ $labels.job }}: check the password, key or certificate'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateloginrefused
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateloginrefused
 
       # While a bridge publishes, a fault of the monitor alone is only TidegateSlotNotSeen.
       - alert: TidegatePostgresDown
@@ -174,7 +305,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'PostgreSQL is down, or {{ $labels.job }} cannot connect to it'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepostgresdown
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepostgresdown
 
       - alert: TidegateNATSDown
         expr: group by (namespace, job) (tidegate_connection_fault{side="nats", reason="unavailable"})
@@ -182,7 +313,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'NATS is down, or {{ $labels.job }} cannot connect to it'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenatsdown
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenatsdown
 
       - alert: TidegateNoData
         expr: absent(tidegate_active or tidegate:bridge_up:max or tidegate_connection_fault)
@@ -190,134 +321,144 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Prometheus has no metrics of any tidegate instance'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenodata
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenodata
 
       # A lost slot, drift and a refused login end the bridge.
       - alert: TidegateBridgeDown
         expr: |
           tidegate:bridge_up:max == 0
-            unless on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(SlotLost|Drift|LoginRefused)"}
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(SlotLost|Drift|LoginRefused)"}
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'No instance of {{ $labels.job }} answers: the bridge is down'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
+          summary: 'No instance of {{ $labels.job }} stays up: the bridge is down'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatebridgedown
 
+      # A page says why processes end.
       - record: tidegate:exit_explained:group
-        expr: group by (namespace, job) (ALERTS{alertstate="firing", alertname=~"Tidegate(SlotLost|Drift|LoginRefused|BridgeDown)"})
+        expr: group by (namespace, job) (ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(SlotLost|Drift|LoginRefused|BridgeDown)"})
 
-      # Restarts during such an incident do not page after it, unless they go on.
+      # The restarts during such a page do not page after it, if the instance then stays up.
       - alert: TidegateRestarting
         expr: |
-          changes(process_start_time_seconds[15m]) > 2 and on (namespace, job, instance) last_over_time(tidegate_build_info[15m])
+          changes(process_start_time_seconds[15m]) > 2 # restarts
+            and on (namespace, job, instance) last_over_time(tidegate_build_info[15m])
             unless on (namespace, job) tidegate:exit_explained:group
-            unless (changes(process_start_time_seconds[2m]) == 0 and on (namespace, job) last_over_time(tidegate:exit_explained:group[15m]))
-        for: 3m
+            unless (
+              process_start_time_seconds == process_start_time_seconds offset 90s
+                and on (namespace, job) last_over_time(tidegate:exit_explained:group[15m])
+            )
+        for: 5m
         labels: {severity: critical}
         annotations:
           summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times in 15 minutes: its last log line says why'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestarting
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestarting
 
-      # A NATS that stores no messages mostly stores no checkpoint either, so "checkpoint" waits a minute for "publish".
+      # A NATS that stores no message stores no checkpoint either. The cause is no label, because a changing label would restart the alert.
       - alert: TidegateProblem
         expr: |
-          max by (namespace, job, name) (
-            tidegate_problem{name!~"session|setup|nats|publish|checkpoint|lookup|drift"}
-              or (
-                tidegate_problem
-                  unless on (namespace, job, instance) (tidegate_connection_fault and on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(NATSDown|PostgresDown|LoginRefused)"})
-                  unless (tidegate_problem{name=~"session|setup|drift"} and on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(SlotLost|Drift)"})
-                  unless (tidegate_problem{name="checkpoint"} unless tidegate_problem offset 1m)
-                  unless (tidegate_problem{name="checkpoint"} and on (namespace, job) ALERTS{alertstate="firing", alertname="TidegateProblem", name="publish"})
+          group by (namespace, job, name) (
+            tidegate_problem
+              unless (tidegate_problem{name="checkpoint"} and on (namespace, job, instance) tidegate_problem{name="publish"})
+              unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(SlotLost|Drift|BridgeDown)"}
+              unless on (namespace, job, instance) (
+                tidegate_connection_fault and on (namespace, job)
+                  ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NATSDown|PostgresDown|LoginRefused)"}
               )
-          ) == 1
+          )
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: 'An instance of {{ $labels.job }} cannot publish or confirm: {{ $labels.name }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateproblem
+          summary: >-
+            An instance of {{ $labels.job }} cannot publish or confirm:
+            {{- range printf "max by (cause) (tidegate_problem_cause{namespace=%q,job=%q,name=%q})" $labels.namespace $labels.job $labels.name | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ else }} {{ $labels.name }}{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateproblem
 
       # A page says why nothing is published. The trouble of a standby explains nothing while another instance publishes.
       - record: tidegate:stop_explained:group
         expr: |
-          group by (namespace, job) (ALERTS{alertstate="firing", alertname=~"Tidegate(SlotLost|Drift|LoginRefused|PostgresDown|NATSDown|BridgeDown|Restarting|Problem)"})
-            unless on (namespace, job) tidegate:publishing:group
+          group by (namespace, job) (
+            ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(SlotLost|Drift|LoginRefused|PostgresDown|NATSDown|BridgeDown|Restarting|Problem)"}
+          ) unless on (namespace, job) tidegate:publishing:group
+
+      # Part 3: the symptoms. They page if no cause does.
 
       - alert: TidegateNoActiveInstance
-        expr: max by (namespace, job) (tidegate_active) == 0 unless on (namespace, job) tidegate:stop_explained:group
+        expr: |
+          max by (namespace, job) (tidegate_active) == 0
+            and tidegate:bridge_up:max == 1
+            unless tidegate:stop_explained:group
         for: 4m
         labels: {severity: critical}
         annotations:
           summary: 'No instance of {{ $labels.job }} holds the slot or polls: nothing is published'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatenoactiveinstance
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatenoactiveinstance
 
       - alert: TidegateSlotInactive
         expr: |
           max by (namespace, job, slot) (tidegate_slot_active) == 0
-            unless on (namespace, job, slot) tidegate:other_slot:group
+            unless tidegate:other_slot:group
             unless on (namespace, job) tidegate:stop_explained:group
-            unless on (namespace, job) ALERTS{alertstate="firing", alertname="TidegateNoActiveInstance"}
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname="TidegateNoActiveInstance"}
         for: 6m
         labels: {severity: critical}
         annotations:
-          summary: 'Slot {{ $labels.slot }} has been inactive for 6 minutes: WAL accumulates'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotinactive
+          summary: 'No process reads slot {{ $labels.slot }}: WAL accumulates'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotinactive
 
       - alert: TidegateHeartbeatLate
         expr: |
-          max by (namespace, job, slot) (tidegate_heartbeat_seconds) > 60
+          max by (namespace, job, slot) (tidegate_heartbeat_seconds) > 60 # heartbeatSeconds
             unless on (namespace, job) tidegate:stop_explained:group
-            unless on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(NoActiveInstance|SlotInactive)"}
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive)"}
         for: 4m
         labels: {severity: critical}
         annotations:
           summary: 'No heartbeat has come back through slot {{ $labels.slot }} for {{ $value | humanizeDuration }}: rows are delayed too'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateheartbeatlate
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateheartbeatlate
 
-      # A standby's number may be from when it was active. It counts only while no instance is.
-      - record: tidegate:parked_rows:max
+      # This pages whenever events stand still and no alert above does, for example while one cause gives way to another.
+      # To make it slower, raise its threshold. A "for" would leave a pause between the pages.
+      - alert: TidegateStandstill
         expr: |
-          max by (namespace, job) (tidegate_parked_rows and on (namespace, job, instance) tidegate_active == 1)
-            or max by (namespace, job) (tidegate_parked_rows)
-
-      - alert: TidegateRowsParked
-        expr: tidegate:parked_rows:max > 0
-        for: 5m
-        labels: {severity: warning}
+          time() - tidegate:events_flowed:timestamp > 60 * 10 # standstillMinutes
+            unless tidegate:stop_explained:group
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate)"}
+        labels: {severity: critical}
         annotations:
-          summary: '{{ $value }} rows of {{ $labels.job }} are parked, or wait behind a parked row'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
+          summary: '{{ $labels.job }} has not been seen to publish for {{ $value | humanizeDuration }}'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestandstill
 
-      # With polling, a parked row and the rows behind it count as unpublished. They explain the age of a small backlog, unless an outbox
-      # waits for another reason.
+      # A page or parked rows say why rows wait.
       - record: tidegate:backlog_explained:group
         expr: |
           tidegate:stop_explained:group
-            or group by (namespace, job) (ALERTS{alertstate="firing", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate)"})
-            or (
-              group by (namespace, job) (ALERTS{alertstate="firing", alertname="TidegateRowsParked"})
-                and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
-                and on (namespace, job) tidegate:publishing:group
-                unless on (namespace, job) tidegate_restriction{name=~"lock|mapping|record"}
-                unless on (namespace, job) tidegate_slot_active
-            )
+            or tidegate:parked_backlog:group
+            or group by (namespace, job) (ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate|Standstill)"})
 
       - alert: TidegateOldestUnpublished
-        expr: max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 unless on (namespace, job) tidegate:backlog_explained:group
+        expr: |
+          max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 # unpublishedWarningSeconds
+            unless tidegate:backlog_explained:group
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'A committed row of {{ $labels.job }} has not been published for {{ $value | humanizeDuration }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
 
-      # After an outage, the bridge has three minutes to catch up.
+      # The "for" is the time that the bridge has to catch up after an outage.
       - alert: TidegateOldestUnpublishedLong
-        expr: max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 900 unless on (namespace, job) tidegate:backlog_explained:group
+        expr: |
+          max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 900 # unpublishedCriticalSeconds
+            unless tidegate:backlog_explained:group
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: 'A committed row of {{ $labels.job }} has not been published for {{ $value | humanizeDuration }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateoldestunpublished-tidegateoldestunpublishedlong
+
+      # Part 4: warnings about the processes.
 
       - alert: TidegateCheckpointStale
         expr: |
@@ -325,31 +466,33 @@ groups:
             tidegate_checkpoint_age_seconds
               and on (namespace, job, instance) tidegate_active == 1
               and on (namespace, job, instance) tidegate_slot_unconfirmed_bytes > 0
-          ) > 120
-            unless on (namespace, job) tidegate:stop_explained:group
+          ) > 120 # checkpointSeconds
+            unless tidegate:stop_explained:group
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: 'The active instance of {{ $labels.job }} has written no checkpoint for {{ $value | humanizeDuration }}: nothing is confirmed'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatecheckpointstale
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatecheckpointstale
 
       - alert: TidegatePublishRetries
-        expr: sum by (namespace, job, reason) (rate(tidegate_publish_retries_total[10m])) > 1 unless on (namespace, job) tidegate:stop_explained:group
+        expr: |
+          sum by (namespace, job, reason) (rate(tidegate_publish_retries_total[10m])) > 1 # retriesPerSecond
+            unless on (namespace, job) tidegate:stop_explained:group
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'Messages of {{ $labels.job }} are being retried: {{ $labels.reason }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepublishretries
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepublishretries
 
       - alert: TidegateSlotNotSeen
         expr: |
-          time() - min by (namespace, job) (tidegate_guard_last_look_timestamp_seconds) > 120
-            unless on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(PostgresDown|LoginRefused)"}
+          time() - min by (namespace, job) (tidegate_guard_last_look_timestamp_seconds) > 120 # slotNotSeenSeconds
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(PostgresDown|LoginRefused)"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'An instance or the monitor of {{ $labels.job }} cannot read the replication slots of PostgreSQL'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotnotseen
+          summary: 'An instance or the monitor of {{ $labels.job }} cannot read the replication slots, or count a polled outbox'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotnotseen
 
       # The restrictions that are left out have alerts of their own.
       - alert: TidegateRestricted
@@ -360,7 +503,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'An instance of {{ $labels.job }} publishes with a restriction: {{ $labels.name }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestricted
 
       # A monitor is remembered while its target is down, and for six hours if the target has vanished.
       - record: tidegate:monitor_seen:group
@@ -374,27 +517,28 @@ groups:
         expr: |
           group by (namespace, job) (tidegate:monitor_seen:group)
             unless on (namespace, job) (up == 1 and on (namespace, job, instance) tidegate:monitor_seen:group)
-            unless on (namespace, job) ALERTS{alertstate="firing", alertname="TidegateLoginRefused"}
+            unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname="TidegateLoginRefused"}
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'The monitor of {{ $labels.job }} is down or gone: no alert warns of WAL if the bridge stops'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemonitorgone-tidegatemaintaingone
 
       # Like tidegate:silent_bridge:up, for every process of tidegate.
       - record: tidegate:silent_instance:up
         expr: up == 0 and on (namespace, job, instance) (last_over_time(tidegate_build_info[6h]) or last_over_time(tidegate:silent_instance:up[6h]))
 
+      # The last bridge and the monitor have alerts of their own.
       - alert: TidegateInstanceDown
         expr: |
           tidegate:silent_instance:up
             unless (tidegate:silent_bridge:up and on (namespace, job) tidegate:bridge_up:max == 0)
-            unless on (namespace, job, instance) (tidegate:monitor_seen:group and on (namespace, job) ALERTS{alertstate="firing", alertname=~"Tidegate(MonitorGone|LoginRefused)"})
+            unless on (namespace, job, instance) tidegate:monitor_seen:group
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} does not answer'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinstancedown
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinstancedown
 
   - name: tidegate-flow
     rules:
@@ -404,21 +548,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Table {{ $labels.table }} of {{ $labels.job }} is not published, or its copy does not finish'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatetablestalled
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatetablestalled
 
+      - alert: TidegateRowsParked
+        expr: tidegate:parked_rows:max > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} rows of {{ $labels.job }} are parked, or wait behind a parked row'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsparked-tidegateparkingnearlyfull
+
+      # Keep the threshold below park.max_rows.
       - alert: TidegateParkingNearlyFull
-        expr: tidegate:parked_rows:max > 8000
+        expr: tidegate:parked_rows:max > 8000 # parkedRows
         labels: {severity: critical}
         annotations:
           summary: '{{ $value }} rows of {{ $labels.job }} are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsparked-tidegateparkingnearlyfull
 
       - alert: TidegateRowsSkipped
         expr: max by (namespace, job) (tidegate_restriction{name="restore"}) == 1
         labels: {severity: critical}
         annotations:
           summary: 'New rows of {{ $labels.job }} are skipped: PostgreSQL was probably restored'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsskipped
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsskipped
 
       # The time also stands still for an idle outbox, so either its rows must be left out, or it must have a reason while events flow.
       # The reasons that are left out are a choice, or describe earlier rows.
@@ -436,25 +589,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'New rows of outbox {{ $labels.table }} of {{ $labels.job }} have not been verified for an hour, although events flow'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateverificationstopped
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateverificationstopped
 
   - name: tidegate-maintain
     rules:
       - alert: TidegateMaintainFails
-        expr: time() - max by (namespace, job) (tidegate_maintain_last_success_timestamp_seconds) > 6 * 3600
+        expr: time() - max by (namespace, job) (tidegate_maintain_last_success_timestamp_seconds) > 3600 * 6 # maintainHours
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: 'Published rows of {{ $labels.job }} have not been deleted for more than 6 hours: the outbox grows'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemaintainfails
+          summary: 'Published rows of {{ $labels.job }} are no longer deleted: the outbox grows'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemaintainfails
 
       - alert: TidegatePartitionsEnd
-        expr: min by (namespace, job, table) (tidegate_maintain_partitions_ahead) < 2
+        expr: min by (namespace, job, table) (tidegate_maintain_partitions_ahead) < 2 # partitionsAhead
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: 'Future partitions of outbox {{ $labels.table }}: {{ $value }}. Later rows go to the default partition'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepartitionsend
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatepartitionsend
 
       # A pod that has vanished is no target any more, so TidegateInstanceDown cannot see it.
       - record: tidegate:maintain_seen:group
@@ -468,7 +621,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The maintenance of {{ $labels.job }} is gone. If it was removed on purpose, this alert ends after 6 hours'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemonitorgone-tidegatemaintaingone
 
       # A run of the timer serves no metrics, so this needs node_exporter or systemd_exporter. The range covers the next run.
       - alert: TidegateMaintainTimerFails
@@ -481,18 +634,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The last run of tidegate-maintain.service on {{ $labels.instance }} has failed: the outbox grows'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemaintaintimerfails
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemaintaintimerfails
 
   - name: tidegate-consumers
     rules:
-      # Up to when a consumer has read. An inbox that no bridge sees reports that itself, and its last value counts when it has stopped.
+      # Up to when a consumer has read. An inbox that no bridge sees reports that itself. If no bridge has ever seen it, its last value
+      # counts when it has stopped.
       - record: tidegate:consumer_read_until:timestamp
         expr: |
           min by (namespace, job, stream, consumer) (tidegate_consumer_oldest_unread_timestamp_seconds)
             or (
               min by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
-                or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
-            ) unless ignoring (job) group by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h]))
+                unless on (namespace, stream, consumer) last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h])
+            )
+            or (
+              max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
+                unless on (namespace, stream, consumer) last_over_time(tidegate_consumer_behind_events{kind="inbox"}[14d])
+            )
 
       - record: tidegate:consumer_max_age_used:ratio
         expr: |
@@ -515,13 +673,13 @@ groups:
 
       - alert: TidegateConsumerStalled
         expr: |
-          time() - tidegate:consumer_read_until:timestamp > 900
+          time() - tidegate:consumer_read_until:timestamp > 60 * 15 # consumerStalledMinutes
             and tidegate:consumer_read_until:timestamp == tidegate:consumer_read_until:timestamp offset 10m
             unless max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_paused_until_timestamp_seconds[5m])) > time() - 300
         labels: {severity: warning}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is not moving on'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
 
       - alert: TidegateConsumerFailing
         expr: |
@@ -531,35 +689,46 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} fails on events'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
 
       - alert: TidegateUnreadEventsAgeing
-        expr: tidegate:consumer_max_age_used:ratio > 0.5 unless tidegate:consumer_catching_up:info
+        expr: |
+          tidegate:consumer_max_age_used:ratio > 0.5 # maxAgeUsedWarning
+            unless tidegate:consumer_catching_up:info
         labels: {severity: warning}
         annotations:
-          summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is behind by half of max_age'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+          summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is behind by {{ $value | humanizePercentage }} of max_age'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
-      # The bridge remembers a loss for six hours. The range covers its restart.
+      # Unread events near max_age, a loss, or a pause that outlasts max_age. The last part keeps the page while no bridge can see the consumer.
       - alert: TidegateUnreadEventsExpiring
         expr: |
-          (tidegate:consumer_max_age_used:ratio > 0.8 unless tidegate:consumer_catching_up:info)
+          (
+            tidegate:consumer_max_age_used:ratio > 0.8 # maxAgeUsedCritical
+              unless tidegate:consumer_catching_up:info
+          )
             or max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_lost_events[10m]))
             or max by (namespace, job, stream, consumer) (
               tidegate_consumer_paused_until_timestamp_seconds - tidegate_consumer_oldest_unread_timestamp_seconds
                 >= (tidegate_consumer_max_age_seconds > 0)
             )
+            or group by (namespace, job, stream, consumer) (
+              ALERTS{alertstate="firing", alertname="TidegateUnreadEventsExpiring"}
+                and on (namespace, job, stream, consumer) last_over_time(tidegate_consumer_max_age_seconds[6h])
+                unless on (namespace, job, stream, consumer) tidegate_consumer_max_age_seconds
+                unless on (namespace, job) tidegate_consumers_unseen == 0
+            )
         labels: {severity: critical}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events, or has lost some'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
       - alert: TidegateEventsGivenUp
         expr: max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_given_up_events[10m]))
         labels: {severity: warning}
         annotations:
           summary: 'NATS has given up events of consumer {{ $labels.consumer }} of {{ $labels.stream }}'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateeventsgivenup
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateeventsgivenup
 
       # A warning, because the count can include other subjects. An inbox counts at its start, so a series may begin above 0.
       - alert: TidegateInboxMissedEvents
@@ -571,7 +740,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} may have lost events'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateinboxmissedevents
 
       - alert: TidegateConsumersUnseen
         expr: max by (namespace, job) (tidegate_consumers_unseen) > 0 unless on (namespace, job) tidegate:stop_explained:group
@@ -579,4 +748,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} cannot see all consumers, and would not notice their losses'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumersunseen
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumersunseen

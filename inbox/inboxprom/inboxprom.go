@@ -22,10 +22,12 @@ func (c collector) Describe(out chan<- *prometheus.Desc) {
 	c.each(func(d *prometheus.Desc, _ prometheus.ValueType, _ float64) { out <- d })
 }
 
-// Collect sends the present values.
+// Collect sends the values that are known. A NaN would make the sum over all instances NaN too.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.each(func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
-		out <- prometheus.MustNewConstMetric(d, kind, value)
+		if !math.IsNaN(value) {
+			out <- prometheus.MustNewConstMetric(d, kind, value)
+		}
 	})
 }
 
@@ -48,13 +50,13 @@ func (c collector) each(send func(*prometheus.Desc, prometheus.ValueType, float6
 	add("failures_total", float64(s.Failures), "Failed attempts.")
 	add("missed_total", float64(s.Missed), "Messages that the stream dropped before they were read; with subjects an upper bound.")
 	add("contested_total", float64(s.Contested), "Refused instances that read another stream.")
-	add("parked_events", unless(s.ParkedUnknown, float64(s.Parked)), "Events that have failed; NaN if unknown.")
-	add("waiting_events", unless(s.ParkedUnknown, float64(s.Waiting)), "Events behind parked ones; NaN if unknown.")
-	add("behind_events", unless(s.LagUnknown, float64(s.Lag)), "Messages that are neither applied nor parked; with partitions an estimate; NaN if unknown.")
+	add("parked_events", unless(s.ParkedUnknown, float64(s.Parked)), "Events that have failed. Absent if unknown.")
+	add("waiting_events", unless(s.ParkedUnknown, float64(s.Waiting)), "Events behind parked ones. Absent if unknown.")
+	add("behind_events", unless(s.LagUnknown, float64(s.Lag)), "Messages that are neither applied nor parked; with partitions an estimate. Absent if unknown.")
 	add("stalled_handlers", float64(s.Stalled), "Handlers that run beyond their timeout.")
-	add("delay_seconds", unless(s.Delay == 0, s.Delay.Seconds()), "From the producer's commit of the last event to the consumer's; NaN before the first.")
+	add("delay_seconds", unless(s.Delay == 0, s.Delay.Seconds()), "From the producer's commit of the last event to the consumer's. Absent before the first.")
 	add("read_until_timestamp_seconds", float64(max(p.ReadUntil.UnixMilli(), 0))/1000, "Every event stored before this time is finished; 0 unless the instance is active.")
-	add("max_age_seconds", unless(p.ReadUntil.IsZero() && p.MaxAge == 0, p.MaxAge.Seconds()), "`max_age` of the stream; 0 without a limit, NaN if unknown.")
+	add("max_age_seconds", unless(p.ReadUntil.IsZero() && p.MaxAge == 0, p.MaxAge.Seconds()), "`max_age` of the stream; 0 without a limit. Absent if unknown.")
 }
 
 // unless returns NaN in place of an unknown value.

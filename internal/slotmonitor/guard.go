@@ -86,6 +86,8 @@ type Report struct {
 
 	// Own means that the slot is that of the configured bridge.
 	Own bool `json:"-"`
+	// ServerStarted identifies the server, for the metrics.
+	ServerStarted time.Time `json:"-"`
 	// Restart is restart_lsn, for the metrics. It is 0 if the slot has none.
 	Restart uint64 `json:"-"`
 

@@ -84,6 +84,7 @@ func measures() []measure {
 			slotDesc("own", "1 for the slot of the configured source, 0 for the other slots that the monitor sees."),
 			func(r *Report) []sample { return []sample{truth("", r.Own)} },
 		},
+		{slotDesc("server", "Always 1. The label `server` is the time at which the slot's server started, and tells slots of the same name apart.", "server"), serverStart},
 		{
 			slotDesc("active", "1 while a walsender serves the slot."),
 			func(r *Report) []sample { return []sample{truth("", r.Active)} },
@@ -115,6 +116,13 @@ func restartLSN(r *Report) []sample {
 		return nil
 	}
 	return []sample{{"", float64(r.Restart)}}
+}
+
+func serverStart(r *Report) []sample {
+	if r.ServerStarted.IsZero() {
+		return nil
+	}
+	return []sample{{r.ServerStarted.UTC().Format(time.RFC3339Nano), 1}}
 }
 
 func walStatus(r *Report) []sample {

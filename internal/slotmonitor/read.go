@@ -17,6 +17,8 @@ import (
 type View struct {
 	// At is the time of the look, by the server's clock.
 	At time.Time
+	// Started is when the server started. Unlike its system identifier, that tells it from its copies.
+	Started time.Time
 	// Version is server_version_num.
 	Version int
 	// ReadOnly means that the server is a standby, or that the connection is read-only.
@@ -80,6 +82,7 @@ type Committer struct {
 const viewSQL = `
 SELECT jsonb_build_object(
 	'at', clock_timestamp(),
+	'started', pg_postmaster_start_time(),
 	'version', current_setting('server_version_num')::int,
 	'read_only', pg_is_in_recovery() OR current_setting('transaction_read_only')::bool,
 	'wal', CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0') ELSE pg_current_wal_lsn() END,
@@ -97,6 +100,7 @@ SELECT jsonb_build_object(
 
 type viewRow struct {
 	At       time.Time `json:"at"`
+	Started  time.Time `json:"started"`
 	Version  int       `json:"version"`
 	ReadOnly bool      `json:"read_only"`
 	WAL      string    `json:"wal"`
@@ -162,7 +166,7 @@ func ReadView(ctx context.Context, conn *pgx.Conn) (*View, error) {
 
 func (r *viewRow) view() (*View, error) {
 	v := &View{
-		At: r.At, Version: r.Version, ReadOnly: r.ReadOnly, Keep: Unlimited(), SynchronousStandbys: r.Standbys,
+		At: r.At, Started: r.Started, Version: r.Version, ReadOnly: r.ReadOnly, Keep: Unlimited(), SynchronousStandbys: r.Standbys,
 		WaitedSlots: names(r.Waited), Waiting: r.Waiting, ListsFiles: r.ListsFiles,
 	}
 	if r.Keep >= 0 {

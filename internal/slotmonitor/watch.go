@@ -322,6 +322,7 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	}
 	h := w.history[name]
 	r.Exists = true
+	r.ServerStarted = v.Started
 	r.Type = s.Type
 	r.Plugin = s.Plugin
 	r.Database = s.Database

@@ -22,8 +22,11 @@ import (
 var ownGauges = []string{
 	"tidegate_active", "tidegate_build_info", "tidegate_problem", "tidegate_restriction", "tidegate_in_flight_events", "tidegate_in_flight_bytes",
 	"tidegate_checkpoint_age_seconds", "tidegate_guard_last_look_timestamp_seconds", "tidegate_verified_timestamp_seconds", "tidegate_unverified",
-	"tidegate_connection_fault",
+	"tidegate_connection_fault", "tidegate_problem_cause",
 }
+
+// mayBeNaN lists the gauges that have always been NaN if unknown. Any other must be absent, because a NaN silences an alert on a sum.
+var mayBeNaN = []string{"outbox_unpublished_rows", "outbox_oldest_unpublished_age_seconds", "tidegate_heartbeat_seconds"}
 
 // knownGauges returns the gauges of a process that have a number, with their largest values.
 func knownGauges(t *testing.T, p *testkit.Process) map[string]float64 {
@@ -42,6 +45,8 @@ func knownGauges(t *testing.T, p *testkit.Process) map[string]float64 {
 		}
 		if !math.IsNaN(value) {
 			known[name] = max(known[name], value)
+		} else if !slices.Contains(mayBeNaN, name) {
+			t.Fatalf("%s is NaN", name)
 		}
 	}
 	return known

@@ -151,6 +151,10 @@ func TestChartRefusesWhatItWouldIgnore(t *testing.T) {
 		"image: {repository: null}":         "image.repository: set it",
 		"image: {tag: 1.10}":                "put it in quotes",
 
+		"alerts: {enabled: true, disabled: {TidegateSlot: true}}": "there is no alert TidegateSlot",
+		"alerts: {enabled: true, thresholds: {walUsed: 0.9}}":     "there is no threshold walUsed. Use one of: walWithoutLimitGiB, walUsedWarning, ",
+		"alerts: {thresholds: {walWithoutLimitGiB: 50GiB}}":       "/alerts/thresholds/walWithoutLimitGiB",
+
 		"podLabels: {app.kubernetes.io/name: a}":                         "podLabels: the chart selects",
 		"podAnnotations: {tidegate/config: a}":                           "its own annotation tidegate/config",
 		"extraEnv: [{name: TIDEGATE_HTTP_LISTEN, value: a}]":             "sets TIDEGATE_HTTP_LISTEN itself",

@@ -68,7 +68,7 @@ func TestSlotMetricsNameTheSlot(t *testing.T) {
 
 // TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type and consumer, which are capped.
 func TestEveryLabelHasFewValues(t *testing.T) {
-	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name", "stream", "consumer"}
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name", "stream", "consumer", "server"}
 	for _, f := range families(t) {
 		for _, l := range labels(f) {
 			if !slices.Contains(bounded, l) {
@@ -103,19 +103,43 @@ func sampled() *Metrics {
 		v.WithLabelValues("x")
 	}
 	m.LSNs.Set(1, 1)
-	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
+	m.SetParked(0, time.Time{})
+	m.Checkpoint.Store(1)
+	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{Estimate: 1}}})
 	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now(), NotCompared: 1}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
 	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true}}})
-	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))
+	m.Registry.MustRegister(everyGauge{inboxprom.NewCollector(new(inbox.Consumer))})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
-	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, Spill: &slotmonitor.Spill{}, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, ServerStarted: time.Now(), Spill: &slotmonitor.Spill{}, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
 	h := health.NewHealth(0)
-	h.Report("x", "x")
+	h.ReportCause("x", "x", "x")
 	h.Degrade("x", "x")
 	m.Registry.MustRegister(h.Collector(), health.ConnectionFaults(func() (postgres, nats string) { return "x", "x" }))
 	return m
+}
+
+// everyGauge adds a sample for each gauge that a collector leaves out.
+type everyGauge struct{ prometheus.Collector }
+
+func (c everyGauge) Collect(out chan<- prometheus.Metric) {
+	samples, descriptions := make(chan prometheus.Metric, 100), make(chan *prometheus.Desc, 100)
+	c.Collector.Collect(samples)
+	c.Describe(descriptions)
+	close(samples)
+	close(descriptions)
+
+	collected := map[string]bool{}
+	for sample := range samples {
+		collected[sample.Desc().String()] = true
+		out <- sample
+	}
+	for d := range descriptions {
+		if !collected[d.String()] {
+			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, 0)
+		}
+	}
 }
 
 var described = regexp.MustCompile(`fqName: "([^"]+)"`)

@@ -44,9 +44,8 @@ type Metrics struct {
 	Reconnects       *prometheus.CounterVec
 	Statuses         *Follower
 
-	parkedRows prometheus.Gauge
-	// parkedOldest is when the oldest row was parked. It is zero if none is, and nil if that is unknown.
-	parkedOldest atomic.Pointer[time.Time]
+	// parked is nil while the parked rows are unknown.
+	parked atomic.Pointer[parkedRows]
 
 	Tables    Tables
 	Unsent    Unsent
@@ -56,6 +55,12 @@ type Metrics struct {
 	Slot              *slotmonitor.Metrics
 	Heartbeat         *slotmonitor.Heartbeat
 	HeartbeatFailures prometheus.Counter
+}
+
+type parkedRows struct {
+	count int
+	// oldest is when the oldest row was parked. It is zero if none is.
+	oldest time.Time
 }
 
 // fastBuckets are for durations from a tenth of a millisecond to a minute, in seconds.
@@ -78,7 +83,7 @@ func New(slot string) *Metrics {
 	m.Duplicates = f.counter("tidegate_publish_duplicates_total", "Messages that the stream already had.")
 	m.Filtered = f.counter("tidegate_filtered_rows_total", "Rows from the slot that outboxes[].only excludes.")
 	m.Skipped = f.counter("tidegate_skipped_stored_total", "Rows that were read again, and skipped because they were already stored.")
-	f.gaugeFunc("tidegate_checkpoint_age_seconds", "Time since this instance last wrote the checkpoint; NaN before the first time, on a standby, and with polling.", m.CheckpointAge)
+	f.gaugeIfKnown("tidegate_checkpoint_age_seconds", "Time since this instance last wrote the checkpoint. Absent before the first time, on a standby, and with polling.", m.CheckpointAge)
 	m.Lookup = f.histogram("tidegate_lookup_seconds", "One batch of geometry look-ups.")
 	m.LookupRows = f.counterVec("tidegate_lookup_rows_total", "Looked-up rows, by geometry status.", "status")
 	m.LookupFallbacks = f.counter("tidegate_lookup_fallbacks_total", "Events of outboxes with geometry: wal whose geometry was looked up, because their transaction did not contain it or changed too much.")
@@ -87,9 +92,8 @@ func New(slot string) *Metrics {
 		m.DirectChanges.WithLabelValues(kind)
 	}
 	m.LookupsByPrimary = f.counter("tidegate_lookup_primary_rows_total", "Looked-up rows that the primary answered instead of the server of `postgres.lookup_url`.")
-	m.parkedRows = f.gauge("tidegate_parked_rows", "Rows that are parked, or wait behind one that is; NaN while this instance is not active.")
-	m.parkedRows.Set(math.NaN())
-	f.gaugeFunc("tidegate_parked_oldest_age_seconds", "Time since the oldest parked row was parked; 0 if there is none, NaN while this instance is not active.", m.ParkedAge)
+	f.gaugeIfKnown("tidegate_parked_rows", "Rows that are parked, or wait behind one that is. Absent while this instance is not active.", m.parkedCount)
+	f.gaugeIfKnown("tidegate_parked_oldest_age_seconds", "Time since the oldest parked row was parked; 0 if there is none. Absent while this instance is not active.", m.ParkedAge)
 	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason. Failed attempts to connect again do not count.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
@@ -177,27 +181,29 @@ func (m *Metrics) CheckpointAge() float64 {
 
 // ParkedAge returns the seconds since the oldest row was parked: 0 if there is none, NaN if that is unknown.
 func (m *Metrics) ParkedAge() float64 {
-	switch at := m.parkedOldest.Load(); {
-	case at == nil:
+	switch parked := m.parked.Load(); {
+	case parked == nil:
 		return math.NaN()
-	case at.IsZero():
+	case parked.oldest.IsZero():
 		return 0
 	default:
-		return time.Since(*at).Seconds()
+		return time.Since(parked.oldest).Seconds()
 	}
 }
 
-// SetParked sets how many rows are parked or wait behind one, and when the oldest was parked.
-func (m *Metrics) SetParked(rows int, oldest time.Time) {
-	m.parkedRows.Set(float64(rows))
-	m.parkedOldest.Store(&oldest)
+func (m *Metrics) parkedCount() float64 {
+	parked := m.parked.Load()
+	if parked == nil {
+		return math.NaN()
+	}
+	return float64(parked.count)
 }
 
+// SetParked sets how many rows are parked or wait behind one, and when the oldest was parked.
+func (m *Metrics) SetParked(rows int, oldest time.Time) { m.parked.Store(&parkedRows{rows, oldest}) }
+
 // ForgetParked makes the number and the age of parked rows unknown.
-func (m *Metrics) ForgetParked() {
-	m.parkedRows.Set(math.NaN())
-	m.parkedOldest.Store(nil)
-}
+func (m *Metrics) ForgetParked() { m.parked.Store(nil) }
 
 // factory creates metrics and registers them.
 type factory struct {
@@ -227,8 +233,24 @@ func (f factory) gauge(name, help string) prometheus.Gauge {
 	return g
 }
 
-func (f factory) gaugeFunc(name, help string, value func() float64) {
-	f.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
+// gaugeIfKnown creates a gauge that is absent while value returns NaN. A NaN would make the sum over all instances NaN too.
+func (f factory) gaugeIfKnown(name, help string, value func() float64) {
+	f.registry.MustRegister(knownGauge{prometheus.NewDesc(name, help, nil, nil), value})
+}
+
+type knownGauge struct {
+	desc  *prometheus.Desc
+	value func() float64
+}
+
+// Describe sends the description of the gauge.
+func (g knownGauge) Describe(out chan<- *prometheus.Desc) { out <- g.desc }
+
+// Collect sends its value, if that is known.
+func (g knownGauge) Collect(out chan<- prometheus.Metric) {
+	if value := g.value(); !math.IsNaN(value) {
+		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, value)
+	}
 }
 
 func (f factory) histogram(name, help string) prometheus.Histogram {

@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"cmp"
-	"math"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,7 +12,7 @@ var (
 	tableState = prometheus.NewDesc("tidegate_table_state",
 		"1 for the state of each published table: streaming, copying, postponed, incomplete, adding or suspended.", []string{"table", "state"}, nil)
 	tableCopied   = prometheus.NewDesc("tidegate_table_copy_rows", "Rows that the running copy of a table has read.", []string{"table"}, nil)
-	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table that is being copied, by PostgreSQL's statistics; NaN if unknown.", []string{"table"}, nil)
+	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table that is being copied, by PostgreSQL's statistics. Absent if unknown.", []string{"table"}, nil)
 )
 
 // Tables holds the reports on published tables, and exports them. It is safe for concurrent use.
@@ -40,10 +38,12 @@ func (t *Tables) Describe(to chan<- *prometheus.Desc) {
 func (t *Tables) Collect(to chan<- prometheus.Metric) {
 	for _, s := range t.Get() {
 		to <- prometheus.MustNewConstMetric(tableState, prometheus.GaugeValue, 1, s.Table, s.State)
-		if s.Copy != nil {
-			to <- prometheus.MustNewConstMetric(tableCopied, prometheus.GaugeValue, float64(s.Copy.Rows), s.Table)
-			estimate := cmp.Or(float64(s.Copy.Estimate), math.NaN())
-			to <- prometheus.MustNewConstMetric(tableEstimate, prometheus.GaugeValue, estimate, s.Table)
+		if s.Copy == nil {
+			continue
+		}
+		to <- prometheus.MustNewConstMetric(tableCopied, prometheus.GaugeValue, float64(s.Copy.Rows), s.Table)
+		if s.Copy.Estimate != 0 {
+			to <- prometheus.MustNewConstMetric(tableEstimate, prometheus.GaugeValue, float64(s.Copy.Estimate), s.Table)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"math"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,7 +14,7 @@ type Unsent struct {
 }
 
 var unsentRows = prometheus.NewDesc("tidegate_unsent_rows",
-	"Outbox rows that the bridge will not publish by itself, by table and reason; `tidegate status` says what to do. A series exists only while there are such rows, and is NaN while they cannot be counted again.",
+	"Outbox rows that the bridge will not publish by itself, by table and reason; `tidegate status` says what to do. A series exists only while there are such rows, and they can be counted.",
 	[]string{"table", "reason"}, nil)
 
 // Set replaces the count.
@@ -35,10 +34,8 @@ func (u *Unsent) Describe(out chan<- *prometheus.Desc) { out <- unsentRows }
 // Collect sends one series for each table and reason.
 func (u *Unsent) Collect(out chan<- prometheus.Metric) {
 	for _, one := range u.Get() {
-		rows := float64(one.Rows)
-		if one.Outdated {
-			rows = math.NaN()
+		if !one.Outdated {
+			out <- prometheus.MustNewConstMetric(unsentRows, prometheus.GaugeValue, float64(one.Rows), one.Table, one.Reason)
 		}
-		out <- prometheus.MustNewConstMetric(unsentRows, prometheus.GaugeValue, rows, one.Table, one.Reason)
 	}
 }

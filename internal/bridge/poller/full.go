@@ -67,6 +67,6 @@ func (f *fullStreams) record(t *table, stored int, full bool) {
 	if len(why) == 0 {
 		f.health.Clear(health.ProblemPublish)
 	} else {
-		f.health.Report(health.ProblemPublish, strings.Join(slices.Sorted(maps.Keys(why)), "; "))
+		f.health.ReportCause(health.ProblemPublish, strings.Join(slices.Sorted(maps.Keys(why)), "; "), publish.ReasonStreamFull)
 	}
 }

@@ -175,6 +175,6 @@ func (b *Relay) showFitness(err error) bool {
 	if !h.Reported(health.ProblemSetup) {
 		b.log.Warn("this instance could not publish; checking again", "error", err, "hint", fitness.Hint(err))
 	}
-	h.Report(health.ProblemSetup, err.Error())
+	h.ReportCause(health.ProblemSetup, err.Error(), errorpolicy.Cause(err))
 	return false
 }

@@ -96,7 +96,7 @@ func (b *Relay) reportRetry(err error, delay time.Duration) {
 	if b.Resources.ReportDamage(err) { // that report has the key and the step
 		why = kvrecord.Damage(err).Holds + " is damaged"
 	}
-	b.health.Report(health.ProblemSession, why)
+	b.health.ReportCause(health.ProblemSession, why, errorpolicy.Cause(err))
 	if errors.Is(err, errorpolicy.ErrWiped) || pgsession.IsStandby(err) {
 		b.health.Disprove()
 	}

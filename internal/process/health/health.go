@@ -40,6 +40,9 @@ type Problem struct {
 	What  string    `json:"what"`
 	Why   string    `json:"why"`
 	Since time.Time `json:"since"`
+
+	// cause is Why in one of a few words, for the metrics. It is empty if there is none.
+	cause string
 }
 
 // Readiness is the response of /readyz.
@@ -104,10 +107,13 @@ func (h *Health) Carry(names ...string) {
 }
 
 // Report records a problem. A known problem gets the new reason, and keeps its age.
-func (h *Health) Report(what, why string) {
+func (h *Health) Report(what, why string) { h.ReportCause(what, why, "") }
+
+// ReportCause is Report for a problem whose cause has a name, such as stream_full. The name becomes a label, so there must be only a few.
+func (h *Health) ReportCause(what, why, cause string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.note(h.problems, what, why)
+	h.note(h.problems, what, why, cause)
 }
 
 // Degrade records a problem that needs attention although rows are published. It never makes the bridge unready. An empty why
@@ -119,15 +125,15 @@ func (h *Health) Degrade(what, why string) {
 		delete(h.degraded, what)
 		return
 	}
-	h.note(h.degraded, what, why)
+	h.note(h.degraded, what, why, "")
 }
 
-func (h *Health) note(in map[string]Problem, what, why string) {
+func (h *Health) note(in map[string]Problem, what, why, cause string) {
 	p, known := in[what]
 	if !known {
 		p = Problem{What: what, Since: h.now()}
 	}
-	p.Why = why
+	p.Why, p.cause = why, cause
 	in[what] = p
 }
 

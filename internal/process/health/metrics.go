@@ -6,26 +6,29 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Collector returns the metrics tidegate_problem and tidegate_restriction. A series exists only while its problem is recorded.
+// Collector returns the metrics of problems and restrictions. A series exists only while its problem is recorded.
 func (h *Health) Collector() prometheus.Collector {
 	name := []string{"name"}
 	return &collector{
 		health: h,
 		problem: prometheus.NewDesc("tidegate_problem",
 			"1 for each problem that stops this instance from publishing or confirming; `/readyz` gives the reason under `problems`.", name, nil),
+		cause: prometheus.NewDesc("tidegate_problem_cause",
+			"1 for the cause of a problem, if it has a name, such as `stream_full` or `postgres_permission`.", []string{"name", "cause"}, nil),
 		restriction: prometheus.NewDesc("tidegate_restriction",
 			"1 for each restriction: the instance publishes, but needs attention; `/readyz` gives the reason under `degraded`.", name, nil),
 	}
 }
 
 type collector struct {
-	health               *Health
-	problem, restriction *prometheus.Desc
+	health                      *Health
+	problem, cause, restriction *prometheus.Desc
 }
 
-// Describe sends the descriptions of both metrics.
+// Describe sends the descriptions of the metrics.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	out <- c.problem
+	out <- c.cause
 	out <- c.restriction
 }
 
@@ -43,6 +46,12 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	r := c.health.Readiness()
 	send(c.problem, r.Problems)
 	send(c.restriction, r.Degraded)
+
+	for _, p := range r.Problems {
+		if p.cause != "" {
+			out <- prometheus.MustNewConstMetric(c.cause, prometheus.GaugeValue, 1, p.What, p.cause)
+		}
+	}
 }
 
 // label returns the first word of a problem's name. The rest names a table or a copy, and would make the label's values unbounded.

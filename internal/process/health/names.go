@@ -15,7 +15,7 @@ const (
 	ProblemSetup      = "setup"
 )
 
-// The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock,
+// The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
 // ProblemForeign and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is followed by its key.
 const (
 	ProblemGap        = "gap"

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Fault says why a connection to a server cannot be made. It is empty if none is known. The values are labels of a metric.
@@ -38,7 +40,7 @@ func (a *Attempts) Record(name string, err error) {
 		a.failed = map[string]failure{}
 	}
 	switch {
-	case err == nil:
+	case err == nil, lacksPrivilege(err):
 		delete(a.failed, name)
 	case errors.Is(err, context.Canceled):
 	case IsLapsed(err), isRefusal(err), IsNATSRefusal(err):
@@ -46,6 +48,13 @@ func (a *Attempts) Record(name string, err error) {
 	default:
 		a.failed[name] = failure{Unavailable, time.Now()}
 	}
+}
+
+// lacksPrivilege reports whether PostgreSQL has accepted the credentials, but the role may not connect or replicate.
+func lacksPrivilege(err error) bool {
+	const insufficientPrivilege = "42501"
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && server.Code == insufficientPrivilege
 }
 
 // Fault returns the fault of the latest attempt that has failed, unless that login has worked since, or was not tried for a minute.

@@ -5,5 +5,5 @@ metadata:
   name: {{ include "tidegate.name" $ }}
   labels: {{ merge (dict "app.kubernetes.io/name" (include "tidegate.name" $)) .Values.alerts.labels | toJson }}
 spec:
-  {{- .Files.Get "tidegate.rules.yml" | nindent 2 }}
+  {{- include "tidegate.rules" $ | nindent 2 }}
 {{- end }}

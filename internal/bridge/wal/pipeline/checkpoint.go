@@ -186,7 +186,8 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		if !s.health().Reported(health.ProblemCheckpoint) {
 			s.Log.Warn("checkpoint write failed; retrying", "error", err, "retry_in", checkpointRetry.String())
 		}
-		s.health().Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+errorpolicy.Describe(err))
+		why := "the checkpoint cannot be written, so nothing is confirmed: " + errorpolicy.Describe(err)
+		s.health().ReportCause(health.ProblemCheckpoint, why, errorpolicy.Cause(err))
 		return nil
 	}
 	endsCopy := s.saved.Phase != "" && c.checkpoint.Phase == ""

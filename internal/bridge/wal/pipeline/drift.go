@@ -42,7 +42,7 @@ func (s *Session) watchDrift(work context.Context) error {
 			s.health().Clear(health.ProblemDrift)
 			return
 		}
-		s.health().Report(health.ProblemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
+		s.health().ReportCause(health.ProblemDrift, "drift check failed, so nothing is confirmed: "+err.Error(), errorpolicy.Cause(err))
 	})
 }
 

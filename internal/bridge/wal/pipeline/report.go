@@ -34,7 +34,7 @@ func (s *Session) report(now time.Time) {
 	case uncertain:
 		h.Report(health.ProblemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
 	case probing:
-		h.Report(health.ProblemPublish, instance.Refusal(reason, s.Publisher.Refusing()...))
+		h.ReportCause(health.ProblemPublish, instance.Refusal(reason, s.Publisher.Refusing()...), reason)
 	case now.Before(s.duplicateUntil):
 		h.Report(health.ProblemPublish, "republishing lost messages after the stream's duplicate window")
 	default:

@@ -1,0 +1,33 @@
+package errorpolicy
+
+import (
+	"errors"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Cause returns the name of an error's cause, as the label of tidegate_problem_cause. It returns "" if the cause has no name.
+func Cause(err error) string {
+	side, reason := Reason(err)
+	switch {
+	case isFull(err):
+		return publish.ReasonStreamFull
+	case errors.Is(err, nats.ErrPermissionViolation), reason == publish.ReasonPermission:
+		return "nats_permission"
+	case isDenied(err):
+		return "postgres_permission"
+	case pgsession.IsStandby(err):
+		return "postgres_standby"
+	case kvrecord.Damage(err) != nil:
+		return "damaged_record"
+	case IsNotCovered(err):
+		return publish.ReasonNotCovered
+	case side == SideNATS && reason != publish.ReasonUnexpected:
+		return reason
+	}
+	return ""
+}
