@@ -38,7 +38,8 @@ func TestNoQueryMixesEnvironments(t *testing.T) {
 	grouping := regexp.MustCompile(`\b(?:(?:sum|min|max|avg|count|group)(?: by)?|on) ?\([^)]*`)
 	check := func(name, expr string) {
 		for _, found := range grouping.FindAllString(expr, -1) {
-			if !strings.Contains(found, "(namespace, job") {
+			sameSlot := found == "on (server, slot" // Two sources can see one slot.
+			if !strings.Contains(found, "(namespace, job") && !sameSlot {
 				t.Errorf("%s: %s) drops namespace or job", name, found)
 			}
 		}

@@ -94,8 +94,14 @@ func anchors(text string) (list []string) {
 			return -1
 		}, m[1]))
 	}
+	for _, m := range explicitAnchor.FindAllStringSubmatch(text, -1) {
+		list = append(list, m[1])
+	}
 	return list
 }
+
+// explicitAnchor keeps a released link working after its section has moved.
+var explicitAnchor = regexp.MustCompile(`<a id="([\w-]+)"></a>`)
 
 // TestPathsExist checks every code span that begins with a directory of the module.
 func TestPathsExist(t *testing.T) {

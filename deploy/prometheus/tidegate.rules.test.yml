@@ -1612,7 +1612,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidegateSlotLost",job="seen"}', value: 1}
       # The source was removed, with all its targets.
-      - eval_time: 6h10m
+      - eval_time: 6h30m
         expr: count by (job) (ALERTS{alertstate="firing",job!=""})
         exp_samples: []
 
@@ -1634,7 +1634,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
-              summary: 'tidegate has not been seen to publish for 11m 0s'
+              summary: 'Events of tidegate have stood still for 11m 0s'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestandstill
     promql_expr_test:
       - eval_time: 30m
@@ -1698,3 +1698,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="dies"}', value: 1}
           - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="blind"}', value: 1}
+
+  - name: one polled outbox is locked while the events of another flow
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x20'
+      - series: 'outbox_rows_relayed_total{instance="a",job="tidegate"}'
+        values: '0+10x20'
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="lock"}'
+        values: '_x5 1x15'
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateStandstill"}', value: 1}

@@ -7,8 +7,9 @@
 # - Keep the rules that begin with "record", and the order of all rules. Each one builds on those above it.
 # - Check the result with: promtool check rules tidegate.rules.yml
 #
-# One incident usually pages once, because a symptom is left out while a critical alert for its cause is firing. The symptoms have
-# a longer "for" than their causes. If you make a cause slower than its symptoms, one of them pages first.
+# One incident usually pages once, because a symptom is left out while a critical alert for its cause is firing. If you make a cause
+# slower, its symptoms page in its place. So to be paged later for an outage of NATS or PostgreSQL, also raise the "for" of
+# TidegateProblem and of the alerts in part 3, and standstillMinutes.
 groups:
   - name: tidegate-wal
     rules:
@@ -47,6 +48,8 @@ groups:
         expr: |
           tidegate:slot_retained:bytes > 1024 ^ 3 * 10 # walWithoutLimitGiB
             and tidegate:slot_used:ratio == 0
+
+      # The next five alerts need a WAL limit: max_slot_wal_keep_size, or monitor.wal_limit.
 
       - alert: TidegateWALHalfUsed
         expr: |
@@ -215,7 +218,7 @@ groups:
             and on (namespace, job, instance) tidegate_active == 1
             unless on (namespace, job, instance) (tidegate_problem or tidegate_connection_fault{side="nats"})
 
-      # The slot is invalidated, or it is missing although Prometheus has seen it. That holds until a process can read the server again.
+      # The slot is invalidated, or it is missing although Prometheus has seen it. That holds while no process can read the server.
       - record: tidegate:slot_lost:group
         expr: |
           group by (namespace, job, slot) (tidegate_slot_wal_status{status="lost"} == 1 unless ignoring (status) tidegate_slot_own == 0)
@@ -226,7 +229,7 @@ groups:
             )
             or (
               tidegate:slot_lost:group
-                and on (namespace, job) tidegate:bridge_up:max
+                and on (namespace, job, slot) last_over_time(tidegate_slot_own[6h])
                 unless on (namespace, job) (tidegate_slot_own or outbox_unpublished_rows >= 0)
             )
 
@@ -249,17 +252,19 @@ groups:
           group by (namespace, job) (tidegate:publishing:group)
             and tidegate:parked_rows:max > 0
             and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
-            unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record"})
+            unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record|foreign"})
 
-      # The sources with evidence of health: a bridge stores events, or it is able to, and none waits.
+      # The sources with evidence of health: a bridge stores events, or it is able to, and none waits. Rows of a locked outbox cannot be counted.
       - record: tidegate:events_flowing:group
         expr: |
-          group by (namespace, job) (increase(outbox_rows_relayed_total[3m]) > 0 and on (namespace, job, instance) tidegate:steady_bridge:group)
-            or (
-              group by (namespace, job) (tidegate:publishing:group)
-                unless (max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 unless tidegate:parked_backlog:group)
-                unless on (namespace, job) (tidegate_heartbeat_seconds > 60 or tidegate_restriction{name="lock"})
-            )
+          (
+            group by (namespace, job) (increase(outbox_rows_relayed_total[3m]) > 0 and on (namespace, job, instance) tidegate:steady_bridge:group)
+              or (
+                group by (namespace, job) (tidegate:publishing:group)
+                  unless (max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 unless tidegate:parked_backlog:group)
+                  unless on (namespace, job) tidegate_heartbeat_seconds > 60
+              )
+          ) unless on (namespace, job) tidegate_restriction{name="lock"}
 
       # The last time with such evidence, or else the time at which Prometheus first saw the source.
       - record: tidegate:events_flowed:timestamp
@@ -427,7 +432,7 @@ groups:
             unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate)"}
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.job }} has not been seen to publish for {{ $value | humanizeDuration }}'
+          summary: 'Events of {{ $labels.job }} have stood still for {{ $value | humanizeDuration }}'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestandstill
 
       # A page or parked rows say why rows wait.
@@ -645,11 +650,11 @@ groups:
           min by (namespace, job, stream, consumer) (tidegate_consumer_oldest_unread_timestamp_seconds)
             or (
               min by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
-                unless on (namespace, stream, consumer) last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h])
+                unless ignoring (job) group by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h]))
             )
             or (
               max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
-                unless on (namespace, stream, consumer) last_over_time(tidegate_consumer_behind_events{kind="inbox"}[14d])
+                unless ignoring (job) group by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_behind_events{kind="inbox"}[15d]))
             )
 
       - record: tidegate:consumer_max_age_used:ratio
@@ -716,7 +721,7 @@ groups:
               ALERTS{alertstate="firing", alertname="TidegateUnreadEventsExpiring"}
                 and on (namespace, job, stream, consumer) last_over_time(tidegate_consumer_max_age_seconds[6h])
                 unless on (namespace, job, stream, consumer) tidegate_consumer_max_age_seconds
-                unless on (namespace, job) tidegate_consumers_unseen == 0
+                unless on (namespace, job) max by (namespace, job) (tidegate_consumers_unseen) == 0
             )
         labels: {severity: critical}
         annotations:
