@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 // errIncomplete means that a read was interrupted and has to be repeated.
@@ -29,16 +31,27 @@ func (s *Stream) Read(ctx context.Context, after, last uint64) iter.Seq2[*Messag
 // ReadWithRetry is Read for a whole stream, which may take minutes. After an interruption it continues where it stopped.
 func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
+		limits, limited := waitlimit.Of(ctx)
 		read := after
+		var failingSince time.Time
 		for {
 			err := s.read(ctx, read, last, func(m *Message) bool {
 				read = m.Seq
+				failingSince = time.Time{}
 				return yield(m, nil)
 			})
 			if err == nil {
 				return
 			}
-			if class, _ := Classify(err); class == Transient && ctx.Err() == nil {
+
+			if failingSince.IsZero() {
+				failingSince = time.Now()
+			}
+			switch class, _ := Classify(err); {
+			case class != Transient || ctx.Err() != nil:
+			case limited && time.Since(failingSince) > limits.Answer:
+				err = fmt.Errorf("wait for NATS, which has sent no message of stream %s for %v: %w", s.Name, limits.Answer, err)
+			default:
 				err = pause(ctx, retryReading)
 			}
 			if err != nil {

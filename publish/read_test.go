@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 func TestReadEndsWhereTheLoopStops(t *testing.T) {
@@ -132,5 +135,22 @@ func TestNewConsumerIsAskedAgainUntilItIsReached(t *testing.T) {
 	remove()
 	if _, err := fetch(); !errors.Is(err, errUnrouted) || ctx.Err() != nil {
 		t.Errorf("a consumer that is gone: got %v, want %v at once", err, errUnrouted)
+	}
+}
+
+func TestReadWithRetryEndsForACommandThatOnlyLooks(t *testing.T) {
+	server := startServer(t, nil)
+	c := connect(t, server)
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	fill(t, c, s, 1)
+	server.Stop()
+
+	ctx := waitlimit.Limits{Answer: time.Millisecond}.With(testContext(t))
+	var last error
+	for _, err := range s.ReadWithRetry(ctx, 0, 1) {
+		last = err
+	}
+	if last == nil || ctx.Err() != nil || !strings.Contains(last.Error(), "wait for NATS") {
+		t.Errorf("the read has ended with %v, and its context with %v", last, ctx.Err())
 	}
 }

@@ -163,9 +163,7 @@ func (c Config) replicationConfig() (*pgconn.Config, error) {
 func prepare(pc *pgconn.Config, app string) {
 	SetUp(pc, app)
 	pc.DialFunc = Dialer().DialContext
-	if pc.ConnectTimeout == 0 || pc.ConnectTimeout > connectTimeout {
-		pc.ConnectTimeout = connectTimeout
-	}
+	pc.ConnectTimeout = min(pc.ConnectTimeout, connectTimeout)
 	for _, f := range pc.Fallbacks {
 		if (f.Host != pc.Host || f.Port != pc.Port) && pc.ValidateConnect == nil {
 			pc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary

@@ -1,13 +1,16 @@
 package slot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 // sessionSettings are the settings that this program relies on. The role, the database or the server may have other values
@@ -45,17 +48,25 @@ var sessionSettings = []struct {
 // SetUp sets the application name and the settings that this program relies on. They override those of the role, the database
 // and the server. Every connection to PostgreSQL uses SetUp. The settings are sent as SQL, because poolers refuse most of
 // them as startup parameters. Behind a pooler they are sent with each transaction, and do not reach its other clients.
+// Unless pc has a connect timeout, it gets one of 10 s.
 func SetUp(pc *pgconn.Config, application string) {
 	pc.RuntimeParams["application_name"] = application
+	pc.ConnectTimeout = cmp.Or(pc.ConnectTimeout, connectTimeout)
 	pc.AfterConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		if err := applySettings(ctx, pg, pc.RuntimeParams["replication"] != ""); err != nil {
+		if err := applySettings(ctx, pg, pc); err != nil {
 			return fmt.Errorf("set up session: %w", err)
 		}
 		return nil
 	}
 }
 
-func applySettings(ctx context.Context, pg *pgconn.PgConn, replication bool) error {
+func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) error {
+	replication := pc.RuntimeParams["replication"] != ""
+	limits, limited := waitlimit.Of(ctx)
+	if limited && !replication {
+		pgsession.Watch(ctx, pg, pc, limits.Answer)
+	}
+
 	if !replication { // no pooler shares a walsender
 		err := pgsession.Detect(ctx, pg)
 		if errors.Is(err, pgsession.ErrBalanced) {
@@ -70,6 +81,9 @@ func applySettings(ctx context.Context, pg *pgconn.PgConn, replication bool) err
 		if s.since <= majorVersion(pg) {
 			all = append(all, pgsession.Setting{Name: s.name, Value: s.value})
 		}
+	}
+	if limited { // the server ends the wait, so no request for a lock outlives the command
+		all = append(all, pgsession.Setting{Name: "lock_timeout", Value: strconv.FormatInt(limits.Lock.Milliseconds(), 10)})
 	}
 	return pgsession.Set(ctx, pg, all...)
 }

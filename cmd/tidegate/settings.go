@@ -22,8 +22,10 @@ type settings struct {
 	progress  *screen.Progress
 }
 
-// begin prepares the output of a command.
+// begin prepares the context and the output of a command.
 func (s *settings) begin(cmd *cobra.Command) {
+	cmd.SetContext(limitWaits(cmd))
+
 	text := cmd.OutOrStdout()
 	if s.json, _ = cmd.Flags().GetBool("json"); s.json { // false without that flag
 		text = io.Discard

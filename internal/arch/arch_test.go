@@ -146,11 +146,11 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote",
-		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit",
+		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
-		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply",
+		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit",
 	},
 	"outbox": {"internal/pg/pgquote"},
 	"event":  {"internal/text/jsonpath"},

@@ -36,7 +36,8 @@ var readsText = map[string][]string{
 		"internal/operate/detect/feature.go stem", "internal/operate/detect/names.go", "internal/operate/detect/secrets.go",
 	},
 	"a command, a key or another name that is public or stored": {
-		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/status_text.go declarations", "internal/bridge/instance/follow.go IsFull",
+		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/waitlimit.go limitWaits",
+		"cmd/tidegate/status_text.go declarations", "internal/bridge/instance/follow.go IsFull",
 		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/operate/status/finding.go Next",
 		"internal/operate/status/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go words",

@@ -25,6 +25,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -180,6 +181,7 @@ func (l *Lookup) ByPrimary() int { return l.left }
 
 // Batch fills the Feature of every row. It retries with backoff, without a time limit, while the server cannot be reached or a
 // row's transaction is not visible. It returns only the errors of ctx and *exitcode.Error. Some rows may be filled by then.
+// With the limits of package waitlimit, it also returns the error of a wait that has reached them.
 func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 	l.asked = l.asked[:0]
 	l.refreshSnapshot(ctx, rows)
@@ -216,6 +218,7 @@ func (l *Lookup) all(ctx context.Context, rows []*Row) error {
 	defer l.cause.Store(nil)
 	l.pending = append(l.pending[:0], rows...)
 	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
+	began := time.Now()
 	for len(l.pending) > 0 {
 		known := l.session != nil
 		err := l.round(ctx)
@@ -240,9 +243,12 @@ func (l *Lookup) all(ctx context.Context, rows []*Row) error {
 		default:
 			cause := "geometry look-up: " + brief(err)
 			if sqlState(err) == lockTimeout {
-				cause += l.session.lockHolder(ctx)
+				cause = "geometry look-up: lock timeout" + l.session.lockHolder(ctx)
 			}
 			l.drop()
+			if hasWaitedEnough(ctx, began, err) {
+				return &waitError{cause, err}
+			}
 			l.waitFor(cause)
 			err = unreachable.wait(ctx)
 		}
@@ -252,6 +258,24 @@ func (l *Lookup) all(ctx context.Context, rows []*Row) error {
 	}
 	return nil
 }
+
+// hasWaitedEnough reports whether a command that only looks must stop retrying after an error.
+func hasWaitedEnough(ctx context.Context, began time.Time, err error) bool {
+	limits, limited := waitlimit.Of(ctx)
+	if sqlState(err) == lockTimeout {
+		return limited && time.Since(began) >= limits.Lock
+	}
+	return limited && time.Since(began) >= limits.Answer
+}
+
+// waitError says what a look-up has waited for, and wraps its last error.
+type waitError struct {
+	cause string
+	last  error
+}
+
+func (e *waitError) Error() string { return e.cause }
+func (e *waitError) Unwrap() error { return e.last }
 
 // round sends one statement per question for all pending rows. Rows whose transaction is not visible stay pending.
 func (l *Lookup) round(ctx context.Context) error {

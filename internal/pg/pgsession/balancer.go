@@ -30,8 +30,7 @@ func refuseBalancer(ctx context.Context, pg *pgconn.PgConn, clientPort string) e
 	const (
 		probe = `SELECT 1 WHERE coalesce(pg_catalog.current_setting('in_hot_standby', true) = 'on',
 			pg_catalog.current_setting('transaction_read_only') = 'on' AND pg_catalog.current_setting('default_transaction_read_only') = 'off')`
-		probes        = 8
-		queryCanceled = "57014"
+		probes = 8
 	)
 	for range probes {
 		results, err := pg.Exec(ctx, probe).ReadAll()

@@ -56,6 +56,9 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 		return err
 	}
 	if string(row[0]) == strconv.FormatUint(uint64(pg.PID()), 10) {
+		if w, watched := pg.CustomData()[watchKey].(*watch); watched {
+			w.pid.Store(pg.PID())
+		}
 		return nil
 	}
 	p := install(pg, standby)

@@ -1,0 +1,97 @@
+package pgsession_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+func connectWatched(t *testing.T, url string, limits waitlimit.Limits) *pgx.Conn {
+	t.Helper()
+	conn, err := slot.ConnectSQL(limits.With(t.Context()), slot.Config{URL: url, Slot: "test"}, "watched")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close(t.Context()) })
+	return conn
+}
+
+// directAndPooled runs a test with a new database, and the URL through which it is read.
+func directAndPooled(t *testing.T, test func(t *testing.T, direct, url string)) {
+	t.Helper()
+	t.Parallel()
+	for _, way := range []string{"direct", "pooled"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			direct := testkit.SharedPostgres(t).PlainDatabase(t)
+			url := direct
+			if way == "pooled" {
+				url = testkit.PgBouncer(t, direct)
+			}
+			test(t, direct, url)
+		})
+	}
+}
+
+func TestALockTimeoutNamesTheLockAndItsHolder(t *testing.T) {
+	directAndPooled(t, func(t *testing.T, direct, url string) {
+		testkit.Exec(t, direct, "CREATE TABLE locked (); CREATE TABLE queued (); CREATE TABLE unrelated ()")
+		bystander, holder, migration := testkit.Connect(t, direct), testkit.Connect(t, direct), testkit.Connect(t, direct)
+		exec(t, bystander, "BEGIN; LOCK unrelated")
+		exec(t, holder, "BEGIN; LOCK locked; TABLE queued")
+		migrated := make(chan error, 1)
+		go func() { migrated <- migration.PgConn().Exec(t.Context(), "ALTER TABLE queued ADD note text").Close() }()
+		const waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+		testkit.Eventually(t, time.Minute, func() bool { return testkit.Value[int](t, direct, waiting) == 1 }, "the migration waits")
+
+		conn := connectWatched(t, url, waitlimit.Limits{Lock: testkit.Patience(time.Second), Answer: time.Minute})
+		for table, want := range map[string]string{
+			"locked": fmt.Sprintf("public.locked is locked by pid %d (AccessExclusiveLock", holder.PgConn().PID()),
+			"queued": fmt.Sprintf("which waits for pid %d", holder.PgConn().PID()),
+		} {
+			_, err := conn.Exec(t.Context(), "TABLE "+table)
+			if !pgsession.IsLockTimeout(err) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want a lock timeout with %q", err, want)
+			}
+		}
+		if requests := testkit.Value[int](t, direct, waiting); requests != 1 {
+			t.Errorf("%d requests for a lock wait, want only that of the migration", requests)
+		}
+
+		exec(t, conn, "SELECT 1")
+		exec(t, holder, "ROLLBACK")
+		if err := <-migrated; err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestASlowStatementGoesOnWhileTheServerAnswers(t *testing.T) {
+	directAndPooled(t, func(t *testing.T, _, url string) {
+		limit := testkit.Patience(time.Second)
+		conn := connectWatched(t, url, waitlimit.Limits{Lock: limit, Answer: limit})
+		exec(t, conn, fmt.Sprintf("SELECT pg_sleep(%f)", 2*limit.Seconds()))
+	})
+}
+
+func TestAStatementEndsWhenTheServerStopsAnswering(t *testing.T) {
+	t.Parallel()
+	proxy, url := testkit.ProxyURL(t, testkit.SharedPostgres(t).PlainDatabase(t))
+	conn := connectWatched(t, url, waitlimit.Limits{Lock: time.Minute, Answer: testkit.Patience(time.Second)})
+	proxy.Swallow()
+
+	_, err := conn.Exec(t.Context(), "SELECT 1")
+	if !errors.Is(err, os.ErrDeadlineExceeded) || !slot.Transient(err) || !strings.Contains(err.Error(), "wait for PostgreSQL at") {
+		t.Errorf("got %v, want a timeout that names the server", err)
+	}
+}
