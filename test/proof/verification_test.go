@@ -187,3 +187,26 @@ func TestOnlyAnEntryThatHoldsARowBackExcusesIt(t *testing.T) {
 		}
 	}
 }
+
+func TestVerificationReportsADeletedMessageUnlessALimitExplainsIt(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.verify()
+	storeAndDelete := func(id string) {
+		s.insert("before-"+id+" "+id, young)
+		s.store("app/public.outbox/before-" + id)
+		s.store("app/public.outbox/" + id)
+		s.must(s.stream().DeleteMsg(t.Context(), s.stream().CachedInfo().State.LastSeq))
+	}
+
+	storeAndDelete("deleted")
+	s.wantMissing(s.verify(), "deleted")
+
+	config := s.stream().CachedInfo().Config
+	config.MaxMsgsPerSubject = 100
+	_, err := s.js.UpdateStream(t.Context(), config)
+	s.must(err)
+	storeAndDelete("superseded")
+	s.wantMissing(s.verify(), "deleted")
+}

@@ -1,11 +1,16 @@
 package retention_test
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // recoveryPlan is the output of recover --json.
@@ -105,11 +110,31 @@ func (r *routine) disownMessages() {
 func (r *routine) loseMessage(n int) {
 	r.launchBridge()
 	r.awaitSettled()
+	if !r.Mode.Polls() && r.Program.VerifiesOften() {
+		r.awaitRound() // it would rightly report the row, and any such report fails the test
+	}
 	r.tell("the message of event %d is deleted", n)
 	stream, err := r.JS.Stream(r.Context(), r.streamName())
 	r.must(err)
 	r.must(stream.DeleteMsg(r.Context(), r.events[n].sequence))
 	r.events[n] = storedEvent{id: r.events[n].id}
+}
+
+// awaitRound waits until verification has passed the present rows, unless it cannot verify them.
+func (r *routine) awaitRound() {
+	now := testkit.Value[time.Time](r, r.URL, "SELECT clock_timestamp()")
+	table := testkit.Value[string](r, r.URL, `SELECT relnamespace::regnamespace || '.' || relname FROM pg_class WHERE oid = $1::regclass`, r.app.expand("$table"))
+	bucket, err := r.JS.KeyValue(r.Context(), publish.ParkedBucket)
+	r.must(err)
+
+	testkit.Eventually(r, timeout, func() bool {
+		var record records.Verified
+		entry, err := bucket.Get(r.Context(), parking.VerifiedKey(r.sourceName(), table))
+		if err != nil || json.Unmarshal(entry.Value(), &record) != nil {
+			return false
+		}
+		return record.Obstacle != "" || record.Last.At.After(now)
+	}, "verification has passed the rows of %s", table)
 }
 
 func (r *routine) loseSlot() {

@@ -13,7 +13,7 @@ import (
 
 // verdict is what a pass has shown about the rows that it has not found.
 type verdict struct {
-	// missing holds the ids of those that never had a message.
+	// missing holds the ids of those that never had a message, or whose message was deleted.
 	missing []string
 	// lapse is the reason why nothing is known about the others. It is empty if there are none.
 	lapse string
@@ -22,9 +22,9 @@ type verdict struct {
 // NoProof is the result of ProvenFrom if the lack of a message proves nothing about any row.
 const NoProof uint64 = math.MaxUint64
 
-// ProvenFrom returns the transaction id from which a row without a message never had one. Such a row was written after a cut since which
-// the stream has kept every message, and since which nothing excuses a row. removed is the highest stream sequence that may have lost
-// its message, and excusedUpTo the time up to which rows may lack one for a known reason.
+// ProvenFrom returns the transaction id from which a row without a message is missing. Such a row was written after a cut since which
+// the stream's limits have removed no message, and since which nothing excuses a row. removed is the highest stream sequence that they may
+// have removed, and excusedUpTo the time up to which rows may lack one for a known reason.
 func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint64 {
 	xid := NoProof
 	for _, cut := range cuts {

@@ -103,6 +103,13 @@ func (c *checked) stream() jetstream.Stream {
 	return stream
 }
 
+func (c *checked) changeStream(change func(*jetstream.StreamConfig)) {
+	config := c.stream().CachedInfo().Config
+	change(&config)
+	_, err := c.JS.UpdateStream(c.t.Context(), config)
+	c.must(err)
+}
+
 // commitLate writes rows that are committed only when the next round waits for them, and newer rows that overtake them.
 func (c *checked) commitLate(sql string) {
 	open := testkit.Connect(c.t, c.URL)
@@ -183,17 +190,17 @@ func TestRemovedMessagesAndForgottenRowsAreNotMissing(t *testing.T) {
 	c.parking.WantStates("")
 	wantLapse(records.VerifyInDoubt)
 
-	c.exec(insertSQL("order", "a", 1) + insertSQL("order", "erased", 1) + insertSQL("order", "b", 1))
+	c.exec(insertSQL("order", "b", 1) + insertSQL("order", "superseded", 2))
 	c.AwaitConfirmed(t, timeout)
-	c.must(c.stream().Purge(t.Context(), jetstream.WithPurgeSubject("outbox.order.erased")))
+	c.changeStream(func(limits *jetstream.StreamConfig) { limits.MaxMsgsPerSubject = 1 })
 	wantLapse(records.VerifyRemoved)
 
 	c.exec(insertSQL("order", "a", 2))
 	c.AwaitConfirmed(t, timeout)
-	expiring := c.stream().CachedInfo().Config
-	expiring.MaxAge = 100 * time.Millisecond
-	_, err := c.JS.UpdateStream(t.Context(), expiring)
-	c.must(err)
+	c.changeStream(func(limits *jetstream.StreamConfig) {
+		limits.MaxMsgsPerSubject = -1
+		limits.MaxAge = 100 * time.Millisecond
+	})
 	testkit.Eventually(t, timeout, func() bool { return c.stream().CachedInfo().State.Msgs == 0 }, "the messages expire")
 	wantLapse(records.VerifyRemoved)
 

@@ -36,7 +36,7 @@ type rows struct {
 	foundAt []uint64
 	// mostlyBy is the stream sequence up to which nine in ten were found. The messages of the next rows are likely to come after it.
 	mostlyBy uint64
-	// removed is the highest stream sequence that the search has found without a message, or 0.
+	// removed is the highest stream sequence that the search has found without a message, and that a limit may have removed, or 0.
 	removed uint64
 }
 

@@ -51,6 +51,9 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	if err := s.read(ctx, earliest, likely); err != nil {
 		return err
 	}
+	if err := s.discountDeleted(ctx, r.NATS); err != nil {
+		return err
+	}
 	for _, o := range outboxes {
 		o.rows.removed = s.removed
 	}
@@ -58,6 +61,19 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		return nil
 	}
 	return outboxes[0].checkSameStream(ctx, r.confirmed)
+}
+
+// discountDeleted lowers removed to what the limits of the stream explain.
+func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error {
+	if s.left == 0 || s.removed == 0 {
+		return nil
+	}
+
+	removed, deleted, err := RemovedByLimits(ctx, conn, s.stream.Name)
+	if deleted { // otherwise a replica may only have removed old messages before its leader
+		s.removed = min(s.removed, removed)
+	}
+	return err
 }
 
 // readOwnSubjects looks for the rows of each outbox under its subjects, which spares the messages of others. It concludes nothing from what

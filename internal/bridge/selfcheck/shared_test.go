@@ -83,9 +83,10 @@ func TestOnlyAllSubjectsShowThatARowIsMissingOrRemoved(t *testing.T) {
 	}
 	c.exec("DELETE FROM outbox WHERE aggregate_id = 'lost'")
 
-	record = verify(insertSQL("order", "erased", 1)+insertSQL("order", "a", 1), func() {
-		c.must(c.stream().Purge(t.Context(), jetstream.WithPurgeSubject("outbox.order.erased")))
+	record = verify(insertSQL("order", "superseded", 2), func() {
+		c.changeStream(func(limits *jetstream.StreamConfig) { limits.MaxMsgsPerSubject = 1 })
 	})
+	c.changeStream(func(limits *jetstream.StreamConfig) { limits.MaxMsgsPerSubject = -1 })
 	c.wantMissing(record, nil)
 	if record.Lapse != records.VerifyRemoved {
 		t.Fatalf("the record is %+v, want removed messages", record)

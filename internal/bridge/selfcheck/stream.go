@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -56,4 +58,22 @@ func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) er
 	}
 	newest := cp.Fingerprints[o.stream.Name] // the mark may be held back
 	return o.stream.VerifyMark(ctx, publish.Mark{Seq: newest.Seq, MsgID: newest.MsgID})
+}
+
+// RemovedByLimits returns the highest stream sequence whose message a limit of the stream may have removed. deleted reports whether
+// messages are gone between the first and the last. Most limits remove only the oldest, and do not explain that. They may have been
+// lower for a while, so they explain everything before the first message.
+func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string) (removed uint64, deleted bool, err error) {
+	stream, err := conn.JetStream().Stream(ctx, name)
+	if err != nil {
+		return 0, false, fmt.Errorf("read limits of stream %s: %w", name, err)
+	}
+
+	limits, state := stream.CachedInfo().Config, stream.CachedInfo().State
+	deleted = state.NumDeleted > 0
+	removesAnywhere := limits.MaxMsgsPerSubject > 0 || limits.Retention != jetstream.LimitsPolicy || limits.AllowMsgTTL
+	if deleted && removesAnywhere { // the state does not say which messages these were
+		return state.LastSeq, true, nil
+	}
+	return max(state.FirstSeq, 1) - 1, deleted, nil
 }

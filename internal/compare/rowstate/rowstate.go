@@ -113,7 +113,7 @@ func Of(t *outboxsql.Table, r Records) Rules {
 	add(NotSent, Added, t.PendingIn(b.Joined), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
 	add(NotSent, InGap, r.InGap, "written during an incident whose gap is still open", publishes)
 	missing, indexed := t.Missing(b.Missing)
-	add(NotSent, Missing, missing, "passed over by the slot, as a comparison with the stream has shown", publishes).Indexed = indexed
+	add(NotSent, Missing, missing, "passed over by the slot or deleted from the stream, as a comparison has shown", publishes).Indexed = indexed
 
 	add(Unknown, Doubtful, r.Doubtful, "in or near the open gap of an incident", publishes+", and with --dismiss leaves them out")
 	add(Unknown, Unproven, t.Unproven(b), "from before an upgrade, a restore, a rewrite of the table or a change of settings",

@@ -75,17 +75,9 @@ func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *pub
 	if err != nil {
 		return selfcheck.NoProof, err
 	}
-	stream, err := conn.OpenStream(ctx, t.source.StreamName, nil)
+	removed, _, err := selfcheck.RemovedByLimits(ctx, conn, t.source.StreamName)
 	if err != nil {
 		return selfcheck.NoProof, err
-	}
-	state, err := stream.Info(ctx)
-	if err != nil {
-		return selfcheck.NoProof, err
-	}
-	removed := max(state.First, 1) - 1
-	if state.Deleted > 0 { // the state does not say which messages these were
-		removed = state.Last
 	}
 	excusedUpTo := slices.MaxFunc([]time.Time{dismissed, record.Forgotten, cp.AcceptedAt}, time.Time.Compare)
 	return selfcheck.ProvenFrom(removed, excusedUpTo, record.Earlier, record.Last), nil
