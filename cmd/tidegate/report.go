@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -52,6 +53,9 @@ func printHint(errs *screen.Screen, hint string) {
 
 // incidentOf returns what an error means for the user's events, if it is that of an incident.
 func incidentOf(err error) string {
+	if _, is := errors.AsType[*verify.UnusedStreamError](err); is {
+		return ""
+	}
 	if lost, is := errors.AsType[*slot.LostError](err); is {
 		return fmt.Sprintf("the slot %q is lost, so the events that the bridge had not read yet may be missing", lost.Slot)
 	}

@@ -235,7 +235,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
 	sides, err := records.Of(v.Source, v.conn).TablesAndStreams(ctx, cp, v.o.Absent...)
 	if err != nil {
-		return nil, errorpolicy.FromNATS(err)
+		return nil, errorpolicy.FromNATS(v.explainAbsent(ctx, cp, err))
 	}
 	c := missing.Comparison{
 		Source: v.Source.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
