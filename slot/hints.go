@@ -29,6 +29,9 @@ func Explain(err error) string {
 		return typed.Hint()
 	case errors.As(err, &pe):
 		return hintServer(err, pe)
+	case errors.Is(err, pgconn.ErrReadOnlyConnection):
+		return "the server is a standby, or has default_transaction_read_only = on, which target_session_attrs=primary would accept. " +
+			"If it is a standby: " + fixStandby
 	case pgsession.IsStandby(err):
 		return fixStandby
 	case tlsTrouble(err):

@@ -17,6 +17,7 @@ const standbyKey = "tidegate.standby"
 func Standby(pg *pgconn.PgConn) bool { return pg.CustomData()[standbyKey] != nil }
 
 // IsStandby reports whether a connection was closed because it has reached a standby, by this program or by target_session_attrs.
+// The value read-write does not tell a standby from a primary that is read-only by default.
 func IsStandby(err error) bool {
-	return errors.Is(err, ErrStandby) || errors.Is(err, pgconn.ErrStandbyConnection)
+	return errors.Is(err, ErrStandby) || errors.Is(err, pgconn.ErrStandbyConnection) || errors.Is(err, pgconn.ErrReadOnlyConnection)
 }
