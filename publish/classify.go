@@ -84,6 +84,8 @@ func Classify(err error) (c Class, reason string) {
 		return Transient, ReasonUnavailable
 	case errors.As(err, &refused):
 		return classifyCode(refused.Code, refused.ErrCode)
+	case errors.As(err, &api) && lacksStorage(api):
+		return Transient, ReasonStreamFull
 	case errors.As(err, &api):
 		return classifyCode(api.Code, int(api.ErrorCode))
 	case errors.As(err, &limit):

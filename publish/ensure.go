@@ -211,6 +211,15 @@ func usable(c *jetstream.StreamConfig) error {
 	return nil
 }
 
+// lacksStorage reports whether a stream was refused because the account or the servers have too little storage that is not reserved.
+// A cluster says so only in the text. refusal may be nil.
+func lacksStorage(refusal *jetstream.APIError) bool {
+	if refusal == nil {
+		return false
+	}
+	return refusal.ErrorCode == codeNoStorage || refusal.ErrorCode == codeNoPeers && strings.Contains(refusal.Description, "insufficient storage")
+}
+
 // streamError wraps err in a *StreamError with a hint for the operator. Errors that have a hint already are returned unchanged.
 func streamError(name string, err error) error {
 	var (
@@ -233,7 +242,11 @@ func streamError(name string, err error) error {
 	case code == codeReplicasNeedCluster:
 		e.Reason = "several replicas need a cluster, and this nats-server runs alone"
 		e.Fix = "set streams[].replicas to 1, or make the server part of a cluster"
-	case code == codeNoStorage, code == codeMaxBytesTooHigh:
+	case lacksStorage(api):
+		e.Reason += ": each stream reserves its max_bytes, even while it is empty"
+		e.Fix = "raise the server's max_file_store or the account's storage, or lower the max_bytes of other streams; " +
+			"`nats account info` shows what the account has reserved. If " + sizingOf(name).key + " is set, a smaller size may fit"
+	case code == codeMaxBytesTooHigh:
 		e.Fix = "set " + sizingOf(name).key + " to a size that the account has room for; `nats account info` shows its limits"
 	case code == codeMaxStreams:
 		e.Fix = "raise the account's max_streams, or ask the owners of its streams whether one can go; each KV bucket counts as a stream"

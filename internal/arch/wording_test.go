@@ -20,7 +20,7 @@ var readsText = map[string][]string{
 	"a server's text that has no code": {
 		"event/timestamp.go", "inbox/pull.go", "internal/consumers/durable.go request", "internal/geo/lookup/read.go giveUp",
 		"internal/operate/doctor/connection.go hbaLine", "internal/operate/doctor/sink.go checkPermissions", "internal/pg/pgjson",
-		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/optional.go", "slot/catalog.go take",
+		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/ensure.go lacksStorage", "publish/optional.go", "slot/catalog.go take",
 	},
 	"a library's error that has no type": {
 		"cmd/tidegate/migrate.go oneLine", "internal/config/address.go", "internal/config/yaml.go", "internal/operate/doctor/doctor.go oneLine",

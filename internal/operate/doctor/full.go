@@ -34,6 +34,7 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 	}
 	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
 	judge("the server's", server.Storage, server.Config.MaxStorage, "raise max_file_store, or lower the max_age of the server's streams")
+	all = append(all, f.reservedStorage(server)...)
 
 	running, err := relay.Ask(ctx, f.config.HTTP.Listen)
 	if err != nil || running.Bridge.Source != f.config.Source.Name {
@@ -43,4 +44,27 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 		all = append(all, found(Fail, "the bridge reports that a stream or the storage is full: "+running.Bridge.Problems[i].Why, step(Do, "%s", errorpolicy.MakeRoom)))
 	}
 	return all
+}
+
+// reservedStorage reports a server that cannot create the missing streams and buckets, because other streams have reserved its storage.
+func (f *Facts) reservedStorage(server monitored) []Finding {
+	var needed int64
+	for _, s := range f.stores {
+		if s.info == nil {
+			needed += max(s.size, 1)
+		}
+	}
+
+	limit := server.Config.MaxStorage
+	if needed == 0 || limit <= 0 || server.Reserved+needed <= limit {
+		return nil
+	}
+
+	level := Fail
+	if !f.nats.StandsAlone() { // another server may have room
+		level = Warn
+	}
+	seen := fmt.Sprintf("the server has no room for the new streams and buckets: the max_bytes of others have reserved %s of %s",
+		units.Size(server.Reserved), units.Size(limit))
+	return one(found(level, seen, step(Do, "raise max_file_store, or lower the max_bytes of the server's streams")))
 }

@@ -110,8 +110,9 @@ func (f *Facts) tooFewCopies(s *stream) Finding {
 
 // monitored holds settings that the monitoring port shows and clients cannot read.
 type monitored struct {
-	Storage int64 `json:"storage"`
-	Config  struct {
+	Storage  int64 `json:"storage"`
+	Reserved int64 `json:"reserved_storage"`
+	Config   struct {
 		MaxStorage   int64         `json:"max_storage"`
 		SyncAlways   bool          `json:"sync_always"`
 		SyncInterval time.Duration `json:"sync_interval"`
