@@ -120,7 +120,7 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 	server.Start(t)
 	await("status after NATS has restarted", exitcode.OK, `^level +OK$`)
 	pg.Stop(t, testkit.Fast)
-	await("status while PostgreSQL is down", exitcode.Found, `^level +CRITICAL$`, `PostgreSQL cannot be read`, `^bridge +`, `The bridge cannot publish, and keeps trying`)
+	await("status while PostgreSQL is down", exitcode.Found, `^level +CRITICAL$`, `PostgreSQL cannot be read`, `^bridge +`, `\ACRITICAL .*PostgreSQL`)
 	pg.Start(t)
 	await("status after PostgreSQL has restarted", exitcode.OK, `^level +OK$`, `^slot +.* read by pid \d+`)
 	running = false

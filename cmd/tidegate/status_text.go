@@ -64,6 +64,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	for _, v := range st.Verified {
 		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
 	}
+	if f.CapturesUnknown != "" && f.PostgresErr == nil {
+		facts.Add("captures", "not checked: %s", screen.Printable(screen.Cause(f.CapturesUnknown)))
+	}
 	for _, why := range st.Uncounted {
 		facts.Add("unsent", "%s", screen.Printable(why))
 	}

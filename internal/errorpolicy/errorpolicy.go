@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -66,15 +67,19 @@ func Fatal(err error) error {
 	if slot.Transient(err) {
 		return nil
 	}
-	hint := cmp.Or(slot.Explain(err), internalHint(err))
+	hint := cmp.Or(slot.Explain(err), serverHint(err))
 	if hint != "" || is[*pgconn.PgError](err) {
 		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 	}
 	return &exitcode.Error{Code: exitcode.Unexpected, Err: err}
 }
 
-// internalHint returns the advice for an internal error of PostgreSQL, and "" for any other error.
-func internalHint(err error) string {
+// serverHint returns the advice for a lock timeout and for an internal error of PostgreSQL, and "" for any other error.
+func serverHint(err error) string {
+	if pgsession.IsLockTimeout(err) {
+		return pgsession.UnlockAdvice
+	}
+
 	server, is := errors.AsType[*pgconn.PgError](err)
 	if !is || !strings.HasPrefix(server.Code, "XX") {
 		return ""

@@ -149,7 +149,8 @@ func isFull(err error) bool {
 }
 
 // MakeRoom is the advice for publish.ReasonStreamFull.
-const MakeRoom = "raise the limit that is reached: the stream's max_bytes or max_msgs, the account's storage, or the server's max_file_store or disk"
+const MakeRoom = "raise the limit that is reached: the stream's max_bytes or max_msgs, the account's storage, or the server's max_file_store or disk. " +
+	"Other streams may have reserved the storage with their max_bytes"
 
 func isAnswerOfNATS(err error) bool {
 	return is[*publish.AckError](err) || is[jetstream.JetStreamError](err) || errors.Is(err, publish.ErrNotAck)
@@ -173,11 +174,14 @@ func WaitingHint(err error) string {
 	case IsCoded(err):
 		return exitcode.Hint(err)
 	case isFull(err):
+		if refused, is := errors.AsType[*publish.StreamError](err); is {
+			return cmp.Or(refused.Fix, MakeRoom)
+		}
 		return MakeRoom
 	case side == SideNATS:
 		return publish.Explain(err)
 	case slot.Transient(err) && !pgsession.IsStandby(err):
 		return ""
 	}
-	return cmp.Or(slot.Explain(err), internalHint(err))
+	return cmp.Or(slot.Explain(err), serverHint(err))
 }

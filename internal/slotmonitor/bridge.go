@@ -22,6 +22,8 @@ type Bridge struct {
 
 	// NATSDown says why NATS is not connected. It is empty if it is.
 	NATSDown string `json:"nats_down,omitempty"`
+	// PostgresFault is set if PostgreSQL causes the problem session: unavailable, login, permission, standby or error.
+	PostgresFault string `json:"postgres_fault,omitempty"`
 	// Problems keep rows from being published.
 	Problems []health.Problem `json:"problems"`
 	Degraded []health.Problem `json:"degraded,omitempty"`

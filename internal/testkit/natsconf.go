@@ -12,6 +12,10 @@ import (
 type NATSOption func(*natsOptions)
 
 type natsOptions struct {
+	// withoutJetStream and account are set by NATSWithoutJetStream and NATSAccount.
+	withoutJetStream bool
+	account          string
+
 	user, password    string
 	token             string
 	nkey              string
@@ -62,6 +66,12 @@ func NATSSyncAlways() NATSOption {
 	return func(o *natsOptions) { o.jetStream += ", sync_interval: always" }
 }
 
+// NATSWithoutJetStream switches JetStream off on the server.
+func NATSWithoutJetStream() NATSOption { return func(o *natsOptions) { o.withoutJetStream = true } }
+
+// NATSAccount puts all clients into one account, which has a setting such as "jetstream: enabled".
+func NATSAccount(setting string) NATSOption { return func(o *natsOptions) { o.account = setting } }
+
 // NATSConf adds text to the server's configuration file.
 func NATSConf(text string) NATSOption {
 	return func(o *natsOptions) { o.extra = append(o.extra, text) }
@@ -109,9 +119,13 @@ func (n *NATSServer) BareURL() string {
 func (o *natsOptions) conf(port int, dir string) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "listen: \"127.0.0.1:%d\"\nserver_name: %s\n", port, cmp.Or(o.name, "testkit"))
-	fmt.Fprintf(&text, "jetstream { store_dir: %q, max_file_store: %s, max_memory_store: 256MB%s }\n",
-		cmp.Or(o.store, filepath.Join(dir, "store")), cmp.Or(o.maxFileStore, "8GB"), o.jetStream)
+	if !o.withoutJetStream {
+		fmt.Fprintf(&text, "jetstream { store_dir: %q, max_file_store: %s, max_memory_store: 256MB%s }\n",
+			cmp.Or(o.store, filepath.Join(dir, "store")), cmp.Or(o.maxFileStore, "8GB"), o.jetStream)
+	}
 	switch {
+	case o.account != "":
+		fmt.Fprintf(&text, "no_auth_user: anyone\naccounts { APP { %s, users: [ { user: anyone, password: anyone } ] } }\n", o.account)
 	case o.user != "":
 		fmt.Fprintf(&text, "authorization { user: %q, password: %q }\n", o.user, o.password)
 	case o.token != "":

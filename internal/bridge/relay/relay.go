@@ -56,6 +56,8 @@ type Relay struct {
 	polled     poller.Streams
 	// began is set if a session has begun to publish, or to stand by, since the last error.
 	began atomic.Bool
+	// postgresFault holds the errorpolicy.PostgresFault of the last session.
+	postgresFault atomic.Value
 
 	// replay is nil unless an operator has asked for a replay.
 	replay *oldrows.ReplayOptions

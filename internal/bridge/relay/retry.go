@@ -29,6 +29,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return stopped(err)
 		}
+		b.postgresFault.Store(errorpolicy.PostgresFault(err))
 		wasRunning := b.began.Swap(false)
 		if wasRunning && !b.isCommand() { // a command reports its errors at once
 			judge.Running()

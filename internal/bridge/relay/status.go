@@ -105,6 +105,9 @@ func (b *Relay) own() slotmonitor.Bridge {
 	if l := b.link.State(); !l.Up {
 		g.NATSDown = l.Why
 	}
+	if b.health.Reported(health.ProblemSession) {
+		g.PostgresFault, _ = b.postgresFault.Load().(string)
+	}
 	parked := b.Resources.Parked.Load()
 	g.Parked = parked.Rows
 	g.Waiting = parked.Rows - parked.Parked

@@ -43,11 +43,13 @@ var differences = map[status.Kind]struct {
 }{
 	status.NoBridge:          {bad: true}, // the console was told where the bridge is
 	status.PostgresDown:      {bad: true}, // the console cannot work without it
+	status.Locked:            {bad: true},
 	status.Drift:             {bad: true},
 	status.GapOpen:           {bad: true}, // consumers lack events until it is closed
 	status.SlotMissing:       {bad: true, hide: func(f *status.Facts) bool { return f.Bridge == nil && !f.HasCheckpoint }},
 	status.Problem:           {hide: serverIsDown},
 	status.BridgeWithoutNATS: {hide: serverIsDown},
+	status.NoJetStream:       {hide: serverIsDown},
 	status.NotStored:         {hide: serverIsDown},
 	status.RowsWait:          {hide: serverIsDown},
 	status.Restriction:       {hide: serverIsDown},
@@ -99,9 +101,9 @@ func verdictOf(f *status.Facts) verdict {
 // partOf returns the part that a kind of finding concerns.
 func (out *statusJSON) partOf(kind status.Kind) *partJSON {
 	switch kind {
-	case status.PostgresDown, status.SlotLost, status.SlotUndecodable, status.SlotMissing, status.SlotRetains, status.Drift, status.CaptureFails:
+	case status.PostgresDown, status.Locked, status.SlotLost, status.SlotUndecodable, status.SlotMissing, status.SlotRetains, status.Drift, status.CaptureFails:
 		return &out.Postgres
-	case status.GapOpen, status.StreamUnreadable, status.NATSDown, status.NotStored:
+	case status.GapOpen, status.StreamUnreadable, status.NATSDown, status.NoJetStream, status.NotStored:
 		return &out.NATS.partJSON
 	default:
 		return &out.Bridge.partJSON

@@ -29,6 +29,8 @@ type Finding struct {
 	Command    string    // can be run as it is
 
 	full bool // NATS has no room. Several problems can say so.
+	// namesServer means that the finding says what is wrong with a server. That may explain a missing slot, or a backlog.
+	namesServer bool
 }
 
 // Next returns the one step to take, or "".
@@ -54,10 +56,12 @@ func ByUrgency(f *Facts) []Finding {
 	all = slices.DeleteFunc(all, func(found Finding) bool {
 		return found.Kind == NotStored && withoutNATS || found.Kind == NoBridge && notStarted
 	})
-	all = slices.CompactFunc(all, func(a, b Finding) bool { return a.full && b.full })
+	all = slices.CompactFunc(all, func(a, b Finding) bool {
+		return a.full && b.full || a.Kind == NoJetStream && b.Kind == NoJetStream
+	})
 	rank := func(found Finding) int {
 		rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
-		if found.Kind == GapOpen || found.Kind == NoBridge { // these explain others
+		if found.Kind == GapOpen || found.Kind == NoBridge || found.namesServer { // these explain others
 			rank++
 		}
 		return rank
@@ -100,6 +104,7 @@ type Kind int
 const (
 	NATSDown Kind = iota
 	PostgresDown
+	Locked // a lock keeps this process from reading an outbox
 	CaptureFails
 	GapOpen
 	SlotLost
@@ -114,6 +119,7 @@ const (
 	Starting
 	StreamUnreadable
 	BridgeWithoutNATS
+	NoJetStream
 	NotStored // NATS does not store what the bridge sends
 	Problem
 	Restriction

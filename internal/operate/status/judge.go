@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -35,8 +36,13 @@ type Facts struct {
 	Captures      []string // what is wrong with each capture that has ended or fails
 	Gap           string   // the open gap, if no bridge reports it
 	Unsent        []slotmonitor.Unsent
+	// CapturesUnknown says what this process has waited for in vain, when it read the captures. It is no finding.
+	CapturesUnknown string
 	// NoCheckpoint and HasCheckpoint are read only if no active bridge answers. Neither is set if NATS cannot be read.
 	NoCheckpoint, HasCheckpoint bool
+
+	// NoJetStream is the answer of NATS if JetStream is switched off. It is read only if the bridge has a problem.
+	NoJetStream error
 
 	// Only the console reads NATS for its own sake.
 	NATSErr    error
@@ -77,6 +83,9 @@ func (f *Facts) servers() (all []Finding) {
 		down.Hint = publish.Explain(f.NATSErr)
 		all = append(all, down)
 	}
+	if pgsession.IsLockTimeout(f.PostgresErr) {
+		return append(all, f.locked())
+	}
 	if f.PostgresErr != nil {
 		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
 		down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct")
@@ -86,6 +95,26 @@ func (f *Facts) servers() (all []Finding) {
 		all = append(all, down)
 	}
 	return all
+}
+
+// locked returns the finding for a table that cannot be read because of a lock. The lock hides the age of the backlog. So the time for
+// which the bridge has waited takes its place.
+func (f *Facts) locked() Finding {
+	found := finding(Locked, slotmonitor.Warn, "a table in PostgreSQL is locked, so its rows wait", f.PostgresErr.Error(), "")
+	found.Hint = pgsession.UnlockAdvice
+	if f.Bridge == nil {
+		found.Level = slotmonitor.Critical
+		return found
+	}
+
+	limit := f.Config.Monitor.Critical.Age
+	for _, p := range f.Bridge.Degraded {
+		name, _, _ := strings.Cut(p.What, " ")
+		if name == health.ProblemLock && limit > 0 && time.Since(p.Since) >= limit {
+			found.Level = slotmonitor.Critical
+		}
+	}
+	return found
 }
 
 // decoding judges a slot that PostgreSQL cannot decode.
@@ -196,11 +225,7 @@ func (f *Facts) bridge() (all []Finding) {
 		all = append(all, unreadable)
 	}
 	for _, p := range b.Problems {
-		found := problem(p)
-		if b.NATSDown != "" && isFailedWrite(p) { // a server with a full disk stays connected
-			found.Kind, found.Hint = NotStored, restartNATS
-		}
-		all = append(all, found)
+		all = append(all, f.explained(p))
 	}
 	switch {
 	case len(b.Problems) > 0:
@@ -229,6 +254,20 @@ func (f *Facts) bridge() (all []Finding) {
 		})
 	}
 	return all
+}
+
+// explained returns the finding for a problem of the bridge. It names the server that is the cause, if that is known.
+func (f *Facts) explained(p health.Problem) Finding {
+	found := problem(p)
+	switch fault := postgresFault(f.Bridge, p); {
+	case fault != "":
+		return withPostgresFault(found, fault)
+	case f.NoJetStream != nil && needsJetStream(f.Bridge, p):
+		return f.withoutJetStream(found)
+	case f.Bridge.NATSDown != "" && isFailedWrite(p): // a server with a full disk stays connected
+		found.Kind, found.Hint = NotStored, restartNATS
+	}
+	return found
 }
 
 // unsent judges the rows that nothing will publish. It is critical if the slot has missed ordinary inserts.

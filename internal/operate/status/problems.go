@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // titles say in the user's words what the names of package health mean.
@@ -77,7 +78,40 @@ func problem(p health.Problem) Finding {
 	}
 	if instance.IsFull(p) {
 		found.full = true
+		found.namesServer = true
 		found.Title, found.Hint, found.Command = "The bridge cannot publish, because a stream or the storage of NATS is full", errorpolicy.MakeRoom, ""
+	}
+	return found
+}
+
+// postgresTitles say what the faults of errorpolicy.PostgresFault mean.
+var postgresTitles = map[string]string{
+	errorpolicy.PostgresUnavailable: "The bridge cannot publish, because it cannot reach PostgreSQL",
+	errorpolicy.PostgresLogin:       "The bridge cannot publish, because PostgreSQL refuses its login",
+	errorpolicy.PostgresPermission:  "The bridge cannot publish, because its role lacks a privilege in PostgreSQL",
+	errorpolicy.PostgresStandby:     "The bridge cannot publish, because PostgreSQL is a standby or read-only",
+}
+
+// postgresFault returns how PostgreSQL causes a problem, or "". For a bridge of release 0.7.0 or earlier, only the text shows that.
+func postgresFault(b *slotmonitor.Bridge, p health.Problem) string {
+	if p.What != health.ProblemSession {
+		return ""
+	}
+
+	notConnected := strings.Contains(p.Why, pinned.OpenSQL) || strings.Contains(p.Why, pinned.OpenReplication)
+	if b.PostgresFault == "" && notConnected {
+		return errorpolicy.PostgresError
+	}
+	return b.PostgresFault
+}
+
+// withPostgresFault returns the finding for a problem that PostgreSQL causes.
+func withPostgresFault(found Finding, fault string) Finding {
+	title, named := postgresTitles[fault]
+	found.Title = cmp.Or(title, "The bridge cannot publish, because of an error of PostgreSQL")
+	found.namesServer = named
+	if fault == errorpolicy.PostgresUnavailable {
+		found.Hint = "check that PostgreSQL is running, and that the bridge can reach it. The bridge then goes on by itself"
 	}
 	return found
 }

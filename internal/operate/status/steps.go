@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
@@ -35,7 +36,7 @@ var causeSteps = map[slotmonitor.Kind]string{
 
 // adviseOnSymptoms gives retained WAL and an old backlog the step against their cause, whose own finding may be less urgent.
 func (f *Facts) adviseOnSymptoms(all []Finding) {
-	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NotStored, Problem)
+	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NoJetStream, NotStored, Problem)
 	for i := range all {
 		found := &all[i]
 		switch {
@@ -103,7 +104,7 @@ func ownStep(p health.Problem) string {
 	case health.ProblemSlot:
 		return endTransaction
 	case health.ProblemLock:
-		return "let the session that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
+		return pgsession.UnlockAdvice
 	case health.ProblemLookup:
 		if strings.HasPrefix(p.Why, pinned.CommitWaits) {
 			return startStandby

@@ -63,6 +63,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	s.Uncounted = answer.Uncounted
 	s.Verified = answer.Verified
 	s.Consumers = answer.Consumers
+	s.Facts.checkJetStream(ctx, cfg, b)
 	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
 	if b.Role == string(health.RoleActive) && !failing && !b.ParkedUnknown {
 		return

@@ -144,6 +144,9 @@ func NeedsSecret(err error) bool {
 	return true
 }
 
+// IsRefusedByPostgres reports whether Do has failed because a login was refused, or because there are no credentials.
+func IsRefusedByPostgres(err error) bool { return IsLapsed(err) || isRefusal(err) }
+
 // isRefusal reports whether another password or certificate may help.
 func isRefusal(err error) bool {
 	var (
