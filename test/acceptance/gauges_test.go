@@ -188,3 +188,20 @@ func TestMetricsShowNoBacklogWhileTheBridgeKeepsUp(t *testing.T) {
 	}
 	s.AwaitStored(t, 10)
 }
+
+func TestMetricsOfALockedOutboxAreUnknown(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Mode: env.Mark, Config: env.Config + "monitor: {interval: 1s}\n"})
+	bridge := s.Start(t)
+	const rows = "outbox_unpublished_rows"
+	awaitGauges(t, bridge, "at first", map[string]float64{rows: 0}, "")
+
+	lock := testkit.Connect(t, s.URL)
+	if _, err := lock.Exec(t.Context(), "BEGIN; LOCK outbox"); err != nil {
+		t.Fatal(err)
+	}
+	awaitGauges(t, bridge, "behind the lock", map[string]float64{"tidegate_active": 1, "tidegate_restriction": 1}, "tidegate_")
+
+	lock.Close(t.Context())
+	awaitGauges(t, bridge, "after the lock", map[string]float64{rows: 0}, "")
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -23,13 +24,28 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 		return nil
 	}
 	p.countedAt = time.Now()
-	all, err := p.backlog(ctx)
-	if err != nil {
-		p.res.Metrics.Slot.ShowUncounted(err)
-		return err
+
+	// A count that waited for a locked outbox would stop the others, and leave its last numbers standing.
+	var all slotmonitor.Backlog
+	_, err := p.sql.Exec(ctx, "BEGIN; "+outboxsql.SetLocal(yieldSoon), pgx.QueryExecModeSimpleProtocol)
+	if err == nil {
+		all, err = p.backlog(ctx)
 	}
-	p.res.Metrics.Slot.ShowBacklog(all)
-	return nil
+	if err == nil || pgsession.IsLockTimeout(err) {
+		if _, err := p.sql.Exec(ctx, "rollback"); err != nil {
+			return err
+		}
+	}
+
+	if err == nil {
+		p.res.Metrics.Slot.ShowBacklog(all)
+		return nil
+	}
+	p.res.Metrics.Slot.ShowUncounted(err)
+	if pgsession.IsLockTimeout(err) { // the next batch reports the lock
+		return nil
+	}
+	return err
 }
 
 // Counter counts the unpublished rows of a source again and again, without NATS. Only one goroutine may use it.

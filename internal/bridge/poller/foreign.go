@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
@@ -97,7 +98,7 @@ func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
 		return false, err
 	}
 	found, err := p.sql.Exec(ctx, t.sql.SharedCtid(), c.rows...)
-	if err != nil && !isLockTimeout(err) {
+	if err != nil && !pgsession.IsLockTimeout(err) {
 		return false, err
 	}
 	gone := err == nil && found.RowsAffected() == 0

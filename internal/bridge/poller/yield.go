@@ -5,21 +5,16 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // yieldSoon makes a batch give up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
 const yieldSoon = "lock_timeout = '250ms'"
-
-func isLockTimeout(err error) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && refusal.Code == "55P03"
-}
 
 // retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
 // one that is needed.
@@ -36,7 +31,7 @@ func retryIfAltered(err error) error {
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 	err := p.sql.PgConn().Exec(ctx, t.described.Lock()).Close()
 	locked, why := err == nil, ""
-	if isLockTimeout(err) {
+	if pgsession.IsLockTimeout(err) {
 		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
 		_, err = p.sql.Exec(ctx, "rollback")
 	}
@@ -51,7 +46,7 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 func (p *Poller) finishRows(ctx context.Context, statement string, args ...any) (pgconn.CommandTag, error) {
 	done, err := p.sql.Exec(ctx, "SAVEPOINT finish")
 	for err == nil {
-		if done, err = p.sql.Exec(ctx, statement, args...); !isLockTimeout(err) {
+		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
 		}
 		if _, err = p.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
