@@ -46,13 +46,16 @@ const (
 			SELECT $1, $4, $3, $5, $6::text::jsonb, $7, $8, $9, now() + $10::float8 * interval '1 ms' FROM claimed RETURNING 1)
 	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked)`
 
-	// takeSQL removes the first parked event of an aggregate if it is due and markers allow it. A rollback brings it back.
-	takeSQL = `DELETE FROM tidegate_inbox.parked AS p WHERE consumer = $1 AND aggregate = $2 AND retry_at <= now()
+	// releasableSQL selects the first parked event of the aggregate $2 if it is due, markers allow it, and $3 has the lease.
+	releasableSQL = `consumer = $1 AND aggregate = $2 AND retry_at <= now()
 			AND id = (SELECT min(id) FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = $2)
 			AND NOT EXISTS (SELECT FROM (SELECT aggregate, id FROM tidegate_inbox.parked WHERE consumer = $1) AS m
 				WHERE m.aggregate = ` + markersSQL + ` AND m.id < p.id OFFSET 0) -- OFFSET: use the index, not a join
 			AND (right($2, 5) <> '/$all' OR NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND id < p.id AND ` + markersSQL + ` = $2))
-			AND EXISTS (SELECT FROM tidegate_inbox.active WHERE consumer = $1 AND holder = $3::uuid AND server = pg_postmaster_start_time())
+			AND EXISTS (SELECT FROM tidegate_inbox.active WHERE consumer = $1 AND holder = $3::uuid AND server = pg_postmaster_start_time())`
+
+	// takeSQL removes that event. A rollback brings it back.
+	takeSQL = `DELETE FROM tidegate_inbox.parked AS p WHERE ` + releasableSQL + `
 			AND set_config('idle_in_transaction_session_timeout', $4, true) IS NOT NULL
 		RETURNING id, msg_id, subject, headers::text, body, attempts`
 
@@ -198,11 +201,15 @@ func (s *session) handle(ctx context.Context, tx transaction, events []*Event, c
 		return &failure{err: err, transient: transient}
 	}
 	s.stats.stale.Add(uint64(len(events) - len(fresh)))
-	s.stats.handled.Add(uint64(len(fresh)))
-	if n := len(fresh); n > 0 && !fresh[n-1].CommittedAt.IsZero() {
-		s.stats.delay.Store(int64(time.Since(fresh[n-1].CommittedAt)))
-	}
+	s.countHandled(fresh...)
 	return nil
+}
+
+func (s *session) countHandled(events ...*Event) {
+	s.stats.handled.Add(uint64(len(events)))
+	if n := len(events); n > 0 && !events[n-1].CommittedAt.IsZero() {
+		s.stats.delay.Store(int64(time.Since(events[n-1].CommittedAt)))
+	}
 }
 
 // fresh returns the events without those that follow a later version of their aggregate, and remembers the versions.
@@ -264,35 +271,45 @@ func (s *session) call(ctx context.Context, tx transaction, events []*Event) (er
 // park stores an event that has failed. Without a failure it is applied as soon as nothing of its aggregate is before it. If the
 // event was claimed before, nothing is left to do.
 func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
+	if failed == nil {
+		_, err := s.parkAs(ctx, e, 0, nil, 0.0)
+		return err
+	}
+	pause := s.next(1)
+	parked, err := s.parkAs(ctx, e, 1, failed, pause)
+	if parked {
+		s.failed(e, 1, pause, failed)
+	}
+	return err
+}
+
+// parkAs inserts the row of a parked event, and reports whether it was not claimed before. cause may be nil, and pause is as from next.
+func (s *session) parkAs(ctx context.Context, e *Event, attempts int, cause error, pause any) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
 	subject, headers, err := s.envelope(ctx, e)
 	if err != nil {
-		return err
+		return false, err
 	}
-	var attempts int
-	var reason, pause any = nil, 0.0
-	if failed != nil {
-		attempts = 1
-		pause = s.next(1)
-		if reason, err = s.errorText(ctx, failed); err != nil {
-			return err
+	var reason any
+	if cause != nil {
+		if reason, err = s.errorText(ctx, cause); err != nil {
+			return false, err
 		}
 	}
+
 	var active, parked int
 	err = query(ctx, s.store, []any{&active, &parked}, parkSQL,
 		s.cfg.Name, s.lease.holder, e.key, e.aggregate, subject, headers, e.Data, attempts, reason, pause)
 	switch {
 	case err != nil:
-		return err
+		return false, err
 	case active == 0:
-		return errTakenOver
+		return false, errTakenOver
 	case parked == 0:
 		s.stats.duplicates.Add(1)
-	case failed != nil:
-		s.failed(e, attempts, pause, failed)
 	}
-	return nil
+	return parked > 0, nil
 }
 
 // next returns how many milliseconds to wait after an attempt has failed, or nil if an operator has to act.

@@ -31,6 +31,8 @@ type member struct {
 	ID string `json:"id"`
 	// Beat is the member's last sign of life, by the database's clock.
 	Beat time.Time `json:"beat"`
+	// Unable means that the member cannot reach its application.
+	Unable bool `json:"unable,omitempty"`
 }
 
 var errDisagree = errors.New("the active instances have other partitions or subjects")
@@ -139,11 +141,11 @@ func (g *group) remove(gone func(member) bool) bool {
 func (g *group) leave(id string) { g.remove(func(m member) bool { return m.ID == id }) }
 
 // beat records a sign of life. An instance that is no member becomes one.
-func (g *group) beat(id string) {
+func (g *group) beat(id string, unable bool) {
 	if g.rank(id) < 0 {
 		g.Members = append(g.Members, member{ID: id})
 	}
-	g.Members[g.rank(id)].Beat = g.now
+	g.Members[g.rank(id)] = member{ID: id, Beat: g.now, Unable: unable}
 }
 
 // owned returns the partitions of a member, or with "" the free ones.
@@ -153,8 +155,20 @@ func (g *group) owned(id string) []partition {
 
 // due returns how many free partitions a member is to take, or if negative, how many it is to give up.
 func (g *group) due(id string) int {
-	even := (len(g.Partitions) + len(g.Members) - 1 - g.rank(id)) / len(g.Members)
-	return min(even-len(g.owned(id)), len(g.owned("")))
+	return min(g.evenShare(id)-len(g.owned(id)), len(g.owned("")))
+}
+
+// evenShare returns how many partitions a member should have. One that cannot reach its application has none, unless no member can.
+func (g *group) evenShare(id string) int {
+	able := group{Members: slices.DeleteFunc(slices.Clone(g.Members), func(m member) bool { return m.Unable })}
+	if len(able.Members) == 0 {
+		able.Members = g.Members
+	}
+	rank := able.rank(id)
+	if rank < 0 {
+		return 0
+	}
+	return (len(g.Partitions) + len(able.Members) - 1 - rank) / len(able.Members)
 }
 
 // balance takes or releases partitions for a member that handles no event at present.

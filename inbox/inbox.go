@@ -25,6 +25,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // Schema is the SQL that creates the consumer's tables, in the schema tidegate_inbox. It is safe to run again. A semicolon
@@ -87,6 +89,8 @@ type Consumer struct {
 	log   *slog.Logger
 	stats stats
 	tuning
+	// receiver takes the place of the handler. It is nil except in tidegate deliver.
+	receiver receiver.Receiver
 
 	// streams holds the streamIDs that Config.Stream has had for this instance.
 	streams map[string]bool
@@ -200,6 +204,9 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 // A Consumer can run once at a time.
 func (c *Consumer) Run(ctx context.Context) error {
 	c.setProblem("starting")
+	if c.receiver = receiver.From(ctx); c.receiver != nil {
+		c.cfg.Workers = c.receiver.Workers()
+	}
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	watched := make(chan error, 1)

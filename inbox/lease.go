@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // lease is the right to apply a consumer's events. An instance that has lost it can begin no further event, but may complete one.
@@ -26,6 +28,8 @@ type lease struct {
 	subjects string
 	// saved is the sequence that the table must have, unless it was restored.
 	saved uint64
+	// offered makes save keep the lease only until another instance takes it.
+	offered bool
 }
 
 const (
@@ -35,17 +39,19 @@ const (
 	knownSQL = `SELECT count(*) FROM tidegate_inbox.reader WHERE consumer = $1`
 
 	// acquireSQL returns the former subjects, because a statement does not see its own changes. $4 and $5 are what admit found.
+	// $6: this instance cannot reach its application either, so it leaves an offered lease to others.
 	acquireSQL = `WITH taken AS (UPDATE tidegate_inbox.reader
 			SET holder = gen_random_uuid(), server = pg_postmaster_start_time(), beat = now(), subjects = $3
 			WHERE consumer = $1 AND (beat < now() - $2 * interval '1 ms' OR beat > now() + interval '1 min' OR server <> pg_postmaster_start_time())
-				AND stream = $4 AND coalesce(holder::text, '') = $5
+				AND stream = $4 AND coalesce(holder::text, '') = $5 AND NOT ($6 AND ` + receiver.OfferedSQL + `)
 			RETURNING *),
 		fence AS (INSERT INTO tidegate_inbox.active SELECT consumer, holder, server FROM taken
 			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
 	SELECT holder::text, stream, seq, stored, seen, (SELECT subjects FROM tidegate_inbox.reader WHERE consumer = $1) FROM taken`
 
-	// $7: the instance stops, and another one may take over at once.
-	saveSQL = `UPDATE tidegate_inbox.reader SET stream = $3, seq = $4, stored = $5, seen = $6, beat = CASE WHEN $7 THEN '-infinity' ELSE now() END
+	// $7: the instance stops, and another one may take over at once. $9: it goes on, but offers the lease.
+	saveSQL = `UPDATE tidegate_inbox.reader SET stream = $3, seq = $4, stored = $5, seen = $6,
+			beat = CASE WHEN $7 THEN '-infinity' WHEN $9 THEN ` + receiver.OfferSQL + ` ELSE now() END
 		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() AND seq >= $8 RETURNING seq`
 
 	parkedSQL = `SELECT count(*), count(error), coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
@@ -63,7 +69,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 			return nil, err
 		}
 		err := query(ctx, conn, []any{&l.holder, &l.stream, &l.done.seq, &l.done.stored, &l.seen, &l.subjects},
-			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects, c.admitted.stream, c.admitted.holder)
+			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects, c.admitted.stream, c.admitted.holder, c.unable())
 		if !errors.Is(err, sql.ErrNoRows) {
 			l.saved = l.done.seq
 			return l, err
@@ -79,11 +85,14 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 	}
 }
 
+// unable reports whether this instance cannot reach its application, so that another one should apply the events.
+func (c *Consumer) unable() bool { return c.receiver != nil && c.receiver.Unable() }
+
 // save stores how far all events are finished. It returns errTakenOver if this instance is no longer the active one. last
 // releases the lease.
 func (l *lease) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	var seq uint64
-	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved)
+	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved, l.offered)
 	if err == nil {
 		l.saved = seq
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // Parked is an event that has failed, the first unfinished one of its aggregate.
@@ -27,16 +29,22 @@ type Parked struct {
 const (
 	listSQL = `SELECT coalesce(json_agg(p ORDER BY p.id), '[]')::text FROM (
 		SELECT DISTINCT ON (aggregate) *, count(*) OVER (PARTITION BY aggregate) - 1 AS waiting
-		  FROM (SELECT id, msg_id, aggregate, subject, error, attempts, parked_at, retry_at FROM tidegate_inbox.parked WHERE consumer = $1) AS r
+		  FROM (SELECT id, msg_id, aggregate, subject, error, attempts, parked_at,
+		               CASE WHEN retry_at = ` + receiver.SendingSQL + ` THEN now() ELSE retry_at END AS retry_at
+		          FROM tidegate_inbox.parked WHERE consumer = $1) AS r
 		 ORDER BY aggregate, id) AS p WHERE p.error IS NOT NULL`
 
-	retrySQL = `WITH due AS (UPDATE tidegate_inbox.parked SET retry_at = now() WHERE consumer = $1 AND error IS NOT NULL
+	retrySQL = `WITH due AS (UPDATE tidegate_inbox.parked SET retry_at = CASE WHEN retry_at = ` + receiver.SendingSQL + ` THEN retry_at ELSE now() END
+			WHERE consumer = $1 AND error IS NOT NULL
 			AND ($2 = '[]' OR id IN (SELECT value::bigint FROM json_array_elements_text($2::json))) RETURNING 1)
 		SELECT count(*) FROM due`
 
-	discardSQL = `WITH gone AS (DELETE FROM tidegate_inbox.parked WHERE consumer = $1
-			AND id IN (SELECT value::bigint FROM json_array_elements_text($2::json)) RETURNING 1)
-		SELECT count(*) FROM gone`
+	// discardSQL leaves out the events that a running instance is sending. It also counts all events that had these ids at its start.
+	discardSQL = `WITH chosen AS (SELECT value::bigint FROM json_array_elements_text($2::json)),
+		gone AS (DELETE FROM tidegate_inbox.parked WHERE consumer = $1 AND id IN (TABLE chosen)
+			AND (retry_at IS DISTINCT FROM ` + receiver.SendingSQL + `
+				OR NOT EXISTS (SELECT FROM tidegate_inbox.reader WHERE consumer = $1 AND ` + receiver.RunningSQL + `)) RETURNING 1)
+	SELECT (SELECT count(*) FROM gone), (SELECT count(*) FROM tidegate_inbox.parked WHERE consumer = $1 AND id IN (TABLE chosen))`
 )
 
 // Parked returns the events that have failed, the oldest first. It needs no running consumer, and neither do Retry and Discard.
@@ -51,23 +59,28 @@ func (c *Consumer) Parked(ctx context.Context) ([]Parked, error) {
 }
 
 // Retry makes the active instance try parked events again at once; without ids, all of them. It returns how many there are.
-func (c *Consumer) Retry(ctx context.Context, ids ...int64) (int, error) {
-	return c.change(ctx, retrySQL, ids)
-}
-
-// Discard deletes parked events, which are then never applied. The next event of the aggregate follows.
-func (c *Consumer) Discard(ctx context.Context, ids ...int64) (int, error) {
-	return c.change(ctx, discardSQL, ids)
-}
-
-func (c *Consumer) change(ctx context.Context, statement string, ids []int64) (count int, err error) {
-	if ids == nil {
-		ids = []int64{}
-	}
-	list, err := json.Marshal(ids)
-	if err != nil {
-		return 0, err
-	}
-	err = query(ctx, c.store, []any{&count}, statement, c.cfg.Name, string(list))
+func (c *Consumer) Retry(ctx context.Context, ids ...int64) (count int, err error) {
+	err = query(ctx, c.store, []any{&count}, retrySQL, c.cfg.Name, idList(ids))
 	return count, err
 }
+
+// Discard deletes parked events, which are then never applied. The next event of the aggregate follows. If an attempt is under way,
+// Discard waits for its outcome. It returns how many events it has deleted.
+func (c *Consumer) Discard(ctx context.Context, ids ...int64) (count int, err error) {
+	for {
+		var deleted, found int
+		if err := query(ctx, c.store, []any{&deleted, &found}, discardSQL, c.cfg.Name, idList(ids)); err != nil {
+			return count, err
+		}
+		count += deleted
+		if deleted == found {
+			return count, nil
+		}
+		if !wait(ctx, minPause) {
+			return count, ctx.Err()
+		}
+	}
+}
+
+// idList returns ids as a JSON array, which may be empty.
+func idList(ids []int64) string { return toJSON(append([]int64{}, ids...)) }

@@ -106,6 +106,13 @@ func (q *queue) first(l *lane) *Event {
 
 func (q *queue) full() bool { return q.count >= q.max || q.bytes >= maxBytes }
 
+// isFull is full for a caller that does not hold q.mu.
+func (q *queue) isFull() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.full()
+}
+
 // pause stops or resumes adding. It reports whether that is a change.
 func (q *queue) pause(paused bool) bool {
 	q.mu.Lock()

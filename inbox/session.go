@@ -36,6 +36,8 @@ type session struct {
 	reported uint64
 	// contested is set if another instance was being refused at the last beat.
 	contested bool
+	// sender is nil unless the events go to a receiver.
+	sender *sender
 }
 
 // session stands by until this instance is the active one, and then applies events until ctx ends or an error occurs.
@@ -118,8 +120,13 @@ func (s *session) run(ctx context.Context, conn Store) error {
 	start(&others, func() error { return s.read(starting) })
 	start(&others, func() error { return every(starting, s.watch, s.lookAtStream) })
 	start(&others, func() error { return every(starting, s.clean, s.removeIDs) })
-	for range s.cfg.Workers {
-		start(&workers, func() error { return s.work(starting, handling) })
+	if s.receiver != nil {
+		s.sender = newSender(s, starting, handling)
+		start(&workers, func() error { return s.sender.dispatch(func(work func() error) { start(&workers, work) }) })
+	} else {
+		for range s.cfg.Workers {
+			start(&workers, func() error { return s.work(starting, handling) })
+		}
 	}
 	saving, saved := context.WithCancel(handling)
 	defer saved()
@@ -149,6 +156,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	defer cancel()
 	read := false
 	defer func() { s.stats.parkedRead.Store(read) }()
+	began := time.Now()
 	if err := s.save(ctx, conn, s.queue.position(), s.seen.Load(), false); err != nil {
 		return err
 	}
@@ -167,6 +175,9 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	read = true
 	s.queue.release(slices.DeleteFunc(due, s.share.foreign)...)
 	full := all >= int64(s.cfg.MaxParked)
+	if s.sender != nil {
+		s.sender.renewed(ctx, conn, began, full)
+	}
 	if full {
 		s.setProblem("too many parked events")
 	} else if s.reader.Load() != nil {

@@ -38,7 +38,10 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 		if err := c.admit(ctx, conn); err != nil {
 			return err
 		}
-		g, err := c.updateGroup(ctx, conn, id, func(g *group) { g.beat(id); g.balance(id) })
+		g, err := c.updateGroup(ctx, conn, id, func(g *group) {
+			g.beat(id, c.unable())
+			g.balance(id)
+		})
 		switch {
 		case errors.Is(err, errDisagree):
 			if time.Since(reported) > time.Minute {
@@ -79,6 +82,7 @@ func (c *Consumer) serveShare(ctx context.Context, conn Store, g *group, id stri
 func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	sh := s.share
 	if sh == nil {
+		s.lease.offered = s.unable()
 		return s.lease.save(ctx, conn, done, seen, last)
 	}
 	at := partition{Owner: sh.member, Stream: s.lease.stream, Seq: done.seq, Stored: done.stored, Seen: seen}
@@ -86,7 +90,7 @@ func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen u
 		at.Marker = sh.marker.Load()
 	}
 	g, err := s.updateGroup(ctx, conn, sh.member, func(g *group) {
-		g.beat(sh.member)
+		g.beat(sh.member, s.unable())
 		if !slices.Equal(g.owned(sh.member), sh.latest.Load().owned(sh.member)) { // taken over, or the table was restored
 			g.leave(sh.member)
 		}

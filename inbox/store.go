@@ -106,15 +106,38 @@ func (s *pgxStore) begin(ctx context.Context, dest []any, query string, args ...
 	if err == nil {
 		err = closeErr
 	}
-	if sqlState(err) == readOnlyTransaction {
-		s.pool.Reset() // connections in use, like this one, are closed when they return
-		err = fmt.Errorf("%w: %w", errReadOnly, err)
-	}
-	if err != nil {
+	if err = s.leaveIfReadOnly(err); err != nil {
 		_ = tx.rollback(ctx) // err is the cause
 		return nil, err
 	}
 	return tx, nil
+}
+
+// statement is query in one round trip, so that no transaction stays open. It commits also if the statement returns no row.
+func (s *pgxStore) statement(ctx context.Context, dest []any, query string, args ...any) error {
+	var scanned error
+	batch := &pgx.Batch{}
+	batch.Queue(beginSQL)
+	batch.Queue(query, args...).QueryRow(func(row pgx.Row) error {
+		scanned = row.Scan(dest...)
+		return nil // after an error, even ErrNoRows, pgx would prepare the statements again
+	})
+	batch.Queue("commit")
+
+	err := s.db.SendBatch(ctx, batch).Close()
+	if scanned != nil && (err == nil || sqlState(scanned) != "") {
+		err = scanned
+	}
+	return s.leaveIfReadOnly(err)
+}
+
+// leaveIfReadOnly returns err, as errReadOnly if the connection has refused to write.
+func (s *pgxStore) leaveIfReadOnly(err error) error {
+	if sqlState(err) != readOnlyTransaction {
+		return err
+	}
+	s.pool.Reset() // connections in use, like this one, are closed when they return
+	return fmt.Errorf("%w: %w", errReadOnly, err)
 }
 
 func (s *pgxStore) connections() int { return int(s.pool.Config().MaxConns) }

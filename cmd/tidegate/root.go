@@ -43,6 +43,7 @@ func newRootCmd() *cobra.Command {
 	})
 	addGroup(root, "Set up", newDemoCmd(runBridge), newInitCmd(s), newMigrateCmd(s), newDoctorCmd(s), newConfigCmd(s), newRemoveCmd(s))
 	addGroup(root, "Publish", newRunCmd(s), newMaintainCmd(s))
+	addGroup(root, "Consume", newDeliverCmd(s))
 	addGroup(root, "Monitor", newStatusCmd(s), newConsumersCmd(s), newMonitorCmd(s), newConsoleCmd(s))
 	addGroup(root, "Find and repair", newRecoverCmd(s), newExplainCmd(s), newVerifyCmd(s), newParkedCmd(s), newReplayCmd(s), newSnapshotCmd(s), newAcceptCmd(s))
 	root.AddCommand(newAreaCmd(s), newVersionCmd(s))

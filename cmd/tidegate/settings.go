@@ -17,7 +17,8 @@ import (
 // settings holds what all commands share: the path of the configuration file, and where they print.
 type settings struct {
 	file      string
-	json      bool // the command prints JSON, and so no text and no progress
+	consumer  *config.Consumer // nil unless the command is a consumer
+	json      bool             // the command prints JSON, and so no text and no progress
 	out, errs *screen.Screen
 	progress  *screen.Progress
 }
@@ -54,7 +55,7 @@ func (s *settings) logger(cmd *cobra.Command, c config.Log) *slog.Logger {
 // keepsRunning reports whether a command runs until it is stopped.
 func keepsRunning(cmd *cobra.Command) bool {
 	changed := cmd.Flags().Changed
-	return cmd.Name() == "run" || cmd.Name() == "monitor" && !changed("once") || changed("every") || changed("follow")
+	return cmd.Name() == "run" || cmd.Name() == "deliver" || cmd.Name() == "monitor" && !changed("once") || changed("every") || changed("follow")
 }
 
 // addFlags adds the configuration's flags to cmd and its subcommands.
@@ -85,7 +86,7 @@ func (s *settings) read(cmd *cobra.Command) (*config.Config, *config.Origins, er
 	var cfg *config.Config
 	var origins *config.Origins
 	if err := untilSignal(cmd.Context(), func() (err error) {
-		cfg, origins, err = config.Load(config.Options{File: s.file, Flags: cmd.Flags()})
+		cfg, origins, err = config.Load(config.Options{File: s.file, Flags: cmd.Flags(), Consumer: s.consumer})
 		return err
 	}); err != nil {
 		return nil, nil, err

@@ -1,10 +1,7 @@
-// Command http reads a stream with the package inbox, and posts each event to an application in any language. The events of an
-// aggregate arrive in order, and at least once: the application records Nats-Msg-Id in its own transaction.
+// Command http is tidegate-http, the predecessor of tidegate deliver. It runs the same code, with its own flags, variables and headers.
 //
 //	go build -o tidegate-http ./examples/http
 //	./tidegate-http -name shipping -url http://127.0.0.1:8080/events -create-tables
-//
-// See "Through HTTP" in docs/consumers.md, and ../typescript/endpoint.ts for the other side.
 package main
 
 import (
@@ -24,6 +21,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
 )
 
 func main() {
@@ -48,13 +46,12 @@ func main() {
 
 func run(ctx context.Context, s *settings) error {
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
-	app, err := newApplication(s)
+	app, err := deliver.NewApplication(s.app)
 	if err != nil {
 		return err
 	}
-	named := log.With("consumer", s.inbox.Name) // the inbox adds the name to its own records
-	pauses := &pauser{app: app, log: named}
-	pool, err := connectPostgres(ctx, s, pauses)
+
+	pool, err := connectPostgres(ctx, s, log)
 	if err != nil {
 		return err
 	}
@@ -68,21 +65,21 @@ func run(ctx context.Context, s *settings) error {
 	if err != nil {
 		return err
 	}
-	d := &deliverer{app: app, pauses: pauses, suspects: map[string]suspect{}}
+
 	s.inbox.Logger = log
-	s.inbox.Timeout = d.budget()
-	consumer, err := inbox.New(js, inbox.Pgx(pool, d.deliver), s.inbox)
+	delivery, err := deliver.New(js, pool, app, s.inbox)
 	if err != nil {
 		return err
 	}
 	if s.listen != "" {
-		stop, err := serveMonitoring(ctx, s.listen, consumer, pauses)
+		stop, err := serveMonitoring(ctx, s.listen, delivery, log.With("consumer", s.inbox.Name))
 		if err != nil {
 			return err
 		}
 		defer stop()
 	}
-	err = pauses.run(ctx, consumer)
+
+	err = delivery.Run(ctx)
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) && refused.Code == "42P01" { // no such table
 		return fmt.Errorf("%w: add -create-tables, or run the SQL of -print-schema", refused)
@@ -90,20 +87,19 @@ func run(ctx context.Context, s *settings) error {
 	return err
 }
 
-func connectPostgres(ctx context.Context, s *settings, pauses *pauser) (*pgxpool.Pool, error) {
+func connectPostgres(ctx context.Context, s *settings, log *slog.Logger) (*pgxpool.Pool, error) {
 	config, err := pgxpool.ParseConfig(s.databaseURL)
 	if err != nil { // its text can quote a password
 		return nil, errors.New("read -database-url: it is malformed, or names a file that cannot be read; write postgres://user:password@host/database")
 	}
-	config.MaxConns = int32(s.inbox.Workers) + 1
-	config.PrepareConn = pauses.admit
+	config.MaxConns = deliver.Connections
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil || !s.createTables {
 		return pool, err
 	}
-	if _, err := pool.Exec(ctx, inbox.Schema); err != nil {
+	if err := deliver.CreateTables(ctx, pool, log); err != nil {
 		pool.Close()
-		return nil, fmt.Errorf("create the inbox's tables: %w", err)
+		return nil, err
 	}
 	return pool, nil
 }

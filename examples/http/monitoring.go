@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"sync"
@@ -12,18 +13,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
 )
 
 // serveMonitoring serves /metrics, /healthz and /readyz until stop is called.
-func serveMonitoring(ctx context.Context, address string, consumer *inbox.Consumer, pauses *pauser) (stop func(), err error) {
+func serveMonitoring(ctx context.Context, address string, delivery *deliver.Delivery, log *slog.Logger) (stop func(), err error) {
+	consumer := delivery.Consumer
 	progress := consumer.Progress()
 	waiting := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "inbox_http_waiting", Help: "1 while events wait for the application.",
 		ConstLabels: prometheus.Labels{"consumer": progress.Name, "stream": progress.Stream},
 	}, func() float64 {
-		if pauses.waitingFor() != "" {
+		if delivery.Waiting().Cause != "" {
 			return 1
 		}
 		return 0
@@ -37,7 +39,7 @@ func serveMonitoring(ctx context.Context, address string, consumer *inbox.Consum
 	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	routes.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		problem := consumer.Stats().Problem
-		if reason := pauses.waitingFor(); reason != "" {
+		if reason := delivery.Waiting().Reason; reason != "" {
 			problem = "waiting for the application: " + reason
 		}
 		if problem != "" {
@@ -50,12 +52,12 @@ func serveMonitoring(ctx context.Context, address string, consumer *inbox.Consum
 	if err != nil {
 		return nil, fmt.Errorf("open -listen: %w", err)
 	}
-	pauses.log.Info("listening", "address", listener.Addr().String())
+	log.Info("listening", "address", listener.Addr().String())
 	server := &http.Server{Handler: routes, ReadHeaderTimeout: 10 * time.Second}
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			pauses.log.Error("metrics are no longer served", "error", err)
+			log.Error("metrics are no longer served", "error", err)
 		}
 	})
 	return func() {

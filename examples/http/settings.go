@@ -10,18 +10,17 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
 )
 
 // settings holds the flags.
 type settings struct {
 	inbox                     inbox.Config
+	app                       deliver.Options
 	databaseURL, natsURL      string
 	natsCreds, natsNKey       string
 	natsCA, natsCert, natsKey string
-	url, healthPath           string
-	token, tokenFile          string
 	subjects, listen          string
-	timeout                   time.Duration
 	createTables, printSchema bool
 	startAtEnd                bool
 }
@@ -29,7 +28,7 @@ type settings struct {
 func (s *settings) flags() *flag.FlagSet {
 	f := flag.NewFlagSet("tidegate-http", flag.ContinueOnError)
 	f.StringVar(&s.inbox.Name, "name", "", "name of the consumer; under a new name, every event is sent again (required)")
-	f.StringVar(&s.url, "url", "", "the application's endpoint (required)")
+	f.StringVar(&s.app.URL, "url", "", "the application's endpoint (required)")
 	f.StringVar(&s.databaseURL, "database-url", "", "database of the inbox's tables (required)")
 	f.StringVar(&s.natsURL, "nats-url", "", "NATS servers, separated by commas, with user and password or token (required)")
 	f.StringVar(&s.natsCreds, "nats-creds-file", "", "credentials file for NATS")
@@ -39,11 +38,11 @@ func (s *settings) flags() *flag.FlagSet {
 	f.StringVar(&s.natsKey, "nats-key-file", "", "key of that certificate")
 	f.StringVar(&s.inbox.Stream, "stream", "OUTBOX", "stream to read")
 	f.StringVar(&s.subjects, "subjects", "", "subjects to read, separated by commas (default: the whole stream)")
-	f.StringVar(&s.token, "token", "", "bearer token for the application; other users can see a flag, so prefer the variable")
-	f.StringVar(&s.tokenFile, "token-file", "", "file with that token, read for each request")
-	f.StringVar(&s.healthPath, "health-path", "", "path at which a GET shows whether the application is up (default: that of -url)")
-	f.DurationVar(&s.timeout, "timeout", 30*time.Second, "how long a request may take")
-	f.IntVar(&s.inbox.Workers, "workers", 8, "requests at a time; each needs a database connection, and the inbox one more")
+	f.StringVar(&s.app.Token, "token", "", "bearer token for the application; other users can see a flag, so prefer the variable")
+	f.StringVar(&s.app.TokenFile, "token-file", "", "file with that token, read for each request")
+	f.StringVar(&s.app.HealthPath, "health-path", "", "path at which a GET shows whether the application is up (default: that of -url)")
+	f.DurationVar(&s.app.Timeout, "timeout", 30*time.Second, "how long a request may take")
+	f.IntVar(&s.app.Workers, "workers", 8, "requests at a time")
 	f.IntVar(&s.inbox.Partitions, "partitions", 0, "parts that the instances share (default: one instance is active)")
 	f.IntVar(&s.inbox.Attempts, "attempts", 16, "attempts before a parked event waits for an operator")
 	f.IntVar(&s.inbox.MaxParked, "max-parked", 10_000, "parked and waiting events at which reading stops")
@@ -67,7 +66,7 @@ func variable(flagName string) string {
 
 // readSettings reads the environment and the flags. After it has printed the help, it returns flag.ErrHelp.
 func readSettings(args []string) (*settings, error) {
-	s := &settings{}
+	s := &settings{app: deliver.Options{URLFlag: "-url", ExampleHeaders: true}}
 	flags := s.flags()
 	flags.SetOutput(io.Discard)
 	err := flags.Parse(args)
@@ -108,17 +107,8 @@ func readSettings(args []string) (*settings, error) {
 }
 
 func (s *settings) check() error {
-	switch {
-	case s.token != "" && s.tokenFile != "":
-		return errors.New("set either -token or -token-file")
-	case (s.natsCert == "") != (s.natsKey == ""):
+	if (s.natsCert == "") != (s.natsKey == "") {
 		return errors.New("set both -nats-cert-file and -nats-key-file")
-	case s.timeout <= 0 || s.timeout > time.Hour:
-		return errors.New("set -timeout to more than 0 and at most 1h")
-	case s.inbox.Workers < 1 || s.inbox.Workers > 1000:
-		return errors.New("set -workers to a number from 1 to 1000")
-	case s.healthPath != "" && !strings.HasPrefix(s.healthPath, "/"):
-		return errors.New("begin -health-path with a slash")
 	}
-	return nil
+	return s.app.Check()
 }

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API. The one package of
-// this module that it imports is held to the same list.
+// TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API. The packages of
+// this module that it imports are held to the same list.
 func TestInboxImportsFewModules(t *testing.T) {
-	const helper = "internal/process/natsreply"
-	allowed := []string{module + "/" + helper, "github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
+	helpers := []string{"internal/process/natsreply", "internal/process/receiver"}
+	allowed := []string{module + "/" + helpers[0], module + "/" + helpers[1], "github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
 	files := 0
 	for _, f := range source(t) {
-		if f.pkg != "inbox" && f.pkg != helper {
+		if f.pkg != "inbox" && !slices.Contains(helpers, f.pkg) {
 			continue
 		}
 		files++

@@ -21,6 +21,8 @@ type Options struct {
 	Text    string         // if not empty, it is read instead of a file
 	Environ []string       // "NAME=value"; nil: those of the process
 	Flags   *pflag.FlagSet // with the flags of AddFlags; may be nil
+	// Consumer is nil for a bridge and its commands.
+	Consumer *Consumer
 }
 
 // keyAnnotation marks the flags of AddFlags. A command may hide one with its own flag of that name, which sets no key.
@@ -51,14 +53,19 @@ func Load(o Options) (*Config, *Origins, error) {
 	l := newLoader()
 	l.addDefaultLists()
 	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]), o.Text)
+	inFile := l.source
 	l.addEnvironment(environ)
 	l.addFlags(o.Flags)
+	missingHint := "write one with tidegate init, name another with --config, or set TIDEGATE_POSTGRES_URL"
+	if o.Consumer != nil {
+		l.keepForConsumer(o.Consumer, inFile)
+		missingHint = "give the URL of the application's database with " + o.Consumer.DatabaseFlag + ", or in TIDEGATE_POSTGRES_URL"
+	}
 
 	cfg := l.decode()
 	database := cmp.Or(cfg.Postgres.URL, environ["PGDATABASE"], environ["PGSERVICE"], environ["PGUSER"])
 	if !hasFile && database == "" && !l.failed["postgres.url"] { // the defaults would lead to one named after the system's user
-		l.sourceProblem(DefaultFile, "not found, and no database URL given",
-			"write one with tidegate init, name another with --config, or set TIDEGATE_POSTGRES_URL")
+		l.sourceProblem(DefaultFile, "not found, and no database URL given", missingHint)
 	}
 	l.derive(cfg)
 	l.check(cfg)
@@ -66,6 +73,9 @@ func Load(o Options) (*Config, *Origins, error) {
 	warnings := l.checkDeprecated()
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()
+	}
+	if o.Consumer != nil {
+		l.adaptToConsumer(cfg)
 	}
 	l.warnOfVariables()
 	l.warnOfPunctuation()

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
+	"github.com/tidegate-cdc/tidegate/internal/operate/delivery"
+)
+
+// deliverFlags holds the flags of tidegate deliver.
+type deliverFlags struct {
+	delivery.Options
+	database                config.Consumer
+	subjects                []string
+	startAtEnd, printSchema bool
+}
+
+func newDeliverCmd(s *settings) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "deliver NAME",
+		Short: "Post events to an application in any language, until stopped",
+		Long: "Reads a stream, and posts each event to an HTTP endpoint. The next event of an aggregate is sent only after the one before has got\n" +
+			"a 2xx. An event can arrive more than once, so the endpoint must skip the values of Nats-Msg-Id that it has applied.\n" +
+			"\n" +
+			"An event that fails is parked and tried again, and only its aggregate waits. While the application is down, all events wait.\n" +
+			"NAME identifies the consumer: under a new name, every event is sent again. Further instances of one name stand by, or share\n" +
+			"--partitions.\n" +
+			"\n" +
+			"The position and the parked events are kept in the schema tidegate_inbox. The command needs no configuration file. If there is\n" +
+			"one, it takes the connections, the stream and the log from it. The variable INBOX_TOKEN sets a bearer token. With --listen, it\n" +
+			"serves /metrics, /livez, /readyz and /status.",
+		Example: `  tidegate deliver shipping --to http://127.0.0.1:8080/events --inbox-url "$DATABASE_URL" --create-tables` + "\n" +
+			`  tidegate deliver shipping --to http://app:8080/events --subjects 'outbox.order.*' --nats-url nats://nats:4222` + "\n" +
+			"  tidegate deliver --print-schema",
+		Args: cobra.ArbitraryArgs,
+	}
+	s.addFlags(cmd)
+	_ = cmd.PersistentFlags().MarkHidden("slot") // addFlags has defined it
+	f := addDeliverFlags(cmd)
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if f.printSchema {
+			_, err := fmt.Fprint(cmd.OutOrStdout(), deliver.Schema)
+			return err
+		}
+		if err := f.complete(args); err != nil {
+			return err
+		}
+
+		s.consumer = &f.database
+		cfg, _, err := s.load(cmd)
+		if err != nil {
+			return err
+		}
+		return delivery.Run(cmd.Context(), cfg, f.Options, s.logger(cmd, cfg.Log))
+	}
+	return cmd
+}
+
+func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
+	f := &deliverFlags{database: config.Consumer{DatabaseFlag: "--inbox-url"}}
+	app, in, flags := &f.Application, &f.Inbox, cmd.Flags()
+	app.URLFlag = "--to"
+
+	flags.StringVar(&app.URL, "to", "", "URL of the application's endpoint (required)")
+	flags.StringVar(&app.HealthPath, "health-path", "", "path at which a GET gets 2xx while the application is up (default: any answer at --to)")
+	flags.StringVar(&app.Token, "token", "", "bearer token; other users can see a flag, so prefer INBOX_TOKEN")
+	flags.StringVar(&app.TokenFile, "token-file", "", "file with the bearer token, read for each request")
+	flags.DurationVar(&app.Timeout, "timeout", 30*time.Second, "how long a request may take")
+	flags.IntVar(&app.Workers, "workers", 8, "requests at a time")
+
+	flags.StringVar(&f.database.DatabaseURL, "inbox-url", "", "URL of the application's database (default: postgres.url)")
+	flags.BoolVar(&f.CreateTables, "create-tables", false, "create the schema tidegate_inbox if it is missing")
+	flags.BoolVar(&f.printSchema, "print-schema", false, "print the SQL of that schema for a migration, and exit")
+
+	flags.StringVar(&in.Stream, "stream", "", "stream to read (default: that of the configuration, or OUTBOX)")
+	flags.StringArrayVar(&f.subjects, "subjects", nil, "subjects to read, separated by commas (default: the whole stream)")
+	flags.BoolVar(&f.startAtEnd, "start-at-end", false, "at the first start, skip the events that the stream already has")
+	flags.IntVar(&in.Partitions, "partitions", 0, "parts that the instances share (default: one instance is active)")
+	flags.IntVar(&in.Attempts, "attempts", 16, "attempts before a parked event waits for you")
+	flags.IntVar(&in.MaxParked, "max-parked", 10_000, "parked and waiting events at which reading stops")
+	flags.DurationVar(&in.KeepIDs, "keep-ids", 0, "shortest time for which ids are kept (default: the stream's max_age and a day)")
+	return f
+}
+
+// complete adds the arguments and the environment to the options.
+func (f *deliverFlags) complete(args []string) error {
+	const example = "for example: tidegate deliver shipping --to http://127.0.0.1:8080/events"
+	switch {
+	case len(args) != 1 || args[0] == "":
+		return usage("deliver: needs the name of the consumer, and no other argument", example+". Put subjects in quotes")
+	case f.Application.URL == "":
+		return usage("deliver: needs the URL of the endpoint in --to", example)
+	}
+
+	f.Inbox.Name = args[0]
+	f.Inbox.Subjects = strings.Fields(strings.ReplaceAll(strings.Join(f.subjects, " "), ",", " "))
+	if f.startAtEnd {
+		f.Inbox.StartSequence = inbox.StartAtEnd
+	}
+	if f.Application.Token == "" && f.Application.TokenFile == "" {
+		f.Application.Token = os.Getenv("INBOX_TOKEN")
+	}
+	return nil
+}

@@ -1,0 +1,274 @@
+package inbox
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+// sender sends the events of a session to a receiver. No transaction is open during a request.
+//
+// An event is sent only after the one before it, of the same aggregate, is recorded as accepted. Every write needs the lease. An
+// instance that has lost it may still complete a request, and its successor repeats that one, so the application must skip repeats.
+type sender struct {
+	*session
+	// starting ends when no further request may begin, and handling when those under way are abandoned.
+	starting, handling context.Context
+
+	checks  together[*Event, map[string]bool]
+	records together[*Event, struct{}]
+	// sending holds the aggregates whose parked event is under way. Its row may be deleted meanwhile.
+	sending sync.Map
+
+	// leasedAt is when the last renewal of the lease began.
+	leasedAt atomic.Pointer[time.Time]
+	// waitedAt is when events last waited for the application.
+	waitedAt atomic.Pointer[time.Time]
+	// shown means that the table has a reason for waiting from this instance. It belongs to renewed.
+	shown bool
+}
+
+const (
+	// checkAtOnce is how many events of a lane are checked together.
+	checkAtOnce = 100
+
+	// leasedSQL holds if $2 has the lease of the consumer $1.
+	leasedSQL = `EXISTS (SELECT FROM tidegate_inbox.active WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time())`
+
+	// checkSQL returns the ids for which claimSQL would return no row. With EXISTS, the planner may read all ids of the consumer.
+	checkSQL = `SELECT ` + leasedSQL + `, json_object_agg(id, true)::text FROM json_to_recordset($3::text::json) AS e (id text, aggregate text, markers text)
+		WHERE (SELECT true FROM tidegate_inbox.processed WHERE consumer = $1 AND msg_id = e.id)
+			OR (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate IN (e.aggregate, e.markers) LIMIT 1)
+			OR CASE WHEN e.aggregate = e.markers THEN (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND ` + markersSQL + ` = e.markers LIMIT 1) END`
+
+	// Ids are inserted in their order, so that two instances cannot deadlock.
+	recordSQL = `WITH lease AS (SELECT ` + leasedSQL + ` AS held),
+		recorded AS (INSERT INTO tidegate_inbox.processed (consumer, msg_id) SELECT $1, id FROM json_array_elements_text($3::text::json) AS id, lease
+			WHERE held ORDER BY id COLLATE "C" ON CONFLICT DO NOTHING)
+	SELECT held FROM lease`
+)
+
+func newSender(s *session, starting, handling context.Context) *sender {
+	d := &sender{session: s, starting: starting, handling: handling}
+	d.checks.run = d.checkAll
+	d.records.run = d.recordAll
+	d.leasedAt.Store(new(time.Now()))
+	d.waitedAt.Store(&time.Time{})
+	return d
+}
+
+// dispatch gives each lane a goroutine, until the session ends. The receiver limits the requests, so a lane that waits delays no other.
+func (d *sender) dispatch(start func(func() error)) error {
+	if err := d.unmarkParked(); err != nil {
+		return err
+	}
+	for {
+		select {
+		case l := <-d.queue.ready:
+			if l.parked {
+				start(func() error { return d.releaseLane(l) })
+			} else {
+				start(func() error { return d.sendLane(l) })
+			}
+		case <-d.starting.Done():
+			return nil
+		}
+	}
+}
+
+// sendLane finishes the first events of a lane, and hands the lane back.
+func (d *sender) sendLane(l *lane) error {
+	events := d.queue.peek(l, checkAtOnce)
+	skipped, err := d.checks.do(events...)
+	if err != nil {
+		return err
+	}
+
+	// A repeat is only counted. If the aggregate has parked events, all of these are stored behind them.
+	behindRequest := d.isSending(events[0])
+	isSkipped := func(e *Event) bool { return behindRequest || skipped[e.key] }
+	if err := d.parkWaiting(events, isSkipped); err != nil {
+		return err
+	}
+
+	sent := map[string]bool{}
+	for _, e := range events {
+		parked := false
+		switch {
+		case isSkipped(e):
+		case sent[e.key]:
+			d.stats.duplicates.Add(1)
+		default:
+			if parked, err = d.send(e); err != nil {
+				return err
+			}
+			sent[e.key] = true
+		}
+		d.queue.advance(l)
+		if parked { // The others are checked again, and wait behind it.
+			break
+		}
+	}
+	d.queue.finishFirst(l, 0)
+	return nil
+}
+
+func (d *sender) isSending(e *Event) bool {
+	_, own := d.sending.Load(e.aggregate)
+	_, marker := d.sending.Load(e.markers)
+	return own || marker
+}
+
+// send returns once an event is accepted and recorded, or parked.
+func (d *sender) send(e *Event) (parked bool, err error) {
+	for {
+		result, err := d.attempt(e)
+		if err != nil {
+			return false, err
+		}
+
+		switch {
+		case result.Outcome == receiver.Accepted:
+			_, err := d.records.do(e)
+			return false, err
+		case result.Outcome == receiver.Failed:
+			return true, d.persist(e, func() error { return d.park(d.handling, e, &failure{err: errors.New(result.Reason)}) })
+		case result.Outcome == receiver.Aside, d.refusalsFillMemory():
+			return true, d.persist(e, func() error { return d.setAside(e, result) })
+		}
+
+		if !wait(d.starting, result.After) {
+			return false, d.starting.Err()
+		}
+	}
+}
+
+// attempt sends an event from memory once, unless it has to make room.
+func (d *sender) attempt(e *Event) (receiver.Result, error) {
+	aside := receiver.Result{Outcome: receiver.Aside}
+	// After an outage every event is old, although its aggregate is not slow.
+	if d.inTheWay(e) && time.Since(*d.waitedAt.Load()) > d.patience {
+		return aside, nil
+	}
+
+	turn, err := d.await(e.key, false)
+	if errors.Is(err, receiver.ErrAside) {
+		return aside, nil
+	}
+	if err != nil {
+		return receiver.Result{}, err
+	}
+	return d.request(turn, e)
+}
+
+// await returns the turn of an event, at a time at which the lease cannot have expired.
+func (d *sender) await(key string, parked bool) (receiver.Turn, error) {
+	for {
+		turn, err := d.receiver.Await(d.starting, key, parked)
+		if err != nil || time.Since(*d.leasedAt.Load()) < d.expiry {
+			return turn, err
+		}
+		turn.Cancel()
+		if !wait(d.starting, d.beat) {
+			return nil, d.starting.Err()
+		}
+	}
+}
+
+func (d *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) {
+	result := turn.Send(d.handling, &receiver.Event{ID: e.ID, Subject: e.Subject, Header: e.Header, Body: e.Data})
+	return result, d.handling.Err() // An abandoned request says nothing about its event.
+}
+
+// refusalsFillMemory reports whether the application refuses all events in memory, but might accept those that cannot be read meanwhile.
+func (d *sender) refusalsFillMemory() bool {
+	w := d.receiver.Waiting()
+	refuses := w.Cause != "" && !w.Down()
+	return refuses && time.Since(w.Since) > d.patience && d.queue.isFull()
+}
+
+// setAside parks an event without counting an attempt.
+func (d *sender) setAside(e *Event, result receiver.Result) error {
+	var cause error
+	if result.Outcome == receiver.Aside && result.Reason != "" {
+		cause = errors.New(result.Reason)
+	}
+	_, err := d.parkAs(d.handling, e, 0, cause, float64(result.After.Milliseconds()))
+	return err
+}
+
+// parkWaiting stores the chosen events to wait, unless they were claimed before.
+func (d *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
+	var distinct []*Event
+	seen := map[string]bool{}
+	for _, e := range events {
+		if chosen(e) && !seen[e.key] {
+			distinct = append(distinct, e)
+			seen[e.key] = true
+		}
+	}
+	if len(distinct) == 0 {
+		return nil
+	}
+
+	return d.persist(distinct[0], func() error {
+		ctx, cancel := context.WithTimeout(d.handling, d.cfg.Timeout)
+		defer cancel()
+		_, err := d.parkAll(ctx, distinct, chosen)
+		return err
+	})
+}
+
+// checkAll returns the keys of the events that must not be sent now: they are repeats, or wait behind parked events.
+func (d *sender) checkAll(events []*Event) (skipped map[string]bool, err error) {
+	rows := make([]batchRow, len(events))
+	for i, e := range events {
+		rows[i] = batchRow{ID: e.key, Aggregate: e.aggregate, Markers: e.markers}
+	}
+	err = d.fenced(events[0], []any{fromJSON{&skipped}}, checkSQL, toJSON(rows))
+	return skipped, err
+}
+
+// recordAll stores the ids of events that were accepted.
+func (d *sender) recordAll(events []*Event) (struct{}, error) {
+	keys := make([]string, len(events))
+	for i, e := range events {
+		keys[i] = e.key
+	}
+	err := d.fenced(events[0], nil, recordSQL, toJSON(keys))
+	if err == nil {
+		d.countHandled(events...)
+	}
+	return struct{}{}, err
+}
+
+// fenced runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column.
+func (d *sender) fenced(e *Event, dest []any, text string, args ...any) error {
+	var leased bool
+	dest = append([]any{&leased}, dest...)
+	args = append([]any{d.cfg.Name, d.lease.holder}, args...)
+
+	err := d.persist(e, func() error { return d.statement(dest, text, args...) })
+	if err == nil && !leased {
+		return errTakenOver
+	}
+	return err
+}
+
+func (d *sender) statement(dest []any, text string, args ...any) error {
+	ctx, cancel := context.WithTimeout(d.handling, d.cfg.Timeout)
+	defer cancel()
+	if store, ok := d.store.(*pgxStore); ok {
+		return store.statement(ctx, dest, text, args...)
+	}
+	return query(ctx, d.store, dest, text, args...)
+}
+
+// persist repeats a statement about e for as long as that may help.
+func (d *sender) persist(e *Event, statement func() error) error {
+	return d.repeat(d.handling, e, statement(), statement)
+}

@@ -1,0 +1,104 @@
+package inbox
+
+import (
+	"database/sql"
+	"errors"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+// A parked event's id is recorded already, so only its row shows that it is not delivered. That row is deleted after it was accepted.
+const (
+	nextParkedSQL = `SELECT id, msg_id FROM tidegate_inbox.parked AS p WHERE ` + releasableSQL
+
+	// markSQL returns the parked event $4 if it is still the next one, and makes Discard wait.
+	markSQL = `UPDATE tidegate_inbox.parked AS p SET retry_at = ` + receiver.SendingSQL + ` WHERE id = $4 AND ` + releasableSQL + `
+		RETURNING msg_id, subject, headers::text, body, attempts`
+
+	unmarkSQL = `WITH unmarked AS (UPDATE tidegate_inbox.parked SET retry_at = now()
+			WHERE consumer = $1 AND retry_at = ` + receiver.SendingSQL + ` AND ` + leasedSQL + `)
+	SELECT ` + leasedSQL
+
+	deliveredSQL = `WITH gone AS (DELETE FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = $3 AND id = $4 AND ` + leasedSQL + `)
+	SELECT ` + leasedSQL
+
+	// If $6 is NULL, the error stays as it is.
+	postponeSQL = `WITH postponed AS (UPDATE tidegate_inbox.parked
+			SET attempts = $5, error = coalesce($6, error), retry_at = now() + $7::float8 * interval '1 ms'
+			WHERE consumer = $1 AND aggregate = $3 AND id = $4 AND ` + leasedSQL + `)
+	SELECT ` + leasedSQL
+)
+
+// unmarkParked makes the events due that an earlier instance was sending. Otherwise Discard would wait for them during an outage.
+func (d *sender) unmarkParked() error { return d.fenced(&Event{}, nil, unmarkSQL) }
+
+// releaseLane sends the first parked event of an aggregate if it is due, and hands the lane back.
+func (d *sender) releaseLane(l *lane) error {
+	accepted, err := d.sendParked(l.aggregate)
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return err
+	}
+	d.queue.released(l, accepted)
+	return nil
+}
+
+// sendParked returns sql.ErrNoRows if no event of the aggregate is due.
+func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
+	var id int64
+	row := batchRow{Aggregate: aggregate}
+	if err := d.statement([]any{&id, &row.ID}, nextParkedSQL, d.cfg.Name, aggregate, d.lease.holder); err != nil {
+		return false, err
+	}
+
+	// The wait may be long. So the row is marked and read only afterwards, and an operator can still discard or correct it.
+	turn, err := d.await(row.ID, true)
+	if err != nil {
+		return false, err
+	}
+	d.sending.Store(aggregate, true)
+	defer d.sending.Delete(aggregate)
+	var attempts int
+	err = d.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, d.cfg.Name, aggregate, d.lease.holder, id)
+	if err != nil {
+		turn.Cancel()
+		return false, err
+	}
+
+	e := parkedEvent(row)
+	result, err := d.request(turn, e)
+	if err != nil {
+		return false, err
+	}
+	if result.Outcome != receiver.Accepted {
+		return false, d.postpone(e, id, attempts, result)
+	}
+
+	if err := d.fenced(e, nil, deliveredSQL, aggregate, id); err != nil {
+		return false, err
+	}
+	d.countHandled(e)
+	return true, nil
+}
+
+// postpone stores the result of a request that was not accepted in the row of its event.
+func (d *sender) postpone(e *Event, id int64, attempts int, result receiver.Result) (err error) {
+	cause := errors.New(result.Reason)
+	var reason any
+	if result.Outcome != receiver.Later && result.Reason != "" {
+		if reason, err = d.errorText(d.handling, cause); err != nil {
+			return err
+		}
+	}
+
+	if result.Outcome != receiver.Failed {
+		return d.fenced(e, nil, postponeSQL, e.aggregate, id, attempts, reason, float64(result.After.Milliseconds()))
+	}
+
+	attempts++
+	pause := d.next(attempts)
+	if err := d.fenced(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
+		return err
+	}
+	d.failed(e, attempts, pause, cause)
+	return nil
+}

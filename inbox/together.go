@@ -1,0 +1,45 @@
+package inbox
+
+import "sync"
+
+// together lets goroutines share a statement. Those that arrive while one statement runs form the next one.
+type together[T, R any] struct {
+	run func([]T) (R, error)
+
+	// running is held during a statement.
+	running sync.Mutex
+	mu      sync.Mutex
+	next    *round[T, R]
+}
+
+type round[T, R any] struct {
+	items  []T
+	done   chan struct{}
+	result R
+	err    error
+}
+
+// do returns the result of a statement that has begun after the call, and that includes items.
+func (t *together[T, R]) do(items ...T) (R, error) {
+	t.mu.Lock()
+	leads := t.next == nil
+	if leads {
+		t.next = &round[T, R]{done: make(chan struct{})}
+	}
+	r := t.next
+	r.items = append(r.items, items...)
+	t.mu.Unlock()
+
+	if leads {
+		t.running.Lock()
+		t.mu.Lock()
+		t.next = nil
+		t.mu.Unlock()
+		r.result, r.err = t.run(r.items)
+		t.running.Unlock()
+		close(r.done)
+	}
+
+	<-r.done
+	return r.result, r.err
+}

@@ -1,0 +1,53 @@
+package inbox
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+// showWaitingSQL stores why the events wait. A NULL in $3 removes that.
+const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_for = $3::text::jsonb || jsonb_build_object('at', now())
+		WHERE consumer = $1 AND holder = $2::uuid RETURNING 1)
+	SELECT count(*) FROM shown`
+
+// renewed is called after each renewal of the lease, with the time at which that began. full means that too many events are parked.
+func (d *sender) renewed(ctx context.Context, conn Store, began time.Time, full bool) {
+	d.leasedAt.Store(&began)
+	d.receiver.SetFull(full)
+
+	w := d.receiver.Waiting()
+	waits := w.Cause != ""
+	if waits {
+		d.waitedAt.Store(&began)
+	}
+
+	// A rate limit makes events wait for moments, which nobody needs to see.
+	lasts := waits && time.Since(w.Since) >= d.beat
+	if !lasts && !d.shown {
+		return
+	}
+	if err := d.showWaiting(ctx, conn, w, lasts); err != nil {
+		d.log.Warn("cannot record why events wait", "error", err)
+	}
+	d.shown = lasts
+}
+
+// showWaiting stores w for tidegate consumers, or removes it. It does nothing if the table has no column for that.
+func (d *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, show bool) (err error) {
+	var hasColumn bool
+	if err := query(ctx, conn, []any{&hasColumn}, "SELECT "+receiver.HasWaitingSQL); err != nil || !hasColumn {
+		return err
+	}
+
+	var shown any
+	if show {
+		if w.Reason, err = d.errorText(ctx, errors.New(w.Reason)); err != nil {
+			return err
+		}
+		shown = toJSON(w)
+	}
+	return query(ctx, conn, []any{new(int)}, showWaitingSQL, d.cfg.Name, d.lease.holder, shown)
+}

@@ -1,0 +1,53 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Consumer selects the part of a configuration that a consumer needs: the servers, the streams and the log. It needs no source and no file.
+type Consumer struct {
+	// DatabaseURL, if not empty, replaces all keys of postgres. They may be those of the bridge's role.
+	DatabaseURL string
+	// DatabaseFlag is the origin of DatabaseURL, for messages.
+	DatabaseFlag string
+}
+
+// consumerSource stands in for source.name, which must be valid although a consumer does not use it.
+const consumerSource = "consumer"
+
+// keepForConsumer drops the values that only a bridge needs. inFile is the number of the source that the file was.
+func (l *loader) keepForConsumer(c *Consumer, inFile int) {
+	groups := []string{"nats", "log", "http"}
+	if c.DatabaseURL == "" {
+		groups = append(groups, "postgres")
+	}
+
+	maps.DeleteFunc(l.values, func(path string, v value) bool {
+		group := path[:strings.IndexAny(path+".", ".[")]
+		isBridgesAddress := path == "http.listen" && v.source == inFile
+		isStreamName := path == "streams" || general(path) == "streams[]" || general(path) == "streams[].name"
+		return isBridgesAddress || !slices.Contains(groups, group) && !isStreamName
+	})
+
+	// Without a table to publish, a configuration is invalid.
+	given := func(string) string { return "default" }
+	outbox := map[string]any{"table": defaultOutbox, "stream": l.values["streams[0].name"].raw}
+	l.addGroup("", map[string]any{"source": map[string]any{"name": consumerSource}, "outboxes": []any{outbox}}, given)
+	delete(l.items, "tables")
+
+	if c.DatabaseURL != "" {
+		l.values["postgres.url"] = value{c.DatabaseURL, "flag " + c.DatabaseFlag, l.source}
+	}
+}
+
+// adaptToConsumer removes the defaults that are only right for a bridge.
+func (l *loader) adaptToConsumer(cfg *Config) {
+	if !l.isGiven("nats.inbox_prefix") {
+		cfg.NATS.InboxPrefix = ""
+	}
+	if !l.isGiven("http.listen") {
+		cfg.HTTP.Listen = ""
+	}
+}

@@ -1,0 +1,199 @@
+package deliver
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+const (
+	probeTimeout = 5 * time.Second
+	// maxAnswer is how much of an answer's body is read.
+	maxAnswer = 64 << 10
+)
+
+// Options says how to reach an application.
+type Options struct {
+	URL string
+	// URLFlag is the name of the flag for URL, for messages. The other flags have its dashes.
+	URLFlag string
+	// HealthPath replaces the path of URL in a probe.
+	HealthPath string
+	// Token is a bearer token. TokenFile has one, and is read for each request.
+	Token, TokenFile string
+	Timeout          time.Duration
+	Workers          int
+	// ExampleHeaders selects the headers that examples/http has released.
+	ExampleHeaders bool
+}
+
+// Application is the receiver of the events.
+type Application struct {
+	options          Options
+	endpoint, health url.URL
+	hasHealthPath    bool
+	workers          int
+	client           *http.Client
+}
+
+// NewApplication checks the options. Its errors name a flag, and contain no secret.
+func NewApplication(o Options) (*Application, error) {
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
+	endpoint, err := url.Parse(o.URL)
+	switch {
+	case err != nil || endpoint.Hostname() == "":
+		return nil, fmt.Errorf("read %s: write it as http://host:port/path", o.URLFlag)
+	case endpoint.Scheme != "http" && endpoint.Scheme != "https":
+		return nil, fmt.Errorf("read %s: begin it with http:// or https://", o.URLFlag)
+	case endpoint.User != nil:
+		return nil, fmt.Errorf("read %s: remove the user and password, and set INBOX_TOKEN", o.URLFlag)
+	}
+
+	a := &Application{options: o, endpoint: *endpoint, health: *endpoint, hasHealthPath: o.HealthPath != "", workers: o.Workers}
+	if a.hasHealthPath {
+		path, query, _ := strings.Cut(o.HealthPath, "?")
+		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
+	}
+	a.client = &http.Client{
+		// Some servers close an idle connection after 2 s. A request that meets such a close would break off.
+		Transport:     &http.Transport{MaxIdleConnsPerHost: o.Workers + 1, IdleConnTimeout: time.Second},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+
+	_, err = a.currentToken()
+	return a, err
+}
+
+// Check returns an error if a number is out of range, or two options exclude each other.
+func (o Options) Check() error {
+	switch {
+	case o.Token != "" && o.TokenFile != "":
+		return fmt.Errorf("set either %s or %s", o.flag("token"), o.flag("token-file"))
+	case o.Timeout <= 0 || o.Timeout > time.Hour:
+		return fmt.Errorf("set %s to more than 0 and at most 1h", o.flag("timeout"))
+	case o.Workers < 1 || o.Workers > 1000:
+		return fmt.Errorf("set %s to a number from 1 to 1000", o.flag("workers"))
+	case o.HealthPath != "" && !strings.HasPrefix(o.HealthPath, "/"):
+		return fmt.Errorf("begin %s with a slash", o.flag("health-path"))
+	}
+	return nil
+}
+
+func (o Options) flag(name string) string {
+	dashes := len(o.URLFlag) - len(strings.TrimLeft(o.URLFlag, "-"))
+	return o.URLFlag[:dashes] + name
+}
+
+func (a *Application) currentToken() (string, error) {
+	token := strings.TrimSpace(a.options.Token)
+	if a.options.TokenFile != "" {
+		text, err := os.ReadFile(a.options.TokenFile)
+		if err != nil { // The error quotes the name, which may be a token in the wrong flag.
+			return "", fmt.Errorf("read %s: %w", a.options.flag("token-file"), errors.Unwrap(err))
+		}
+		token = strings.TrimSpace(strings.TrimPrefix(string(text), "\uFEFF"))
+		if token == "" {
+			return "", fmt.Errorf("read %s: it is empty", a.options.flag("token-file"))
+		}
+	}
+
+	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", errors.New("read the token: use only ASCII, without spaces and line breaks")
+	}
+	return token, nil
+}
+
+func (a *Application) post(ctx context.Context, e *receiver.Event) reply {
+	ctx, cancel := context.WithTimeout(ctx, a.options.Timeout)
+	defer cancel()
+	return a.request(ctx, http.MethodPost, &a.endpoint, requestHeader(e, a.options.ExampleHeaders), e.Body, a.options.Timeout)
+}
+
+// probe asks whether the application is up.
+func (a *Application) probe(ctx context.Context) reply {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return a.request(ctx, http.MethodGet, &a.health, http.Header{}, nil, probeTimeout)
+}
+
+// request makes one request. timeout is that of ctx.
+func (a *Application) request(ctx context.Context, method string, to *url.URL, header http.Header, body []byte, timeout time.Duration) reply {
+	token, err := a.currentToken()
+	if err != nil {
+		return reply{kind: unsent, reason: err.Error()}
+	}
+	if token != "" {
+		header.Set("Authorization", "Bearer "+token)
+	}
+	secrets := append(querySecrets(to), token)
+
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	request, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(body))
+	if err != nil {
+		return reply{kind: unsent, reason: describe(err, secrets)}
+	}
+	request.Header = header
+
+	response, err := a.client.Do(request)
+	switch {
+	case err == nil:
+	case !connected.Load():
+		return reply{kind: unsent, reason: "no connection: " + describe(err, secrets)}
+	case errors.Is(err, context.DeadlineExceeded):
+		return reply{kind: broken, late: true, reason: fmt.Sprintf("%s got no answer within %s", method, timeout)}
+	default:
+		return reply{kind: broken, reason: method + " broke off: " + describe(err, secrets)}
+	}
+	defer response.Body.Close()
+
+	text, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) // the status decides
+	r := replyTo(response.StatusCode, response.Header.Get("Retry-After"), time.Now())
+	if r.kind != accepted {
+		status := strings.TrimSpace(fmt.Sprint(r.status, " ", http.StatusText(r.status)))
+		r.reason = method + " got " + status + a.advice(r.status, text) + afterColon(excerpt(string(text), secrets), status)
+	}
+	return r
+}
+
+// advice returns what an operator can do about an answer, in parentheses, or "".
+func (a *Application) advice(status int, body []byte) string {
+	switch {
+	case status == http.StatusForbidden && bytes.Contains(bytes.ToUpper(body), []byte("CSRF")):
+		return " (exempt this route from CSRF protection)"
+	case status == http.StatusForbidden, status == http.StatusUnauthorized:
+		return " (check the token)"
+	case status/100 == 3:
+		return " (no redirect is followed: correct " + a.options.URLFlag + ")"
+	}
+	return ""
+}
+
+// afterColon returns the end of a reason. It leaves out a text that only repeats the status, as the title of an error page does.
+func afterColon(text, status string) string {
+	if strings.Contains(status, text) {
+		return ""
+	}
+	return ": " + text
+}
+
+// describe returns the text of an error without the URL.
+func describe(err error, secrets []string) string {
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		err = withURL.Err
+	}
+	return excerpt(err.Error(), secrets)
+}

@@ -1,0 +1,111 @@
+package deliver
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+// requestHeader returns an event's headers for HTTP. Those that a producer has named get a prefix, so that no server or proxy obeys them.
+// asExample selects the names that examples/http has released, which proxies may drop.
+func requestHeader(e *receiver.Event, asExample bool) http.Header {
+	header := make(http.Header, len(e.Header)+3)
+	for _, name := range slices.Sorted(maps.Keys(e.Header)) {
+		lower, field := strings.ToLower(name), encodeName(name)
+		if asExample {
+			field = percentEncode(name, keptInExampleName)
+		}
+
+		values := e.Header[name]
+		switch {
+		case len(values) == 0:
+		case strings.HasPrefix(lower, "nats-"): // instructions to the server
+		case lower == "ce-datacontenttype" && !asExample: // the HTTP binding of CloudEvents has only Content-Type
+			if header.Get("Content-Type") == "" {
+				header.Set("Content-Type", encodeValue(values[0]))
+			}
+		case strings.HasPrefix(lower, "ce-"):
+			header.Set(field, percentEncode(values[len(values)-1], keptInCloudEvent))
+		case strings.HasPrefix(lower, "tidegate-"), lower == "content-type", lower == "traceparent", lower == "tracestate":
+			header.Set(field, encodeValue(values[len(values)-1]))
+		default:
+			if header.Values("Event-Header-"+field) != nil && !asExample { // another name differs only in case
+				field = escapeName(name)
+			}
+			for _, value := range values {
+				header.Add("Event-Header-"+field, encodeValue(value))
+			}
+		}
+	}
+
+	header.Set("Nats-Msg-Id", encodeValue(e.ID))
+	header.Set("Event-Subject", encodeValue(e.Subject))
+	return header
+}
+
+// encodeName returns a name of letters, digits and hyphens, because nginx drops others. Different names stay different, apart from case.
+// Between two letters or digits, a hyphen stays, an underscore becomes two hyphens, and a dot three. Other bytes are as in escapeName.
+func encodeName(name string) string {
+	var encoded strings.Builder
+	for i := range len(name) {
+		joins := i > 0 && i < len(name)-1 && isAlphanumeric(name[i-1]) && isAlphanumeric(name[i+1])
+		hyphens := strings.IndexByte("-_.", name[i]) + 1
+		switch {
+		case isAlphanumeric(name[i]):
+			encoded.WriteByte(name[i])
+		case joins && hyphens > 0:
+			encoded.WriteString("---"[:hyphens])
+		default:
+			encoded.WriteString(escapeName(name[i : i+1]))
+		}
+	}
+	return encoded.String()
+}
+
+// escapeName writes each byte as four hyphens and two hexadecimal digits.
+func escapeName(name string) string {
+	var escaped strings.Builder
+	for _, b := range []byte(name) {
+		fmt.Fprintf(&escaped, "----%02X", b)
+	}
+	return escaped.String()
+}
+
+func isAlphanumeric(b byte) bool {
+	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9'
+}
+
+// encodeValue returns ASCII from which percent-decoding restores value. HTTP would drop a space at either end.
+func encodeValue(value string) string {
+	value = percentEncode(value, keptInValue)
+	if rest, found := strings.CutPrefix(value, " "); found {
+		value = "%20" + rest
+	}
+	if rest, found := strings.CutSuffix(value, " "); found {
+		value = rest + "%20"
+	}
+	return value
+}
+
+func keptInValue(b byte) bool { return b >= ' ' && b <= '~' && b != '%' }
+
+func keptInCloudEvent(b byte) bool { return keptInValue(b) && b != ' ' && b != '"' }
+
+func keptInExampleName(b byte) bool { return isAlphanumeric(b) || strings.IndexByte("-_.", b) >= 0 }
+
+func percentEncode(text string, kept func(byte) bool) string {
+	var encoded strings.Builder
+	encoded.Grow(len(text))
+	for _, b := range []byte(text) {
+		if kept(b) {
+			encoded.WriteByte(b)
+		} else {
+			fmt.Fprintf(&encoded, "%%%02X", b)
+		}
+	}
+	return encoded.String()
+}

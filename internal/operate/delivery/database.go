@@ -1,0 +1,149 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+const insufficientPrivilege = "42501"
+
+// newPool returns the pool for the inbox's tables. It works through a pooler in transaction mode.
+func (r *run) newPool(ctx context.Context) (*pgxpool.Pool, error) {
+	settings, err := pgxpool.ParseConfig("")
+	if err != nil {
+		return nil, usage(fmt.Errorf("read the variables that begin with PG: %w", err))
+	}
+	settings.MaxConns = deliver.Connections
+	settings.BeforeConnect = r.logIn
+	return pgxpool.NewWithConfig(ctx, settings)
+}
+
+// logIn finds the credentials that work at present by connecting as every command does, and writes them to next.
+//
+// The pool's connections do not get the session settings of that one. Another client_encoding would change the stored ids of a
+// consumer that began as a Go program.
+func (r *run) logIn(ctx context.Context, next *pgx.ConnConfig) error {
+	var current string
+	at := r.source.Slot
+	at.Login = func(ctx context.Context, url string, connect func(string) error) error {
+		return r.source.Config.Login(ctx, url, func(url string) error {
+			current = url
+			return connect(url)
+		})
+	}
+	trial, err := slot.ConnectSQL(ctx, at, "deliver")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, trial)
+
+	plain, err := pgxpool.ParseConfig(current) // unlike pgx.ParseConfig, it accepts the parameters of a pool
+	if err != nil {
+		return errors.New("read the database's URL: a file that it names has changed")
+	}
+	tried := trial.Config()
+	*next = *plain.ConnConfig
+	next.DialFunc, next.ValidateConnect, next.ConnectTimeout = tried.DialFunc, tried.ValidateConnect, tried.ConnectTimeout
+	next.DefaultQueryExecMode = pgx.QueryExecModeExec
+	if next.RuntimeParams["application_name"] == "" {
+		next.RuntimeParams["application_name"] = "tidegate_deliver"
+	}
+	return nil
+}
+
+// tablesSQL returns the role, how many of the tables that every consumer needs exist, and whether the optional table and column do.
+const tablesSQL = `SELECT current_user, count(*) FILTER (WHERE relname <> 'sharing'), count(*) FILTER (WHERE relname = 'sharing') > 0, ` + receiver.HasWaitingSQL + `
+	FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'active', 'processed', 'parked', 'sharing')`
+
+// prepareTables makes sure that the tables exist. A role that may only use them can pass --create-tables too.
+func (r *run) prepareTables(ctx context.Context, pool *pgxpool.Pool) error {
+	var role string
+	var needed int
+	var canShare, showsWaits bool
+	if err := pool.QueryRow(ctx, tablesSQL).Scan(&role, &needed, &canShare, &showsWaits); err != nil {
+		return r.explainDatabase(ctx, pool, err)
+	}
+	exist := needed == 4 && (canShare || r.Inbox.Partitions == 0)
+
+	switch {
+	case exist && showsWaits && canShare:
+		return nil
+	case !r.CreateTables && !exist:
+		return missingTables(errors.New("the database lacks the tables of the schema tidegate_inbox"), "add --create-tables. Or, in a migration, run")
+	case r.CreateTables:
+		err := deliver.CreateTables(ctx, pool, r.source.Log)
+		if sqlState(err) != insufficientPrivilege {
+			return err
+		}
+		if !exist {
+			return missingTables(fmt.Errorf("role %s may not %w", role, err), "give --inbox-url the role of your application. Or, as the database's owner, run")
+		}
+	}
+
+	if !showsWaits {
+		r.source.Log.Info("tidegate consumers will not show why events wait", "hint", "as the tables' owner, run: "+receiver.AddWaitingSQL)
+	}
+	return nil
+}
+
+func missingTables(err error, advice string) error {
+	return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("deliver: %w", err), Hint: advice + " the output of tidegate deliver --print-schema"}
+}
+
+func sqlState(err error) string {
+	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return server.Code
+	}
+	return ""
+}
+
+// explain gives an error of the inbox its exit code and its advice.
+func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, nats.ErrConnectionClosed):
+		return &exitcode.Error{Code: exitcode.NATS, Err: fmt.Errorf("deliver: %w", nats.ErrConnectionClosed), Hint: "check the credentials for NATS, and start again"}
+	case sqlState(err) != "":
+		return errorpolicy.ToExit(r.explainDatabase(ctx, pool, err))
+	}
+	return &exitcode.Error{Code: exitcode.Usage, Err: inFlags(err)}
+}
+
+// explainDatabase adds the statements for a missing grant or table.
+func (r *run) explainDatabase(ctx context.Context, pool *pgxpool.Pool, err error) error {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return err
+	}
+
+	var role string
+	switch server.Code {
+	case "42P01", "3F000", "42703": // no such table, schema or column
+		return missingTables(server, "add --create-tables. Or, in a migration, run")
+	case insufficientPrivilege:
+		if pool.QueryRow(ctx, "SELECT current_user").Scan(&role) != nil { // the role may not connect
+			return err
+		}
+		to := " TO " + pgquote.Ident(role) + ";"
+		return &exitcode.Error{
+			Code: exitcode.Postgres, Err: fmt.Errorf("deliver: role %s may not use the schema tidegate_inbox: %w", role, server),
+			Hint: "as the schema's owner, run: GRANT USAGE ON SCHEMA tidegate_inbox" + to + " GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox" + to,
+		}
+	}
+	return err
+}
