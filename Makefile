@@ -10,7 +10,7 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
 .PHONY: mutants long soak releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands retention-today
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -64,6 +64,7 @@ SLOW := \
 	./cmd/tidegate \
 	./internal/operate/doctor \
 	./test/owner \
+	./test/deliver \
 	./test/consumers \
 	./test/unattended \
 	./test/faults \
@@ -232,7 +233,7 @@ test-release: setup ## install, upgrade and remove the Debian package of dist/ o
 # The released commits, oldest first. The first has no inbox, and so no consumer.
 RELEASES := 1e0e163 dedcfe5 8e3129e8 70b98081 2b9f8d18 5b5eae35 0c85c664 9bf97ec7
 releases_from = $(wordlist $(1),$(words $(RELEASES)),$(RELEASES))
-RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2))
+RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2)) bin/released/9bf97ec7/http
 LAST_RELEASE := $(lastword $(RELEASES))
 # ONLY chooses a release since dedcfe5. TESTS are then those that have a subtest for it, and need no other release.
 ONLY_RELEASE = $(patsubst last,$(LAST_RELEASE),$(ONLY))
@@ -241,12 +242,16 @@ EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|TakeT
 test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release and go back to those of format 3 under load, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
 	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 6 -timeout 45m -v -tags upgrade \
 		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)') $(FLAGS) ./test/upgrade
+	$(if $(ONLY),,TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -v -tags upgrade -run ContinuesBetween ./test/deliver)
 	$(if $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)),,$(error ONLY=$(ONLY) is no release))
 
 releases: $(RELEASED)
 
 bin/released/%/tidegate:
 	test/upgrade/build.sh $* ./cmd/tidegate $@
+
+bin/released/%/http:
+	test/upgrade/build.sh $* ./examples/http $@
 
 bin/released/%/consumer: test/upgrade/consumer/main.go
 	test/upgrade/build.sh $* ./test/upgrade/consumer $@
@@ -378,6 +383,9 @@ bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the
 
 bench-recover: setup bin/released/9bf97ec7/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.7.0 (ONLY=AGap)
 	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
+
+bench-deliver: programs bin/released/9bf97ec7/http ## measure tidegate deliver in turn with the example of 0.7.0, and its memory (ONLY=Memory)
+	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -tags upgrade -run '^$$' -bench '$(or $(ONLY),.)' -benchtime 1x ./test/deliver $(FLAGS)
 
 bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
 	test/upgrade/build.sh $* ./bench/consumer $@

@@ -58,11 +58,12 @@ func (s *scripted) publish(t *testing.T, aggregate string, header nats.Header) {
 	}
 }
 
-// wantParked waits until that many events are applied or parked, and compares the parked ones with "subject: reason".
+// wantParked waits until that many events are applied or wait for an operator, and compares the parked ones with "subject: reason".
 func (s *scripted) wantParked(t *testing.T, finished int, want string) {
 	t.Helper()
 	done := func() bool {
-		return testkit.Value[int](t, s.url, "SELECT count(*) FROM tidegate_inbox.processed") == finished
+		const settled = "SELECT (SELECT count(*) FROM tidegate_inbox.processed) - count(retry_at) FROM tidegate_inbox.parked"
+		return testkit.Value[int](t, s.url, settled) == finished
 	}
 	testkit.Eventually(t, workTimeout, done, "%d events are applied or parked", finished)
 	got := testkit.Value[string](t, s.url, "SELECT coalesce(string_agg(concat(subject, ': ', error), '; '), '') FROM tidegate_inbox.parked")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, and systemd-analyze. Prints
+# Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page, and
@@ -60,8 +60,8 @@ install_packages() {
 explain_missing() {
 	say "missing: ${missing[*]}" >&2
 	case "$(uname -s)" in
-	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis${pooler:+ pgbouncer}" >&2 ;;
-	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+ and PgBouncer} with your package manager" >&2 ;;
+	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis${pooler:+ pgbouncer nginx}" >&2 ;;
+	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+, PgBouncer and nginx} with your package manager" >&2 ;;
 	esac
 	say "where PostgreSQL is in an unusual place, set POSTGRES_BIN to the folder of initdb and postgres" >&2
 	exit 1
@@ -116,6 +116,7 @@ pooler=
 if [ "${1:-}" != demo ]; then
 	pooler=pgbouncer
 	command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(PgBouncer)
+	command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || missing+=(nginx)
 	# Only one test needs it. Systems without apt-get may not have it at all.
 	! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
 fi
@@ -141,7 +142,7 @@ if [ "${1:-}" = gis ]; then
 fi
 
 if [ "${#missing[@]}" -eq 0 ]; then
-	say "nothing to do: C compiler, ${pooler:+PgBouncer, }PostgreSQL and PostGIS in $bin"
+	say "nothing to do: C compiler, ${pooler:+PgBouncer, nginx, }PostgreSQL and PostGIS in $bin"
 	exit 0
 fi
 if ! command -v apt-get >/dev/null || [ -n "${POSTGRES_BIN:-}" ]; then
@@ -156,6 +157,7 @@ for what in "${missing[@]}"; do
 	case $what in
 	compiler) packages+=(gcc libc6-dev) ;;
 	PgBouncer) packages+=(pgbouncer) ;;
+	nginx) packages+=(nginx-light) ;;
 	systemd) packages+=(systemd) ;;
 	Node.js) packages+=(nodejs npm) ;;
 	psycopg | mypy) packages+=("python3-$what") ;;
@@ -171,6 +173,9 @@ for what in "${missing[@]}"; do
 	esac
 done
 install_packages "${packages[@]}"
+if [[ " ${missing[*]} " == *" nginx "* ]] && [ -d /run/systemd/system ]; then
+	as_root systemctl disable --now nginx # Debian has started it on port 80. Only the program is needed here.
+fi
 
 bin=$(postgres_bin)
 if [ -z "$bin" ] || ! has_postgis "$bin"; then

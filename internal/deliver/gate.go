@@ -34,10 +34,12 @@ type gate struct {
 
 	mu   sync.Mutex
 	pace pace
+	// answered signals that the pace has changed.
+	answered chan struct{}
 }
 
 func newGate(workers int, h *health) *gate {
-	g := &gate{health: h, turnstile: make(chan struct{}, 1), slots: make(chan struct{}, workers)}
+	g := &gate{health: h, turnstile: make(chan struct{}, 1), slots: make(chan struct{}, workers), answered: make(chan struct{}, 1)}
 	g.leftAt.Store(&time.Time{})
 	return g
 }
@@ -92,6 +94,14 @@ func put(ctx context.Context, tokens chan<- struct{}) bool {
 	}
 }
 
+// signal leaves a token in a channel, unless it has one already.
+func signal(tokens chan<- struct{}) {
+	select {
+	case tokens <- struct{}{}:
+	default:
+	}
+}
+
 func (g *gate) awaitOthers(ctx context.Context) {
 	end := time.Now().Add(aloneFor)
 	for len(g.slots) > 1 && time.Now().Before(end) {
@@ -128,8 +138,13 @@ func (g *gate) awaitPace(ctx context.Context) {
 		}
 		g.mu.Unlock()
 
-		// The answer to an earlier request may shorten the pause.
-		if left <= 0 || !sleep(ctx, min(left, 50*time.Millisecond)) {
+		if left <= 0 {
+			return
+		}
+		select {
+		case <-time.After(left):
+		case <-g.answered:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -139,6 +154,7 @@ func (g *gate) accepted() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pace.accepted()
+	signal(g.answered)
 }
 
 // refused lowers the rate, and returns how many requests in a row were refused.
@@ -146,6 +162,7 @@ func (g *gate) refused(r reply) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pace.refused(r, time.Now())
+	signal(g.answered)
 	return g.pace.refusedInRow
 }
 

@@ -41,7 +41,13 @@ type pace struct {
 
 // next returns when the next request may begin.
 func (p *pace) next() time.Time {
-	next := p.began.Add(max(p.interval, p.backoff))
+	// A refused request has used up nothing. After a whole interval, a limit that allows no burst would be used only by half.
+	pause := p.interval
+	if p.refusedInRow > 0 {
+		pause = p.interval * time.Duration(min(p.refusedInRow, longRun)) / longRun
+	}
+
+	next := p.began.Add(max(pause, p.backoff))
 	if p.resumes.After(next) {
 		return p.resumes
 	}

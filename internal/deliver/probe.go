@@ -109,10 +109,7 @@ func (h *health) set(outage receiver.Wait) {
 	close(h.now.ended)
 	h.now = next
 	if next.down() {
-		select {
-		case h.fell <- struct{}{}:
-		default: // it is signalled already
-		}
+		signal(h.fell)
 	}
 }
 

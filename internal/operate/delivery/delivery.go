@@ -178,7 +178,7 @@ func natsPermissions(stream string) string {
 // flagNames replaces the fields of inbox.Config in a message by the flags that set them.
 var flagNames = strings.NewReplacer(
 	"inbox: ", "", "Config.Subjects", "--subjects", "Config.Stream", "--stream", "Config.Name", "name", "Config.Partitions", "--partitions",
-	"in Config", "in --partitions", "Config names", "--subjects and --partitions name",
+	"partitions in Config", "partitions", "Config names", "--subjects and --partitions name",
 )
 
 // inFlags returns an error of the inbox in the words of the command.
