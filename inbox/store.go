@@ -114,10 +114,12 @@ func (s *pgxStore) begin(ctx context.Context, dest []any, query string, args ...
 }
 
 // statement is query in one round trip, so that no transaction stays open. It commits also if the statement returns no row.
+// The statement must find its rows by an index: a plan that was made for an empty table is kept while that table grows.
 func (s *pgxStore) statement(ctx context.Context, dest []any, query string, args ...any) error {
 	var scanned error
 	batch := &pgx.Batch{}
 	batch.Queue(beginSQL)
+	batch.Queue("set local enable_seqscan = off")
 	batch.Queue(query, args...).QueryRow(func(row pgx.Row) error {
 		scanned = row.Scan(dest...)
 		return nil // after an error, even ErrNoRows, pgx would prepare the statements again

@@ -59,12 +59,13 @@ func TestRandomHistoriesDeliverEveryOtherEventOnceAndInOrder(t *testing.T) {
 				names := slices.Sorted(maps.Keys(faults))
 				h.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 				for _, name := range names {
-					t.Log(name)
+					t.Log(time.Now().Format(time.TimeOnly), name)
 					h.write()
 					faults[name]()
 					h.wantNoGoodEventBlamed()
 				}
 			}
+			t.Log(time.Now().Format(time.TimeOnly), "finish")
 			h.finish()
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -58,7 +59,9 @@ func (r *run) logIn(ctx context.Context, next *pgx.ConnConfig) error {
 	tried := trial.Config()
 	*next = *plain.ConnConfig
 	next.DialFunc, next.ValidateConnect, next.ConnectTimeout = tried.DialFunc, tried.ValidateConnect, tried.ConnectTimeout
-	next.DefaultQueryExecMode = pgx.QueryExecModeExec
+	if pgsession.Pooled(trial.PgConn()) {
+		next.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
 	if next.RuntimeParams["application_name"] == "" {
 		next.RuntimeParams["application_name"] = "tidegate_deliver"
 	}
