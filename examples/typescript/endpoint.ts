@@ -1,5 +1,5 @@
-// Receives events from ../http. It packs a parcel for each order, and sends it when the order is paid. An event can arrive more than
-// once, and takes effect once. Kill it at any time, and start it again.
+// Receives events from `tidegate deliver`. It packs a parcel for each order, and sends it when the order is paid. An event can arrive
+// more than once, and takes effect once. Kill it at any time, and start it again.
 //
 //	INBOX_TOKEN=secret npm run endpoint
 //
@@ -17,13 +17,13 @@ interface OutboxEvent {
   body: Buffer;
 }
 
-/** The database cannot be used at present, whatever the event. The answer is 503, so nothing is parked. */
+/** The database cannot be used at present, whatever the event. The answer is 503, which uses up no attempt. */
 class Unavailable extends Error {}
 
 // Each consumer of a database needs its own name.
 const name = "shipping";
 const token = process.env.INBOX_TOKEN?.trim();
-if (!token) throw new Error("set INBOX_TOKEN, here and for tidegate-http: without a token, anyone could post events");
+if (!token) throw new Error("set INBOX_TOKEN, here and for tidegate deliver: without a token, anyone could post events");
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 4_000, query_timeout: 25_000 });
 // A lost connection is an event that ends the process unless someone listens. The pool replaces it.
@@ -78,7 +78,7 @@ function unavailable(error: unknown): never {
 async function once(event: OutboxEvent): Promise<void> {
   const db = await pool.connect().catch(unavailable);
   try {
-    // The limits are below the 30 s after which tidegate-http gives up on a request.
+    // The limits are below the 30 s after which tidegate deliver gives up on a request.
     await db.query("BEGIN; SET LOCAL statement_timeout = '20s'; SET LOCAL idle_in_transaction_session_timeout = '20s'");
     const { rowCount } = await db.query("INSERT INTO shop.processed (consumer, msg_id) VALUES ($1, $2) ON CONFLICT DO NOTHING", [name, event.id]);
     if (rowCount === 1) await apply(db, event);
