@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -37,12 +39,13 @@ func followQuickStart(t *testing.T, flags string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address()).Replace(read(t, "../README.md"))
-	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(page, -1)
-	if len(commands) != 4 {
-		t.Fatalf("want four commands: %q", commands)
-	}
 	sh := newShell(t)
+	addresses := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address(), "127.0.0.1:8080", sh.saveEndpoint())
+	page := addresses.Replace(read(t, "../README.md"))
+	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(page, -1)
+	if len(commands) != 6 {
+		t.Fatalf("want six commands: %q", commands)
+	}
 	grants := commands[1][1]
 	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*says which\n$`)
 	for _, role := range []string{"app", "other"} {
@@ -66,8 +69,15 @@ func followQuickStart(t *testing.T, flags string) {
 	}, "the new row is the first message, and polling has marked it")
 	sh.want(regexp.MustCompile(`tidegate explain [0-9a-f-]+`).FindString(page), 0, `(?m)^state +published$`)
 
+	endpoint, deliver := sh.start("exec "+commands[4][1]), sh.start("exec "+commands[5][1])
+	arrival := submatch("(?s)```text\n(.*?)```", page)
+	endpoint.WaitLog(t, time.Minute, arrival)
+	if endpoint.Log() != arrival {
+		t.Errorf("the endpoint prints %q, not %q", endpoint.Log(), arrival)
+	}
+
 	sh.want("ls -l tidegate.password; cat tidegate.yaml", 0, `^-rw-------`)
-	if password := strings.TrimSpace(read(t, filepath.Join(sh.dir, "tidegate.password"))); strings.Contains(sh.printed+bridge.Log()+pg.Log(), password) {
+	if password := strings.TrimSpace(read(t, filepath.Join(sh.dir, "tidegate.password"))); strings.Contains(sh.printed+bridge.Log()+deliver.Log()+pg.Log(), password) {
 		t.Error("the password is in the configuration, an output or a log")
 	}
 	if flags != "" {
@@ -90,6 +100,22 @@ func newShell(t *testing.T) *shell {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// saveEndpoint writes the README's endpoint.py with a free port, and returns its address.
+func (s *shell) saveEndpoint() string {
+	s.t.Helper()
+	number, err := pgcluster.FreePort()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+
+	port := strconv.Itoa(number)
+	script := strings.Replace(submatch("(?s)```python\n(.*?)```", read(s.t, "../README.md")), "8080", port, 1)
+	if err := os.WriteFile(filepath.Join(s.dir, "endpoint.py"), []byte(script), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	return "127.0.0.1:" + port
 }
 
 func (s *shell) start(line string) *testkit.Process {

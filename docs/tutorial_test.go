@@ -26,7 +26,7 @@ var (
 )
 
 // TestTutorialLeadsThroughBothIncidents runs the page's sh blocks, and expects its text blocks. Blocks without a language prepare and remove the
-// folder and the servers, which the test does by its own means, or run the optional consumer, which the examples' tests cover.
+// folder and the servers, which the test does by its own means.
 func TestTutorialLeadsThroughBothIncidents(t *testing.T) {
 	t.Parallel()
 	pg, nats, sh := testkit.Postgres(t), testkit.NATS(t), newShell(t)
@@ -34,7 +34,8 @@ func TestTutorialLeadsThroughBothIncidents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := readSteps(strings.NewReplacer("127.0.0.1:5544", server.Host, "127.0.0.1:4244", nats.Address()).Replace(read(t, "tutorial.md")))
+	addresses := strings.NewReplacer("127.0.0.1:5544", server.Host, "127.0.0.1:4244", nats.Address(), "127.0.0.1:8080", sh.saveEndpoint())
+	steps := readSteps(addresses.Replace(read(t, "tutorial.md")))
 	if len(steps) < 15 || !strings.HasPrefix(steps[0].script, "export ") {
 		t.Fatalf("found %d steps, of which the first must set the variables", len(steps))
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx and systemd-analyze. Prints
+# Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page, and
@@ -61,7 +61,7 @@ explain_missing() {
 	say "missing: ${missing[*]}" >&2
 	case "$(uname -s)" in
 	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis${pooler:+ pgbouncer nginx}" >&2 ;;
-	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+, PgBouncer and nginx} with your package manager" >&2 ;;
+	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+, PgBouncer, nginx and Python 3} with your package manager" >&2 ;;
 	esac
 	say "where PostgreSQL is in an unusual place, set POSTGRES_BIN to the folder of initdb and postgres" >&2
 	exit 1
@@ -117,6 +117,7 @@ if [ "${1:-}" != demo ]; then
 	pooler=pgbouncer
 	command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(PgBouncer)
 	command -v nginx >/dev/null || [ -x /usr/sbin/nginx ] || missing+=(nginx)
+	command -v python3 >/dev/null || missing+=(Python)
 	# Only one test needs it. Systems without apt-get may not have it at all.
 	! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
 fi
@@ -158,6 +159,7 @@ for what in "${missing[@]}"; do
 	compiler) packages+=(gcc libc6-dev) ;;
 	PgBouncer) packages+=(pgbouncer) ;;
 	nginx) packages+=(nginx-light) ;;
+	Python) packages+=(python3) ;;
 	systemd) packages+=(systemd) ;;
 	Node.js) packages+=(nodejs npm) ;;
 	psycopg | mypy) packages+=("python3-$what") ;;
