@@ -161,7 +161,6 @@ func prepareTypeScript(t *testing.T) (p page, sh *shell, url string) {
 		sh.write(name, readExample(t, name))
 	}
 	install := sh.start("npm ci --prefer-offline --no-audit --no-fund")
-	sh.link(testkit.Build(t, "/examples/http").Path(), "tidegate-http")
 	for name, text := range p.files() {
 		sh.write(name, text)
 	}
