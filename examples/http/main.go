@@ -72,7 +72,8 @@ func run(ctx context.Context, s *settings) error {
 		return err
 	}
 	if s.listen != "" {
-		stop, err := serveMonitoring(ctx, s.listen, delivery, log.With("consumer", s.inbox.Name))
+		named := log.With("consumer", s.inbox.Name)
+		stop, err := serveMonitoring(ctx, s.listen, delivery, named)
 		if err != nil {
 			return err
 		}

@@ -12,8 +12,9 @@ import (
 
 // storedLoggers lists the files that call With and keep the logger beyond the function, and the folders whose records may get its keys.
 var storedLoggers = map[string][]string{
-	"inbox/inbox.go": {"inbox"},
-	"slot/config.go": {"slot"},
+	"inbox/inbox.go":                          {"inbox"},
+	"slot/config.go":                          {"slot"},
+	"internal/deliver/deliver.go":             {"internal/deliver"},
 	"internal/bridge/wal/pipeline/session.go": {"internal/bridge/wal", "internal/bridge/instance"},
 	"internal/bridge/wal/tablecopy/copier.go": {"internal/bridge/wal/tablecopy"},
 }

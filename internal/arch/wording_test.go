@@ -43,7 +43,8 @@ var readsText = map[string][]string{
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go words",
 	},
 	"the advice of a gap, which is pinned with its record": {"internal/operate/status/problems.go restriction"},
-	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot"},
+	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot", "internal/operate/delivery/delivery.go await"},
+	"a Go field's name, which is shown as its flag":        {"internal/operate/delivery/delivery.go declarations"},
 }
 
 // TestNoDecisionDependsOnASentence exists because messages are reworded freely, and the compiler does not notice a reader that is left behind.

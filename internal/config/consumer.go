@@ -17,18 +17,31 @@ type Consumer struct {
 // consumerSource stands in for source.name, which must be valid although a consumer does not use it.
 const consumerSource = "consumer"
 
-// keepForConsumer drops the values that only a bridge needs. inFile is the number of the source that the file was.
-func (l *loader) keepForConsumer(c *Consumer, inFile int) {
+// fileFacts is what was known of the file before stronger sources replaced its values.
+type fileFacts struct {
+	source         int
+	hasDatabaseURL bool // if so, the file's password belongs to that URL
+}
+
+func (l *loader) fileFacts() fileFacts {
+	return fileFacts{l.source, l.isGiven("postgres.url") || l.isGiven("postgres.url"+fileSuffix)}
+}
+
+// keepForConsumer drops the values that only a bridge needs.
+func (l *loader) keepForConsumer(c *Consumer, inFile fileFacts) {
 	groups := []string{"nats", "log", "http"}
 	if c.DatabaseURL == "" {
 		groups = append(groups, "postgres")
 	}
 
+	urlIsReplaced := max(l.values["postgres.url"].source, l.values["postgres.url"+fileSuffix].source) > inFile.source
+	hasOwnLogin := urlIsReplaced && inFile.hasDatabaseURL
+
 	maps.DeleteFunc(l.values, func(path string, v value) bool {
 		group := path[:strings.IndexAny(path+".", ".[")]
-		isBridgesAddress := path == "http.listen" && v.source == inFile
+		isBridges := v.source == inFile.source && (path == "http.listen" || group == "postgres" && hasOwnLogin)
 		isStreamName := path == "streams" || general(path) == "streams[]" || general(path) == "streams[].name"
-		return isBridgesAddress || !slices.Contains(groups, group) && !isStreamName
+		return isBridges || !slices.Contains(groups, group) && !isStreamName
 	})
 
 	// Without a table to publish, a configuration is invalid.

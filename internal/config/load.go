@@ -53,7 +53,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	l := newLoader()
 	l.addDefaultLists()
 	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]), o.Text)
-	inFile := l.source
+	inFile := l.fileFacts()
 	l.addEnvironment(environ)
 	l.addFlags(o.Flags)
 	missingHint := "write one with tidegate init, name another with --config, or set TIDEGATE_POSTGRES_URL"
