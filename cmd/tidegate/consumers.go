@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -159,10 +160,27 @@ func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []stri
 	if withDatabase && c.Database != "" {
 		kind += " in " + c.Database
 	}
-	if c.Error != "" {
-		problem += ": " + cut(c.Error, 200)
+	reason := c.Error
+	if c.Wait != nil { // The problem ends with the wait.
+		reason = c.Wait.Reason
+	}
+	if reason != "" {
+		problem += ": " + cut(reason, 200)
 	}
 	return []string{c.Name, kind, c.Stream, c.State, behind, oldest, expires, failing, problem}
+}
+
+// addWait adds what the application has answered, and since when events wait for it.
+func addWait(facts *screen.Facts, w *consumers.Wait) {
+	if w == nil {
+		return
+	}
+	if !w.Since.IsZero() {
+		facts.Add("waits", "since %s", render.Time(w.Since))
+	}
+	if w.Reason != "" {
+		facts.AddValue("reason", w.Reason)
+	}
 }
 
 func printUnseen(out *screen.Screen, all []consumers.Unseen) {

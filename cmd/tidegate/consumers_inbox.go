@@ -41,7 +41,7 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	retry := &cobra.Command{
 		Use: "retry NAME ID... | NAME --all", Short: "Let an inbox try parked events again", RunE: c.run(c.retry),
 		Long: "Lets an inbox try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
-			"next start. Exit code 3: one of them has failed, or was not tried in time.",
+			"next start. Exit code 3: one of them has failed, or was not finished in time.",
 	}
 	discard := &cobra.Command{
 		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of an inbox: they are never applied", RunE: c.run(c.discard),
@@ -94,7 +94,7 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 				"write schema.table:id, or take a number from the list: "+consumersCommand("show", args[0], *c.urls))
 		}
 		if len(c.events) == 0 {
-			c.settings.out.Verdict(screen.Plain, "", "No event of "+screen.InLine(args[0])+" is parked.")
+			c.printNoneFailed(cmd.Name() == "retry")
 		} else {
 			err = do(cmd.Context())
 		}
@@ -105,7 +105,35 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 	}
 }
 
+// printNoneFailed says that there is no event to choose. Events that the application has put off are in the same table, but have not failed.
+func (c *inboxCmd) printNoneFailed(withWait bool) {
+	out, name := c.settings.out, screen.InLine(c.inbox.Name)
+	if c.inbox.Unapplied == 0 {
+		out.Verdict(screen.Plain, "", "No event of "+name+" is parked.")
+	} else {
+		out.Verdict(screen.Plain, "", "No event of "+name+" has failed, but "+count(c.inbox.Unapplied, "event waits", "events wait")+" in its table.")
+	}
+	if withWait {
+		c.printWait()
+	}
+}
+
+// printWait says that the inbox waits for its application, if it does, and what to do.
+func (c *inboxCmd) printWait() {
+	out, w := c.settings.out, c.inbox.Wait
+	if w == nil {
+		return
+	}
+	printLevel(out, consumers.Warn, c.inbox.Name+": "+w.Problem)
+	var facts screen.Facts
+	addWait(&facts, w)
+	out.Facts("", facts)
+	out.Break()
+	out.Advice(screen.Plain, "", w.Advice())
+}
+
 func (c *inboxCmd) show(ctx context.Context) error {
+	c.printWait()
 	out, first := c.settings.out, fmt.Sprint(c.events[0].ID)
 	next := "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, *c.urls, first)
 	if c.inbox.RetryDenied(ctx) {
@@ -129,7 +157,7 @@ func (c *inboxCmd) show(ctx context.Context) error {
 		facts.Add("id", "%d", e.ID)
 		facts.AddValue("event", e.Event)
 		facts.AddValue("subject", e.Subject)
-		facts.Add("parked", "since %s, after %s; next attempt: %s", render.Time(e.ParkedAt), count(e.Attempts, "attempt", "attempts"), nextAttempt(e))
+		facts.Add("parked", "since %s, %s; next attempt: %s", render.Time(e.ParkedAt), pastAttempts(e), nextAttempt(e))
 		facts.Add("waiting", "%s of its aggregate", count(e.Waiting, "later event", "later events"))
 		facts.AddValue("error", e.Error)
 		facts.AddValue("body", bodyText(e.Body, 0))
@@ -139,9 +167,20 @@ func (c *inboxCmd) show(ctx context.Context) error {
 	return nil
 }
 
+// pastAttempts says how often an event has failed. A request that broke off, or was refused, need not count.
+func pastAttempts(e *inboxes.Event) string {
+	if e.Attempts == 0 {
+		return "without using up an attempt"
+	}
+	return "after " + count(e.Attempts, "attempt", "attempts")
+}
+
 func nextAttempt(e *inboxes.Event) string {
-	if e.RetryAt == nil {
+	switch {
+	case e.RetryAt == nil:
 		return "on retry"
+	case time.Until(*e.RetryAt) < time.Second: // Its request may be under way.
+		return "now"
 	}
 	return "in " + age(time.Until(*e.RetryAt))
 }
@@ -185,7 +224,8 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 		out.Verdict(screen.Bad, "", count(len(later.Failed), "later event has", "later events have")+" failed, so the aggregate is still held up.")
 	}
 	if open > 0 {
-		out.Verdict(screen.Doubtful, "", count(open, "event is", "events are")+" due, but not tried yet.")
+		out.Verdict(screen.Doubtful, "", count(open, "event is", "events are")+" due, but not finished yet.")
+		c.printWait()
 	}
 	found := &exitcode.Error{Code: exitcode.Found, Err: errors.New("consumers retry: events are still parked")}
 	switch {
@@ -207,9 +247,23 @@ func (c *inboxCmd) discard(ctx context.Context) error {
 		printInboxEvents(c.settings.out, c.events)
 		return usage("consumers discard: nothing was changed", "if these events are never to be applied, repeat the command with --yes")
 	}
-	if err := c.inbox.Discard(ctx, c.events); err != nil {
+
+	out := c.settings.out
+	err := c.inbox.Discard(ctx, c.events, func(e *inboxes.Event) {
+		out.Say("Event %d is being sent to the application. Waiting for the answer, at most for the --timeout of tidegate deliver.", e.ID)
+	})
+	if err != nil {
 		return err
 	}
-	c.settings.out.Verdict(screen.Good, "", "Discarded "+count(len(c.with(inboxes.Discarded)), "event", "events")+".")
+
+	out.Verdict(screen.Good, "", "Discarded "+count(len(c.with(inboxes.Discarded)), "event", "events")+".")
+	if n := len(c.with(inboxes.Finished)); n > 0 {
+		out.Verdict(screen.Doubtful, "", count(n, "event was", "events were")+" no longer parked: applied meanwhile, unless another command came first.")
+	}
+	for _, e := range c.events {
+		if e.MayBeApplied {
+			out.Verdict(screen.Doubtful, "", fmt.Sprintf("Event %d was being sent. If that request got no answer, the application may have applied it, or may still do so.", e.ID))
+		}
+	}
 	return nil
 }

@@ -90,6 +90,7 @@ func (c *inboxCmd) printPosition(one *consumers.Consumer, first *consumers.Unfin
 	for i := 1; i < len(row)-1; i++ { // name and problem are in the verdict
 		facts.AddValue(strings.ToLower(consumerColumns()[i]), row[i])
 	}
+	addWait(&facts, one.Wait)
 	next := one.Next
 	if one.NextIsShow() {
 		next = ""

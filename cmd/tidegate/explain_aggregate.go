@@ -93,7 +93,7 @@ func eventFacts(e *explain.Event, full bool) (facts screen.Facts) {
 			facts.Add("consumer", "--full shows %d more", len(e.Consumers)-i)
 			break
 		}
-		facts.Add("consumer", "%s (%s) %s: %s", f.Name, f.Kind, spaced(f.State), cmp.Or(f.Error, f.Detail))
+		facts.Add("consumer", "%s (%s) %s: %s", f.Name, f.Kind, spaced(f.State), fateDetail(&f))
 	}
 	return facts
 }
@@ -107,7 +107,7 @@ func nextForHistory(h *explain.History, inboxes []string) string {
 		if e.Parked != nil && e.Parked.State.Unresolved() {
 			return fmt.Sprintf("tidegate parked show %d", e.Parked.Queue)
 		}
-		if i := slices.IndexFunc(e.Consumers, func(f consumers.Fate) bool { return f.ParkedID != 0 }); i >= 0 {
+		if i := slices.IndexFunc(e.Consumers, isHeldUp); i >= 0 {
 			return consumersCommand("show", e.Consumers[i].Name, inboxes)
 		}
 	}

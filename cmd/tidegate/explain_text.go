@@ -100,11 +100,23 @@ func bodyText(body []byte, shown int) string {
 // shownFates is how many consumers explain prints without --full.
 const shownFates = 20
 
+// fateDetail says why an event has its state for a consumer. The caller escapes it.
+func fateDetail(f *consumers.Fate) string {
+	detail := cmp.Or(f.Error, f.Detail)
+	if f.Wait != nil {
+		detail += "; " + f.Wait.String()
+	}
+	return detail
+}
+
+// isHeldUp reports whether tidegate consumers show says more about an event.
+func isHeldUp(f consumers.Fate) bool { return f.ParkedID != 0 || f.Wait != nil }
+
 func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes []string) {
 	var table [][]string
 	for _, f := range x.Consumers {
 		if full || len(table) < shownFates {
-			table = append(table, []string{f.Name, f.Kind, spaced(f.State), cmp.Or(f.Error, f.Detail)})
+			table = append(table, []string{f.Name, f.Kind, spaced(f.State), fateDetail(&f)})
 		}
 	}
 	if len(table) > 0 {
@@ -118,7 +130,7 @@ func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes [
 	if noneFound && out.IsTerminal() {
 		out.Next("no consumer was found; " + otherInboxes)
 	}
-	if i := slices.IndexFunc(x.Consumers, func(f consumers.Fate) bool { return f.ParkedID != 0 }); i >= 0 {
+	if i := slices.IndexFunc(x.Consumers, isHeldUp); i >= 0 {
 		out.Next(consumersCommand("show", x.Consumers[i].Name, inboxes))
 	}
 }

@@ -72,6 +72,9 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 	if c.Kind == Inbox && c.State == Stopped {
 		sentences = append(sentences, "Start the consumer, or remove it if it is retired ("+c.command("forget")+").")
 	}
+	if c.Wait != nil {
+		sentences = append(sentences, c.Wait.Advice())
+	}
 	givenUpInStream := c.GivenUp > 0 && c.durable != nil && c.durable.NumRedelivered > c.durable.NumAckPending
 	if givenUpInStream {
 		sentences = append(sentences, readAgain)

@@ -34,11 +34,15 @@ type Database struct {
 	found          bool // it has the tables
 	readable       bool
 	readsIDs       bool // of the table processed
+	// columns holds the columns that exist and may be read, as table.column.
+	columns []string
 }
 
 // inspectSQL raises no error for a missing table or privilege, which would fill the server's log.
 const inspectSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || current_database(), current_user, count(*) > 0,
-		count(*) FILTER (WHERE may AND relname <> 'processed') = 2, count(*) FILTER (WHERE may) = 3
+		count(*) FILTER (WHERE may AND relname <> 'processed') = 2, count(*) FILTER (WHERE may) = 3,
+		ARRAY(SELECT relname || '.' || attname FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid
+			WHERE relnamespace = to_regnamespace('tidegate_inbox') AND attnum > 0 AND has_column_privilege(c.oid, attnum, 'SELECT'))
 	FROM (SELECT relname, has_schema_privilege(relnamespace, 'USAGE') AND has_any_column_privilege(oid, 'SELECT') AS may
 		FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'parked', 'processed')) AS tables`
 
@@ -93,7 +97,12 @@ func connect(ctx context.Context, c slot.Config, lender *source.Source) (db *Dat
 }
 
 func (db *Database) inspect(ctx context.Context) error {
-	return db.Conn.QueryRow(ctx, inspectSQL).Scan(&db.identity, &db.role, &db.found, &db.readable, &db.readsIDs)
+	return db.Conn.QueryRow(ctx, inspectSQL).Scan(&db.identity, &db.role, &db.found, &db.readable, &db.readsIDs, &db.columns)
+}
+
+// reads reports whether all of some columns can be read. Each is named as table.column.
+func (db *Database) reads(columns ...string) bool {
+	return !slices.ContainsFunc(columns, func(name string) bool { return !slices.Contains(db.columns, name) })
 }
 
 // InboxTables reports whether a database has the tables of package inbox, and whether the connection may read them.

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -37,6 +38,8 @@ type Fate struct {
 	Detail   string `json:"detail"`
 	Error    string `json:"error,omitempty"`
 	ParkedID int64  `json:"parked_id,omitempty"`
+	// Wait is set if the event is unfinished, and the consumer waits for its application.
+	Wait *Wait `json:"waits_for_application,omitempty"`
 }
 
 // Follow returns, for each of some events of a stream, what each consumer has made of it. Those that are not done with it come first.
@@ -56,10 +59,13 @@ func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 		f := &fates[i]
 		f.Identity = c.Identity
 		if c.Kind == Inbox {
-			c.db.recall(ctx, f, e.ID)
+			c.recall(ctx, f, e.ID)
 		}
 		if f.State == "" {
 			f.State, f.Detail = c.byPosition(e)
+		}
+		if f.State == Parked || f.State == Waiting {
+			f.Wait = c.Wait
 		}
 	}
 	order := []string{Parked, Waiting, undecided, Done, NotSubscribed}
@@ -70,7 +76,8 @@ func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 }
 
 // recall sets the state of an event if an inbox has a record of it, or if its records cannot be read.
-func (db *Database) recall(ctx context.Context, f *Fate, id string) {
+func (c *Consumer) recall(ctx context.Context, f *Fate, id string) {
+	db := c.db
 	if !db.readsIDs {
 		f.State, f.Detail = undecided, "role "+db.role+" needs SELECT on tidegate_inbox.processed"
 		return
@@ -93,11 +100,43 @@ func (db *Database) recall(ctx context.Context, f *Fate, id string) {
 	case failure != nil:
 		f.State, f.Detail, f.Error, f.ParkedID = Parked, "its handler has failed", *failure, *parked
 	case parked != nil:
-		f.State, f.Detail, f.ParkedID = Waiting, "behind a parked event", *parked
+		f.State, f.Detail, f.ParkedID = Waiting, c.describeQueued(ctx, *parked), *parked
 	case at != nil:
 		f.State, f.Detail = Done, "first received at "+at.UTC().Format(time.RFC3339)+", and applied (unless an operator has discarded it)"
 	}
 }
+
+// queuedSQL returns whether a row waits behind another, whether its request is under way, and when it is due if that is later.
+// A marker waits for the earlier rows of its table, and the later ones wait for it.
+const queuedSQL = `SELECT EXISTS (SELECT FROM tidegate_inbox.parked AS e WHERE e.consumer = p.consumer AND e.id < p.id AND (e.aggregate = p.aggregate
+			OR e.aggregate LIKE '%/$all' AND starts_with(p.aggregate, left(e.aggregate, -4))
+			OR p.aggregate LIKE '%/$all' AND starts_with(e.aggregate, left(p.aggregate, -4)))),
+		retry_at IS NOT DISTINCT FROM ` + receiver.SendingSQL + `, CASE WHEN retry_at > now() AND isfinite(retry_at) THEN retry_at END
+	FROM tidegate_inbox.parked AS p WHERE consumer = $1 AND id = $2`
+
+// describeQueued says what a row of the table parked waits for, if it has no error.
+func (c *Consumer) describeQueued(ctx context.Context, id int64) string {
+	if !c.db.reads("parked.aggregate", "parked.retry_at") {
+		return c.describeUnapplied()
+	}
+
+	var behind, sending bool
+	var due *time.Time
+	err := c.db.Conn.QueryRow(ctx, queuedSQL, c.Name, id).Scan(&behind, &sending, &due)
+	switch {
+	case err != nil: // It may have been finished meanwhile.
+	case behind:
+		return "behind a parked event"
+	case c.State != Running:
+	case sending:
+		return "its request to the application is under way"
+	case due != nil:
+		return "the application has not taken it yet; it is sent again at " + due.UTC().Format(time.RFC3339)
+	}
+	return c.describeUnapplied()
+}
+
+func (c *Consumer) describeUnapplied() string { return "not applied yet; the consumer is " + c.State }
 
 func (c *Consumer) byPosition(e Event) (state, detail string) {
 	switch {
@@ -112,7 +151,7 @@ func (c *Consumer) byPosition(e Event) (state, detail string) {
 	case c.durable != nil:
 		return c.byAcknowledgements(e)
 	case e.Seq > c.after:
-		return Waiting, "not applied yet; the consumer is " + c.State
+		return Waiting, c.describeUnapplied()
 	}
 	return undecided, "it is past the event, but has no record of it: it has begun later, or has removed the id"
 }

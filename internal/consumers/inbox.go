@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -21,20 +23,31 @@ type inboxRow struct {
 	stored  int64
 }
 
-const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), subjects, beat > now() - interval '5 s', failing, waiting,
-		coalesce((SELECT left(error, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), '')
+// inboxesSQL is a format. Its argument is the expression for the id of the oldest failing event.
+const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), subjects, ` + receiver.RunningSQL + `, failing, waiting,
+		coalesce((SELECT left(error, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), ''),
+		coalesce((SELECT left(%s, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), '')
 	FROM tidegate_inbox.reader AS r, LATERAL (SELECT count(error) AS failing, count(*) - count(error) AS waiting,
 		min(id) FILTER (WHERE error IS NOT NULL) AS first FROM tidegate_inbox.parked WHERE consumer = r.consumer) AS parked`
 
 func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	rows, _ := db.Conn.Query(ctx, inboxesSQL) // CollectRows returns the error
+	waits, err := db.waits(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	failingID := "''"
+	if db.reads("parked.msg_id") {
+		failingID = "msg_id"
+	}
+	rows, _ := db.Conn.Query(ctx, fmt.Sprintf(inboxesSQL, failingID)) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (inboxRow, error) {
 		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name, ByURL: db.Named}, State: Stopped, db: db}}
 		var stream, subjects string
 		var running bool
-		err := row.Scan(&r.Name, &stream, &r.finished, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error)
+		err := row.Scan(&r.Name, &stream, &r.finished, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error, &r.FailingEvent)
 		if at := strings.LastIndex(stream, "@"); at >= 0 {
 			r.Stream, r.created = stream[:at], stream[at+1:]
 		}
@@ -42,7 +55,7 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 			r.Subjects = strings.Split(subjects, " ")
 		}
 		if running {
-			r.State = Running
+			r.State, r.Wait = Running, waits[r.Name]
 		}
 		return r, err
 	})

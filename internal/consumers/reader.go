@@ -57,6 +57,7 @@ func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	defer Close(ctx, s.databases)
 	s.countInboxes(ctx)
 	s.findOldest(ctx)
+	s.dropIdleWaits()
 	s.checkFilters(ctx)
 	s.At = time.Now().UTC()
 	after := s.compare(before)

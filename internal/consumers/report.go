@@ -72,8 +72,13 @@ type Consumer struct {
 	Lost         bool      `json:"lost,omitempty"`            // they had its subjects
 
 	Failing int64  `json:"failing"`         // parked by an inbox, or redelivered by NATS
-	Waiting int64  `json:"waiting"`         // behind parked events
+	Waiting int64  `json:"waiting"`         // behind parked events, or for their next request
 	Error   string `json:"error,omitempty"` // of the oldest parked event
+
+	// FailingEvent is the message id of the event that has that Error.
+	FailingEvent string `json:"failing_msg_id,omitempty"`
+	// Wait is set while an inbox runs, and all of its events wait for its application.
+	Wait *Wait `json:"waits_for_application,omitempty"`
 
 	// OldestSequence is the stream sequence of the first unfinished message, or 0.
 	OldestSequence uint64 `json:"oldest_unread_sequence,omitempty"`
@@ -133,9 +138,23 @@ func (c *Consumer) used(now time.Time) float64 {
 	return float64(now.Sub(c.Oldest)) / float64(c.MaxAge)
 }
 
+// judge returns the level and the problem. A wait is always named, after what is more urgent.
 func (c *Consumer) judge(now time.Time) (Level, string) {
+	level, problem := c.judgeLoss(now)
+	switch {
+	case level != OK && c.Wait != nil:
+		return level, problem + ", and " + c.Wait.Problem
+	case level != OK:
+		return level, problem
+	case c.Wait != nil:
+		return Warn, c.Wait.Problem
+	}
+	return c.judgeProgress(now)
+}
+
+// judgeLoss returns OK unless the consumer has missed events, or is in danger of that.
+func (c *Consumer) judgeLoss(now time.Time) (Level, string) {
 	paused := !c.PausedUntil.IsZero()
-	expectedToLag := paused || c.CatchingUp
 	switch {
 	case c.ProbablyLost, c.Lost:
 		return Critical, c.describeDropped()
@@ -151,14 +170,26 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 		return Warn, c.describeDropped()
 	case c.used(now) > warnAt && !c.CatchingUp:
 		return Warn, "unread events are older than half of max_age"
-	case c.Failing > 0 && c.Kind == Inbox:
-		return Warn, "its handler has failed, and events are parked"
+	}
+	return OK, ""
+}
+
+// judgeProgress returns OK if the consumer is known to be neither failing nor late.
+func (c *Consumer) judgeProgress(now time.Time) (Level, string) {
+	expectedToLag := !c.PausedUntil.IsZero() || c.CatchingUp
+	switch {
+	case c.Failing == 1 && c.Kind == Inbox:
+		return Warn, "its handler has failed on 1 event"
+	case c.Failing > 1 && c.Kind == Inbox:
+		return Warn, fmt.Sprintf("its handler has failed on %d events", c.Failing)
 	case c.Failing > 0:
 		return Warn, "events were delivered again, and not acknowledged"
 	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter && !expectedToLag:
 		return Warn, "events have been unread for more than 15 minutes"
 	case !c.Oldest.IsZero() && c.State == Stopped:
 		return Warn, "it is not running, and has unread events"
+	case c.Waiting > 0 && c.State == Stopped:
+		return Warn, "it is not running, and has unfinished events"
 	case c.unknown != "":
 		return Unknown, c.unknown
 	case c.deliversOnce():

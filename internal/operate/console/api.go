@@ -168,7 +168,7 @@ func (s *Server) explain(r *http.Request) (any, error) {
 		return nil, err
 	}
 	for i := range x.Consumers {
-		s.hideError(&x.Consumers[i].Error)
+		s.hideErrors(&x.Consumers[i].Error, x.Consumers[i].Wait)
 	}
 	out := render.Explained(x)
 	out.Message = nil // the page loads it when it is opened
@@ -183,7 +183,7 @@ func (s *Server) aggregate(r *http.Request) (any, error) {
 	}
 	for _, e := range h.Events {
 		for i := range e.Consumers {
-			s.hideError(&e.Consumers[i].Error)
+			s.hideErrors(&e.Consumers[i].Error, e.Consumers[i].Wait)
 		}
 	}
 	return render.Traced(h), nil

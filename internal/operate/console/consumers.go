@@ -37,15 +37,20 @@ func (s *Server) consumers(r *http.Request) (any, error) {
 		return nil, err
 	}
 	for _, one := range report.Consumers {
-		s.hideError(&one.Error)
+		s.hideErrors(&one.Error, one.Wait)
 	}
 	c.last, c.until = report, began.Add(max(2*time.Second, 10*time.Since(began)))
 	return report, nil
 }
 
-// hideError removes the error of a consumer's handler if payloads are not to be shown, because it may quote one.
-func (s *Server) hideError(text *string) {
-	if s.NoPayloads {
-		*text = ""
+// hideErrors removes the error of a consumer's handler and the answer of its application if payloads are not to be shown, because they
+// may quote one. wait may be nil.
+func (s *Server) hideErrors(failure *string, wait *consumers.Wait) {
+	if !s.NoPayloads {
+		return
+	}
+	*failure = ""
+	if wait != nil {
+		wait.Reason = ""
 	}
 }

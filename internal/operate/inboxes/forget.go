@@ -5,10 +5,11 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // forgetSQL checks the heartbeat again, because an instance may have started meanwhile.
-const forgetSQL = `WITH reader AS (DELETE FROM tidegate_inbox.reader WHERE consumer = $1 AND beat <= now() - interval '5 s' RETURNING consumer),
+const forgetSQL = `WITH reader AS (DELETE FROM tidegate_inbox.reader WHERE consumer = $1 AND NOT ` + receiver.RunningSQL + ` RETURNING consumer),
 		parked AS (DELETE FROM tidegate_inbox.parked WHERE consumer IN (TABLE reader) RETURNING 1)
 	SELECT EXISTS (TABLE reader), (SELECT count(*) FROM parked)`
 
@@ -28,8 +29,13 @@ func (in *Inbox) RequireStopped() error {
 	if !in.Running {
 		return nil
 	}
+
+	state := "running"
+	if in.Wait != nil {
+		state += ", and " + in.Wait.Problem
+	}
 	return &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("inbox %q is running; nothing was changed", in.Name),
+		Code: exitcode.Usage, Err: fmt.Errorf("inbox %q is %s; nothing was changed", in.Name, state),
 		Hint: "stop all of its instances first",
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // ErrNotFound means that every database was read, and none has the inbox.
@@ -26,6 +27,8 @@ type Inbox struct {
 	Running  bool
 	// Unapplied counts the parked and the waiting events.
 	Unapplied int64
+	// Wait is set if the inbox was waiting for its application when it was opened.
+	Wait *consumers.Wait
 
 	consumer *inbox.Consumer
 	pool     *pgxpool.Pool
@@ -51,6 +54,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 			in.Database = db.Name
 			in.Running = c.State == consumers.Running
 			in.Unapplied = c.Failing + c.Waiting
+			in.Wait = c.Wait
 		}
 	}
 	switch {
@@ -89,6 +93,8 @@ type Event struct {
 	inbox.Parked
 	Body    []byte `json:"body_base64,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
+	// MayBeApplied is set if the event was Discarded after a request that the application may still complete.
+	MayBeApplied bool `json:"may_be_applied,omitempty"`
 }
 
 // The outcomes.
@@ -115,16 +121,28 @@ func (in *Inbox) ReadBody(ctx context.Context, e *Event) error {
 	return in.explain(in.pool.QueryRow(ctx, query, in.Name, e.ID).Scan(&e.Body), "read the parked events of")
 }
 
-// Discard deletes events. One that the consumer has applied meanwhile is Finished.
-func (in *Inbox) Discard(ctx context.Context, events []Event) error {
+// Discard deletes events. One that the consumer has applied meanwhile is Finished. If the request of an event is under way, Discard
+// calls waiting, and waits for its outcome or for the end of its instance.
+func (in *Inbox) Discard(ctx context.Context, events []Event, waiting func(*Event)) error {
+	const sendingSQL = `SELECT EXISTS (SELECT FROM tidegate_inbox.parked
+		WHERE consumer = $1 AND aggregate = $2 AND id = $3 AND retry_at = ` + receiver.SendingSQL + `)`
 	for i := range events {
-		n, err := in.consumer.Discard(ctx, events[i].ID)
+		e := &events[i]
+		var sending bool
+		if err := in.pool.QueryRow(ctx, sendingSQL, in.Name, e.Aggregate, e.ID).Scan(&sending); err != nil {
+			return in.explain(err, "read the parked events of")
+		}
+		if sending && in.Running {
+			waiting(e)
+		}
+
+		n, err := in.consumer.Discard(ctx, e.ID)
 		if err != nil {
 			return in.explain(err, "discard the parked events of")
 		}
-		events[i].Outcome = Discarded
-		if n == 0 {
-			events[i].Outcome = Finished
+		e.Outcome = Finished
+		if n > 0 {
+			e.Outcome, e.MayBeApplied = Discarded, sending
 		}
 	}
 	return nil
