@@ -32,13 +32,52 @@ func TestConsumersAreShownAsText(t *testing.T) {
 		SELECT '<i>billing</i>', 'a', 'app/public.outbox/' || id, 's', '{}', 'no customer <img src=x>' FROM outbox WHERE seq = 1`)
 	b := openBrowser(t, s.address)
 	b.await(time.Minute, shows("92 behind")+" && "+shows("<i>billing</i>: its handler"))
+	if b.eval(shows("are parked")) {
+		t.Errorf("the bridge has no parked row, but the page says:\n%s", b.text())
+	}
 	b.screenshot("consumers-box")
 	b.open("Consumers")
 	b.await(time.Minute, shows("no customer <img src=x>")+" && "+shows("shipping")+" && !document.querySelector('main img, main i')")
 	b.screenshot("consumers")
-	b.eval("!!(location.hash = 'events?id=public.outbox:" + testkit.Value[string](t, s.url, "SELECT id::text FROM outbox WHERE seq = 1") + "')")
+	b.await(timeout, shows("Oldest failing event: "+testkit.Value[string](t, s.url, "SELECT msg_id FROM tidegate_inbox.parked")))
+	do(b, chromedp.Click(".problem a"))
 	b.await(time.Minute, shows("parked no customer <img src=x>")+" && "+shows("not subscribed"))
 	b.screenshot("consumers-event")
+}
+
+func TestAWaitIsShownAsText(t *testing.T) {
+	const answer = "POST got 401: <img src=x>"
+	for name, flags := range map[string][]string{"with payloads": nil, "without payloads": {"--no-payloads"}} {
+		t.Run(name, func(t *testing.T) {
+			if flags != nil {
+				testkit.Long(t)
+			}
+			s := newSystem(t, flags...)
+			stream, err := s.nats.JetStream(t).Stream(t.Context(), "OUTBOX")
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.insertOrder(t, "1", "OrderPaid", "{}")
+
+			// The view keeps the report fresh.
+			testkit.Exec(t, s.url, inbox.Schema+`INSERT INTO tidegate_inbox.reader (consumer, stream, seq, seen, subjects, beat)
+				VALUES ('shipping', 'OUTBOX@`+stream.CachedInfo().Created.UTC().Format(time.RFC3339Nano)+`', 0, 0, '', now() + interval '30 min');
+				ALTER TABLE tidegate_inbox.reader RENAME TO stored_reader;
+				CREATE VIEW tidegate_inbox.reader AS SELECT *,
+					jsonb_build_object('cause', 'unauthorized', 'reason', '`+answer+`', 'since', now() - interval '7 min', 'at', now()) AS waits_for
+				FROM tidegate_inbox.stored_reader`)
+			b := openBrowser(t, s.address)
+			waits := shows("waits for its application, which denies access")
+			asText := fmt.Sprintf("%s && (%s) === %t && !document.querySelector('main img')", waits, shows(answer), flags == nil)
+
+			b.await(time.Minute, waits)
+			b.open("Consumers")
+			b.await(time.Minute, asText+" && "+shows("running")+" && "+shows("the token that the application expects"))
+			b.screenshot("consumers-wait")
+			b.eval("!!(location.hash = 'events?id=public.outbox:" + testkit.Value[string](t, s.url, "SELECT id::text FROM outbox") + "')")
+			b.await(time.Minute, asText+" && "+shows("not applied yet"))
+		})
+	}
 }
 
 func TestConsumersInTroubleAreSeenEverywhere(t *testing.T) {

@@ -1,14 +1,16 @@
 // Consumers answers: who reads the events, and how far is each?
 import { useState } from "preact/hooks";
 import { count, duration, time, unknown } from "./format.js";
+import { useLive } from "./live.js";
 import { Failure, Fixes, Level } from "./parts.jsx";
-import { type Consumer, type Identity, inTrouble, troubleTitle, type Unseen, type Urgency, useReport } from "./report.js";
+import { type Consumer, type Identity, inTrouble, troubleTitle, type Unseen, type Urgency, useReport, type Wait } from "./report.js";
 import { link } from "./route.js";
 
 interface Fate extends Identity {
   state: string;
   detail: string;
   error?: string;
+  waits_for_application?: Wait;
 }
 
 const mostRows = 200;
@@ -146,11 +148,33 @@ function Row({ c, now }: { c: Consumer; now: string }) {
       </td>
       <td class="problem">
         {c.problem && <b>{c.problem}</b>}
+        <WaitDetails wait={c.waits_for_application} now={now} />
+        {c.failing_msg_id && <FailingEvent id={c.failing_msg_id} />}
         {c.error && <p class="mono">{c.error}</p>}
         {c.advice && <p class="advice">{c.advice}</p>}
         {c.next && <Fixes fixes={[{ kind: "command", text: c.next }]} />}
       </td>
     </tr>
+  );
+}
+
+function WaitDetails({ wait, now }: { wait?: Wait; now: string }) {
+  return (
+    <>
+      {wait?.reason && <p class="mono">{wait.reason}</p>}
+      {wait?.since && <p class="muted">It has waited for {between(wait.since, now)}.</p>}
+    </>
+  );
+}
+
+// FailingEvent names an event, and links to it if it is of this source.
+function FailingEvent({ id }: { id: string }) {
+  const { hello } = useLive() as { hello: { source: string } | null };
+  const isOwn = id.startsWith(`${hello?.source}/`);
+  return (
+    <p>
+      Oldest failing event: <span class="mono">{isOwn ? <a href={link("events", { id })}>{id}</a> : id}</span>
+    </p>
   );
 }
 
@@ -178,6 +202,8 @@ export function Fates({ fates = [], unseen = [] }: { fates?: Fate[]; unseen?: Un
                 <th scope="row">{f.name}</th>
                 <td>
                   <b>{f.state.replace("_", " ")}</b> {f.error ?? f.detail}
+                  {f.waits_for_application && <p>The consumer is running, but {f.waits_for_application.problem}.</p>}
+                  {f.waits_for_application?.reason && <p class="mono">{f.waits_for_application.reason}</p>}
                 </td>
               </tr>
             ))}

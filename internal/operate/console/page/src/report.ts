@@ -13,6 +13,12 @@ export interface Identity {
   database?: string;
 }
 
+export interface Wait {
+  problem: string;
+  reason?: string;
+  since?: string;
+}
+
 export interface Consumer extends Identity {
   state: string;
   level: Urgency;
@@ -25,6 +31,8 @@ export interface Consumer extends Identity {
   failing: number;
   waiting: number;
   error?: string;
+  failing_msg_id?: string;
+  waits_for_application?: Wait;
   advice?: string;
   next?: string;
 }
