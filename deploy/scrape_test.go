@@ -39,7 +39,7 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 		delete(missing, name) // one series for each published table, and this set-up has none
 	}
 	maps.DeleteFunc(missing, func(name string, _ bool) bool { // this set-up has no consumer: see test/consumers
-		return strings.HasPrefix(name, "tidegate_consumer") || strings.HasPrefix(name, "tidegate_inbox")
+		return strings.HasPrefix(name, "tidegate_consumer") || strings.HasPrefix(name, "tidegate_inbox") || strings.HasPrefix(name, "tidegate_deliver")
 	})
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows

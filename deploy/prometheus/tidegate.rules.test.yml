@@ -1713,3 +1713,90 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="TidegateStandstill"}', value: 1}
+
+  - name: consumers wait for their applications
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_waiting{instance="a",job="tidegate",stream="S",consumer="unscraped",kind="inbox",cause="unauthorized"}'
+        values: '1x9 stale'
+      - series: 'tidegate_deliver_waiting{instance="unseen",job="app",stream="S",consumer="unseen",cause="redirected"}'
+        values: '1x9 stale'
+      # Both report the wait. With the tables of 0.7.0, the bridge knows less.
+      - series: 'tidegate_consumer_waiting{instance="a",job="tidegate",stream="S",consumer="both",kind="inbox",cause="down"}'
+        values: '1x9 stale'
+      - series: 'tidegate_deliver_waiting{instance="both",job="app",stream="S",consumer="both",cause="unhealthy"}'
+        values: '1x9 stale'
+      - series: 'tidegate_consumer_waiting{instance="a",job="tidegate",stream="S",consumer="same-job",kind="inbox",cause="refusing"}'
+        values: '1x9 stale'
+      - series: 'tidegate_deliver_waiting{instance="same-job",job="tidegate",stream="S",consumer="same-job",cause="refusing"}'
+        values: '1x9 stale'
+      - series: 'tidegate_deliver_waiting{instance="changes",job="app",stream="S",consumer="changes",cause="unreachable"}'
+        values: '1x2 stale'
+      - series: 'tidegate_deliver_waiting{instance="changes",job="app",stream="S",consumer="changes",cause="unhealthy"}'
+        values: '_x3 1x6 stale'
+      - series: 'tidegate_deliver_waiting{instance="deployed",job="app",stream="S",consumer="deployed",cause="unreachable"}'
+        values: '1x3 stale'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateConsumerWaiting
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: TidegateConsumerWaiting
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: unscraped, severity: warning}
+            exp_annotations:
+              summary: 'Consumer unscraped of S waits for its application: unauthorized'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+          - exp_labels: {job: app, stream: S, consumer: unseen, severity: warning}
+            exp_annotations:
+              summary: 'Consumer unseen of S waits for its application: redirected'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+          - exp_labels: {job: tidegate, stream: S, consumer: both, severity: warning}
+            exp_annotations:
+              summary: 'Consumer both of S waits for its application: unhealthy'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+          - exp_labels: {job: tidegate, stream: S, consumer: same-job, severity: warning}
+            exp_annotations:
+              summary: 'Consumer same-job of S waits for its application: refusing'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+          - exp_labels: {job: app, stream: S, consumer: changes, severity: warning}
+            exp_annotations:
+              summary: 'Consumer changes of S waits for its application: unhealthy'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+      - eval_time: 10m
+        alertname: TidegateConsumerWaiting
+        exp_alerts: []
+
+  - name: tidegate deliver and its standby are in the job of the bridge
+    interval: 1m
+    input_series:
+      - series: 'up{instance="a",job="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_consumer_behind_events{instance="a",job="tidegate",stream="S",consumer="c",kind="inbox"}'
+        values: '0x90'
+      - series: 'up{instance="active",job="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_build_info{instance="active",job="tidegate"}'
+        values: '1x90'
+      - series: 'process_start_time_seconds{instance="active",job="tidegate"}'
+        values: '1x30 1800x59'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{instance="active",job="tidegate",stream="S",consumer="c"}'
+        values: '1+60x90'
+      - series: 'tidegate_inbox_max_age_seconds{instance="active",job="tidegate",stream="S",consumer="c"}'
+        values: '600x90'
+      - series: 'up{instance="standby",job="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_build_info{instance="standby",job="tidegate"}'
+        values: '1x90'
+      - series: 'process_start_time_seconds{instance="standby",job="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{instance="standby",job="tidegate",stream="S",consumer="c"}'
+        values: '0x90'
+      - series: 'tidegate_inbox_max_age_seconds{instance="standby",job="tidegate",stream="S",consumer="c"}'
+        values: '600x90'
+    promql_expr_test:
+      - eval_time: 90m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[2h]))
+        exp_samples: []

@@ -696,6 +696,22 @@ groups:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} fails on events'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
 
+      # The bridge reports the wait if it can see it, and so does tidegate deliver, which knows more. The cause is no label, because a changing
+      # label would restart the alert.
+      - alert: TidegateConsumerWaiting
+        expr: |
+          max by (namespace, job, stream, consumer) (tidegate_consumer_waiting)
+            or ignoring (job) max by (namespace, job, stream, consumer) (tidegate_deliver_waiting)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Consumer {{ $labels.consumer }} of {{ $labels.stream }} waits for its application:
+            {{- $of := printf "{namespace=%q,stream=%q,consumer=%q}" $labels.namespace $labels.stream $labels.consumer }}
+            {{- range printf "max by (cause) (tidegate_deliver_waiting%s or on () tidegate_consumer_waiting%s)" $of $of | query | sortByLabel "cause" }}
+            {{ .Labels.cause }}{{ end }}
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerwaiting
+
       - alert: TidegateUnreadEventsAgeing
         expr: |
           tidegate:consumer_max_age_used:ratio > 0.5 # maxAgeUsedWarning

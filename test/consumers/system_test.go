@@ -86,6 +86,10 @@ type shown struct {
 	Oldest                    time.Time `json:"oldest_unread_at"`
 	Estimate                  bool      `json:"oldest_unread_is_estimate"`
 	ExpiresAt                 time.Time `json:"expires_at"`
+	Wait                      struct {
+		Cause string
+		Since time.Time
+	} `json:"waits_for_application"`
 }
 
 func (s *system) show(code int, args ...string) map[string]shown {

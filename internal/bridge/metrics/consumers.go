@@ -16,8 +16,8 @@ type Consumers struct {
 // maxConsumers is how many consumers have series of their own.
 const maxConsumers = 100
 
-func consumerDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("tidegate_consumer_"+name, help, []string{"stream", "consumer", "kind"}, nil)
+func consumerDesc(name, help string, moreLabels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("tidegate_consumer_"+name, help, append([]string{"stream", "consumer", "kind"}, moreLabels...), nil)
 }
 
 var (
@@ -31,6 +31,7 @@ var (
 	consumerNew     = consumerDesc("catching_up", "1 while a new consumer gains on older events; otherwise absent.")
 	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")
 	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
+	consumerWaiting = consumerDesc("waiting", "1 while a running inbox waits for its application, by [cause](alerts.md#tidegateconsumerwaiting); otherwise absent.", "cause")
 )
 
 // Get returns the last report, or nil.
@@ -43,7 +44,7 @@ func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
 func (c *Consumers) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerLost,
-		consumerGivenUp, consumerPaused, consumerNew, consumerOldest, consumerMaxAge,
+		consumerGivenUp, consumerPaused, consumerNew, consumerOldest, consumerMaxAge, consumerWaiting,
 	} {
 		out <- d
 	}
@@ -78,6 +79,9 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 		}
 		if one.CatchingUp {
 			gauge(consumerNew, 1, labels...)
+		}
+		if one.Wait != nil {
+			gauge(consumerWaiting, 1, append(labels, one.Wait.Cause)...)
 		}
 		if one.Behind != nil {
 			gauge(consumerBehind, float64(*one.Behind), labels...)

@@ -17,8 +17,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -108,7 +110,10 @@ func sampled() *Metrics {
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{Estimate: 1}}})
 	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now(), NotCompared: 1}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
-	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true}}})
+	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{
+		Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true, Wait: &consumers.Wait{Cause: "x"},
+	}}})
+	m.Registry.MustRegister(deliver.WaitCollector("x", "x", func() receiver.Wait { return receiver.Wait{Cause: "x"} }))
 	m.Registry.MustRegister(everyGauge{inboxprom.NewCollector(new(inbox.Consumer))})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
@@ -187,9 +192,10 @@ const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "
 
 | Served by | At | Metrics |
 |---|---|---|
-| ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…` and `tidegate_inbox_…`" + ` |
+| ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…`, `tidegate_deliver_…` and `tidegate_inbox_…`" + ` |
 | ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_connection_fault`, `tidegate_build_info`" + ` |
 | ` + "`tidegate maintain --every` | `/metrics` of `http.listen` | `tidegate_maintain_…`" + ` |
+| ` + "`tidegate deliver` | `/metrics` of `--listen` | `tidegate_deliver_…`, `tidegate_inbox_…`, `tidegate_build_info`" + ` |
 | ` + "A Go consumer | its own registry, with `inboxprom` | `tidegate_inbox_…`" + ` |
 
 Times are in seconds, sizes in bytes, LSNs in bytes of WAL. The commands also serve the usual ` + "`go_…` and `process_…`" + ` metrics.
