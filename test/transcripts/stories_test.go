@@ -228,6 +228,16 @@ func (s *session) failOnOrder2(js jetstream.JetStream) {
 	}
 }
 
+func TestFirstDelivery(t *testing.T) {
+	tell(t, "first-delivery", func(s *session) {
+		const deliver = "tidegate deliver shipping --to http://127.0.0.1:8080/events"
+		s.do(deliver)
+		env.Stop(s.t, s.publishing(""))
+		s.do("tidegate deliver shipping")
+		s.do(deliver)
+	})
+}
+
 func TestRemoval(t *testing.T) {
 	tell(t, "removal", func(s *session) {
 		bridge := s.publishing("")
