@@ -17,7 +17,7 @@ import (
 type sender struct {
 	*session
 	// starting ends when no further request may begin, and handling when those under way are abandoned.
-	starting, handling context.Context
+	starting, handling context.Context //nolint:containedctx // they are the session's, and no call's
 
 	checks  together[*Event, map[string]bool]
 	records together[*Event, struct{}]

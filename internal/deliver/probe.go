@@ -113,25 +113,24 @@ func (h *health) set(outage receiver.Wait) {
 	}
 }
 
-// check returns the answer to a probe that began after the call, and whether the application is up. Callers share a probe.
-func (h *health) check(ctx context.Context) (answer reply, up bool) {
+// check returns the answer to a probe that began after the call, and updates the state. Callers share a probe.
+func (h *health) check(ctx context.Context) reply {
 	called := time.Now()
 	h.probing.Lock()
 	defer h.probing.Unlock()
 	if h.probedAt.After(called) {
-		return h.answer, !h.usual.meansDown(h.answer)
+		return h.answer
 	}
 
 	h.probeNow(ctx)
-	up = !h.usual.meansDown(h.answer)
 	switch {
 	case ctx.Err() != nil:
-	case up:
-		h.set(receiver.Wait{})
-	default:
+	case h.usual.meansDown(h.answer):
 		h.set(h.answer.asOutage(time.Now()))
+	default:
+		h.set(receiver.Wait{})
 	}
-	return h.answer, up
+	return h.answer
 }
 
 // probeNow probes, and learns from the answer. The caller holds h.probing.

@@ -77,7 +77,7 @@ func (t *turn) Send(ctx context.Context, event *receiver.Event) receiver.Result 
 
 	var e evidence
 	if t.suspect {
-		e.before, _ = t.health.check(ctx)
+		e.before = t.health.check(ctx)
 	}
 	state, breaksBefore := t.health.state(), t.breaks.Load()
 	e.reply = t.app.post(ctx, event)
@@ -93,11 +93,11 @@ func (t *turn) Send(ctx context.Context, event *receiver.Event) receiver.Result 
 	case e.kind == broken:
 		// The turn lasts through the probe, so that fewer requests meet an application that has crashed.
 		t.breaks.Add(1)
-		e.after, _ = t.health.check(ctx)
+		e.after = t.health.check(ctx)
 		e.brokeWithOthers = t.breaks.Load() > breaksBefore+1
 	case e.kind == rejected: // Many applications answer 500 while their database is down.
 		t.leave()
-		e.after, _ = t.health.check(ctx)
+		e.after = t.health.check(ctx)
 	}
 
 	e.outage = state.down() || !state.lasts()
