@@ -43,6 +43,15 @@ maintain:
   secret: tidegate-maintain
   resources: {} # empty: requests 10m CPU and 64Mi, and is limited to 128Mi
 
+# Each consumer is a Deployment of tidegate deliver, which posts events to an application. README.md has more. For example:
+#   - name: shipping # under a new name, every event is sent again
+#     to: http://shipping:8080/events
+#     secret: tidegate-shipping # an existing secret: postgres-url for the application's database, and token if the endpoint needs one
+#     flags: [--create-tables, --subjects=outbox.order.*] # optional
+#     replicas: 1 # optional. Further instances stand by, or share --partitions
+#     resources: {} # optional. Empty: requests 50m CPU and 64Mi, and is limited to 256Mi
+consumers: []
+
 # Metrics and alerts for the Prometheus operator. Some installations select them by label, such as {release: kube-prometheus-stack}.
 alerts:
   enabled: false
@@ -68,7 +77,7 @@ resources:
   requests: {cpu: 100m, memory: 192Mi}
   limits: {memory: 256Mi}
 
-# The values below apply to every pod: the bridges, the monitor, maintenance and the pod for commands.
+# The values below apply to every pod: the bridges, the monitor, maintenance, the consumers and the pod for commands.
 
 imagePullSecrets: [] # such as [{name: registry}]
 podAnnotations: {}

@@ -10,6 +10,7 @@ resources:
   - exec.yaml
   - monitor.yaml # not with source.kind: poll
   # - maintain.yaml deletes published rows: see docs/maintenance.md
+  # - deliver.yaml posts events to an application: edit its arguments and its secret first
   - poddisruptionbudget.yaml
   - networkpolicy.yaml
 configMapGenerator: # a changed file changes the name, and so starts new pods

@@ -7,7 +7,7 @@ metadata:
 spec:
   podSelector:
     matchExpressions:
-      - {key: app.kubernetes.io/name, operator: In, values: [tidegate, tidegate-monitor, tidegate-maintain]}
+      - {key: app.kubernetes.io/name, operator: In, values: [tidegate, tidegate-monitor, tidegate-maintain, tidegate-deliver-shipping]}
   policyTypes: [Ingress]
   ingress:
     - from:

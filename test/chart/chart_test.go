@@ -81,7 +81,7 @@ func renderChart(t *testing.T, chart *chartv2.Chart, values string) (map[string]
 func TestManifestsAreTheRenderedChart(t *testing.T) {
 	const folder = "../../deploy/kubernetes"
 	notRendered := []string{"kustomization.yaml", "monitoring/kustomization.yaml", "tidegate.yaml"}
-	manifests := render(t, "{config: null, maintain: {enabled: true}, alerts: {enabled: true}}")
+	manifests := render(t, "{config: null, maintain: {enabled: true}, alerts: {enabled: true}, "+shipping+"}")
 	for path, want := range manifests {
 		file := filepath.Join(folder, path)
 		want = "# Rendered from deploy/helm/templates/" + path + "\n" + want
@@ -122,10 +122,18 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 		objects  []string
 		contains string
 	}{
-		"defaults":        {"", usual, "replicas: 1"},
-		"polling":         {"config: {source: {kind: poll}}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), "kind: poll"},
-		"no monitor":      {"monitor: {enabled: false}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), ""},
-		"maintenance":     {"maintain: {enabled: true}", append(without(), "Deployment tidegate-maintain", "Service tidegate-maintain"), "secretName: tidegate-maintain"},
+		"defaults":    {"", usual, "replicas: 1"},
+		"polling":     {"config: {source: {kind: poll}}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), "kind: poll"},
+		"no monitor":  {"monitor: {enabled: false}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), ""},
+		"maintenance": {"maintain: {enabled: true}", append(without(), "Deployment tidegate-maintain", "Service tidegate-maintain"), "secretName: tidegate-maintain"},
+		"consumers": {
+			"consumers: [{name: a, to: 'http://a', secret: a}, {name: b, to: 'http://b', secret: b}]",
+			append(without(), "Deployment tidegate-deliver-a", "Service tidegate-deliver-a", "Deployment tidegate-deliver-b", "Service tidegate-deliver-b"), "",
+		},
+		"consumer with credentials in config": {
+			"{config: {nats: {token: a}}, " + shipping + "}",
+			append(without(), "Deployment tidegate-deliver-shipping", "Service tidegate-deliver-shipping", "ConfigMap tidegate-deliver-shipping"), "",
+		},
 		"existing secret": {"secret: other", usual, "secretName: other"},
 		"existing config": {"config: null", without("ConfigMap tidegate"), ""},
 		"alerts": {

@@ -46,16 +46,16 @@ func parse[T any](t *testing.T, text string) (parsed T) {
 }
 
 func TestCommonValuesReachEveryPod(t *testing.T) {
-	const maintain = "maintain: {enabled: true}"
-	plain, changed := render(t, maintain), render(t, commonValues+maintain)
-	for _, path := range deployments {
+	const optional = "maintain: {enabled: true}\n" + shipping
+	plain, changed := render(t, optional), render(t, commonValues+optional)
+	for _, path := range append(slices.Clone(deployments), "deliver.yaml") {
 		var want, got appsv1.Deployment
 		decode(t, plain[path], &want)
 		decode(t, changed[path], &got)
 		pod := &want.Spec.Template
 		pod.Labels["team"] = "1"
 		pod.Annotations["a/b"] = "x: \"{{ y }}\"\n# z"
-		container, volumes := pod.Spec.Containers[0], pod.Spec.Volumes
+		container, volumes, grace := pod.Spec.Containers[0], pod.Spec.Volumes, pod.Spec.TerminationGracePeriodSeconds
 		pod.Spec = parse[corev1.PodSpec](t, `
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -70,6 +70,7 @@ serviceAccountName: account
 securityContext: {runAsUser: 1000680000, runAsNonRoot: false, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
 volumes: [{name: two, emptyDir: {}}, {name: one, emptyDir: {}}]`)
 		pod.Spec.Volumes = append(volumes, pod.Spec.Volumes...)
+		pod.Spec.TerminationGracePeriodSeconds = grace
 		container.Image, container.ImagePullPolicy = "a:5000/b:1.10", corev1.PullAlways
 		container.SecurityContext.ReadOnlyRootFilesystem = new(false)
 		container.Env = slices.DeleteFunc(container.Env, func(e corev1.EnvVar) bool { return e.Name == "TIDEGATE_LOG_FORMAT" })
@@ -125,8 +126,8 @@ func TestNetworkPolicyAdmitsWhatTheValuesName(t *testing.T) {
 }
 
 func TestFullnameOverrideReplacesTheReleasesName(t *testing.T) {
-	const values = "maintain: {enabled: true}\nalerts: {enabled: true}\nserviceAccount: {create: true}\nsecret: s\nfullnameOverride: other"
-	release := regexp.MustCompile(`(?m)(?:\bname: "?|Name: |value: "|values: \[|, )tidegate(?:-monitor|-exec|-maintain)?(?:[}\],"]|:\d|$)`)
+	const values = "maintain: {enabled: true}\nalerts: {enabled: true}\nserviceAccount: {create: true}\nsecret: s\nfullnameOverride: other\n" + shipping
+	release := regexp.MustCompile(`(?m)(?:\bname: "?|Name: |value: "|values: \[|, )tidegate(?:-monitor|-exec|-maintain|-deliver-shipping)?(?:[}\],"]|:\d|$)`)
 	notNames := strings.NewReplacer("- name: tidegate\n", "", "secretName: tidegate-maintain", "")
 	for path, manifest := range render(t, values) {
 		manifest, _, _ = strings.Cut(manifest, "groups:") // the alert rules
@@ -186,15 +187,19 @@ func TestParentChartCanIncludeTheChart(t *testing.T) {
 
 // TestUpgradeCanReuseTheValuesOfARelease does what helm upgrade --reuse-values does: the former chart's defaults replace the present ones.
 func TestUpgradeCanReuseTheValuesOfARelease(t *testing.T) {
-	const values = "{maintain: {enabled: true}, alerts: {enabled: true}}"
-	released, err := common.ReadValuesFile("testdata/values-0.6.0.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	chart := load(t)
-	chart.Values = released
-	got, err := renderChart(t, chart, values)
-	if want := render(t, values); !maps.Equal(got, want) {
-		t.Errorf("got %v, %v\nwant %v", got, err, want)
+	const values = "maintain: {enabled: true}\nalerts: {enabled: true}\n"
+	for _, release := range []string{"0.6.0", "0.7.0"} {
+		released, err := common.ReadValuesFile("testdata/values-" + release + ".yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, values := range []string{values, values + shipping} {
+			chart := load(t)
+			chart.Values = released
+			got, err := renderChart(t, chart, values)
+			if want := render(t, values); !maps.Equal(got, want) {
+				t.Errorf("from %s: got %v, %v\nwant %v", release, got, err, want)
+			}
+		}
 	}
 }

@@ -1,6 +1,6 @@
 {{- /*
 tidegate.deployment renders the Deployment of one command, and the headless service through which its pods are scraped.
-It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources.
+It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources, and for tidegate deliver consumer: true.
 Without a port it renders a pod for kubectl exec: no probes, no service, and commands find the configuration without a flag.
 
 Each pod carries its configuration in an annotation. An upgrade would change or delete a ConfigMap that the old pods still need.
@@ -68,6 +68,9 @@ spec:
     spec:
       automountServiceAccountToken: {{ $pod.automountServiceAccountToken | default false }}
       enableServiceLinks: {{ $pod.enableServiceLinks | default false }}
+      {{- if and .consumer (not (hasKey $pod "terminationGracePeriodSeconds")) }}
+      terminationGracePeriodSeconds: 45 # a stop completes the requests that are under way, which may take 30 s
+      {{- end }}
       {{- if not (hasKey $pod "topologySpreadConstraints") }}
       topologySpreadConstraints: # instances run on different nodes if possible
         - maxSkew: 1
@@ -105,6 +108,11 @@ spec:
             {{- end }}
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+            {{- if .consumer }}
+            - name: INBOX_TOKEN
+              valueFrom:
+                secretKeyRef: {name: {{ .secret }}, key: token, optional: true}
+            {{- end }}
             {{- with $values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -147,6 +155,8 @@ spec:
           downwardAPI:
             items:
               - {path: tidegate.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}
+          {{- else if and .consumer $values.config }}
+          configMap: {name: {{ .name }}}
           {{- else }}
           configMap: {name: {{ $versioned | default (include "tidegate.name" .root) }}}
           {{- end }}

@@ -9,7 +9,8 @@ metadata:
 spec:
   podSelector:
     matchExpressions:
-      - {key: app.kubernetes.io/name, operator: In, values: [{{ $name }}, {{ $name }}-monitor, {{ $name }}-maintain]}
+      - {key: app.kubernetes.io/name, operator: In, values: [{{ $name }}, {{ $name }}-monitor, {{ $name }}-maintain
+        {{- range .Values.consumers }}, {{ include "tidegate.consumerName" (list $ .name) }}{{ end }}]}
   policyTypes: [Ingress]
   ingress:
     - from:
