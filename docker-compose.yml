@@ -1,6 +1,7 @@
 # A whole installation on one machine, to try it: docker compose up --build
 # The service console prints the address of a page that shows the events.
 # With an order every second: docker compose --profile writer up --build
+# With an endpoint that prints those orders: docker compose --profile writer --profile deliver up --build
 # With Prometheus and Grafana: docker compose --profile observe up --build
 # With a standby: docker compose --profile standby up --build
 # Passwords come from the environment or a file .env; the defaults are only for a machine that others cannot reach.
@@ -139,6 +140,35 @@ services:
     restart: on-failure
     depends_on:
       migrate: {condition: service_completed_successfully}
+
+  # Posts the orders to the application. It keeps its position in the application's database, as the application's role.
+  deliver:
+    image: tidegate:local
+    pull_policy: never
+    profiles: [deliver]
+    command: [deliver, shipping, "--to=http://endpoint:8080/events", "--subjects=outbox.order.*", --create-tables]
+    environment:
+      PGPASSWORD: ${APP_PASSWORD:-app}
+      TIDEGATE_POSTGRES_URL: postgres://app@postgres:5432/app?sslmode=disable
+      TIDEGATE_NATS_URL: nats://nats:4222
+    restart: on-failure
+    stop_grace_period: 45s # a stop completes the requests that are under way, which may take 30 s
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    mem_limit: 256m
+    depends_on: [tidegate, endpoint]
+
+  # Stands in for that application, and prints each event. It compiles its program when it starts.
+  endpoint:
+    image: golang:1.26.8-trixie@sha256:bdca99a00bc16590cb1a0bb4e698f5fc5d6a64e4d5eef13d9f18a0ee08e5fa65
+    profiles: [deliver]
+    command: [go, run, /endpoint/main.go, ":8080"]
+    volumes:
+      - ./deploy/compose/endpoint:/endpoint:ro
+    init: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
 
   # Reports how much WAL the slot retains, also while the bridge is down.
   monitor:

@@ -23,6 +23,7 @@ type composeService struct {
 	Image               string
 	Command, Entrypoint []string
 	Environment         map[string]*string
+	Grace               string `json:"stop_grace_period"`
 	Build               *struct{ Dockerfile string }
 	HealthCheck         *struct{ Test []string }
 	Volumes             []struct{ Type, Source, Target string }
@@ -94,6 +95,9 @@ type composeSetup struct {
 	bridge  *testkit.Process
 	monitor *testkit.Process
 	url     string // of the database app
+	config  string // tidegate.yaml, with local addresses
+	// call returns the command and the environment of a service, with local addresses.
+	call func(service string) testkit.Call
 }
 
 // startCompose starts the services in order. It replaces their host names by local addresses.
@@ -117,11 +121,12 @@ func startCompose(t *testing.T) *composeSetup {
 		}
 		for name, value := range s.Environment {
 			if value != nil && name != "TIDEGATE_HTTP_LISTEN" {
-				c.Env[name] = *value
+				c.Env[name] = localize(*value)
 			}
 		}
 		return c
 	}
+	in.call, in.config = call, localize(read(t, "deploy/compose/tidegate.yaml"))
 	program := testkit.Binary(t)
 	if code, out := program.Run(t, time.Minute, call("migrate")); code != 0 {
 		t.Fatalf("migrate ended with %d: %s", code, out)
@@ -144,7 +149,7 @@ func startCompose(t *testing.T) *composeSetup {
 		c := call(service)
 		c.Env["TIDEGATE_MONITOR_INTERVAL"] = "1s"
 		file := slices.Index(c.Args, "--config")
-		c.Args, c.Config = append(slices.Delete(c.Args, file, file+2), args...), localize(read(t, "deploy/compose/tidegate.yaml"))
+		c.Args, c.Config = append(slices.Delete(c.Args, file, file+2), args...), in.config
 		if in.bridge != nil {
 			c.Env["TIDEGATE_HTTP_LISTEN"] = strings.TrimPrefix(in.bridge.URL(""), "http://")
 		}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -19,12 +18,12 @@ import (
 
 const (
 	etc         = "/etc/tidegate"
-	credentials = "/run/credentials/tidegate.service"
 	dynamicUser = "61184" // the first of the ids that systemd assigns to DynamicUser=
 )
 
 // TestPackageIsInstalledUpgradedAndRemoved installs the Debian package of dist/ on this machine, configures it as docs/deploy.md describes, and runs
-// the command of its unit with the same privileges. It needs root, but no running systemd. Run it with `make test-release`.
+// the commands of its units with the same privileges, until an event reaches an endpoint. It needs root, but no running systemd.
+// Run it with `make test-release`.
 func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 	if _, err := os.Stat(etc); err == nil {
 		t.Fatalf("%s exists: this test would remove the tidegate that is installed here", etc)
@@ -42,36 +41,34 @@ func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 	if _, err := exec.LookPath("tidegate-exec"); err != nil {
 		t.Error(err)
 	}
-	run(t, "systemd-analyze", "verify", "tidegate.service", "tidegate-monitor.service", "tidegate-maintain.timer")
+	run(t, "systemd-analyze", "verify", "tidegate.service", "tidegate-monitor.service", "tidegate-maintain.timer", "tidegate-deliver@"+consumerName+".service")
 
-	database, nats := testkit.Postgres(t, testkit.Password("secret")).Database(t), testkit.NATS(t)
+	database, nats, app := testkit.Postgres(t, testkit.Password("secret")).Database(t), testkit.NATS(t), newEndpoint(t)
 	run(t, "tidegate", "migrate", "up", "--url", database)
 	run(t, "tidegate", "init", "--url", database, "--nats-url", nats.URL(), "--output", etc+"/tidegate.yaml")
-	for _, dir := range []string{etc, credentials} { // systemd copies the file for LoadCredential=
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(dir+"/postgres_url", []byte(database+"\n"), 0o400); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Cleanup(func() { os.RemoveAll(credentials) })
-	run(t, "chown", dynamicUser, credentials+"/postgres_url")
+	writeSecret(t, etc+"/postgres_url", database+"\n")
+	configureConsumer(t, "/", database, nats, app)
 
-	checkPublishes := func() {
+	checkDelivers := func(order string) {
 		t.Helper()
-		bridge := startUnit(t)
+		// At boot, either may start first.
+		consumer, bridge := startUnit(t, "tidegate-deliver@.service", consumerName), startUnit(t, "tidegate.service", "")
 		bridge.WaitLog(t, time.Minute, `"msg":"streaming"`)
-		testkit.Exec(t, database, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '1', 'OrderPlaced', '{}')")
+		placeOrder(t, database, order)
 		testkit.AllStored(t, time.Minute, database, nats, "OUTBOX", audit.Outbox("app1"))
-		bridge.Signal(t, syscall.SIGTERM)
-		if code := bridge.Wait(t, 30*time.Second); code != 0 {
-			t.Errorf("the bridge exited with %d", code)
+		app.expect(t, order, "Bearer "+bearerToken)
+		app.answer()
+
+		for _, p := range []*testkit.Process{consumer, bridge} {
+			p.Signal(t, syscall.SIGTERM)
+			if code := p.Wait(t, 30*time.Second); code != 0 {
+				t.Errorf("exit code %d:\n%s", code, p.Log())
+			}
 		}
 	}
-	checkPublishes()
+	checkDelivers("1")
 	run(t, "apt-get", "install", "--yes", nextVersion(t, first))
-	checkPublishes()
+	checkDelivers("2")
 
 	run(t, "apt-get", "remove", "--yes", "tidegate")
 	if _, err := os.Stat("/usr/bin/tidegate"); err == nil {
@@ -86,23 +83,19 @@ func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 	}
 }
 
-// startUnit starts the bridge with the command line and the environment of the installed tidegate.service, without capabilities.
-func startUnit(t *testing.T) *testkit.Process {
+// startUnit starts an installed unit with its command line, environment and credentials, without capabilities.
+func startUnit(t *testing.T, file, instance string) *testkit.Process {
 	t.Helper()
-	unit, err := os.ReadFile("/usr/lib/systemd/system/tidegate.service")
+	text, err := os.ReadFile("/usr/lib/systemd/system/" + file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var env []string
-	for _, m := range regexp.MustCompile(`(?m)^Environment=(.*)$`).FindAllStringSubmatch(string(unit), -1) {
-		env = append(env, m[1])
-	}
-	command := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(string(unit))
-	if command == nil {
-		t.Fatal("the unit has no ExecStart")
-	}
+	s := loadService(t, "/", file, string(text), instance)
+	t.Cleanup(func() { os.RemoveAll(s.credentials) })
+	run(t, "chown", "--recursive", dynamicUser, s.credentials)
+
 	user := []string{"--reuid", dynamicUser, "--regid", dynamicUser, "--clear-groups", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"}
-	return testkit.Command(t, env, "setpriv", append(user, strings.Fields(command[1])...)...)
+	return testkit.Command(t, append(s.env, "PATH=/usr/bin"), "setpriv", append(user, s.command...)...)
 }
 
 // nextVersion returns a copy of a package with a later version.

@@ -17,10 +17,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// These files run the bridge, its monitor and the maintenance with systemd and Kubernetes.
+// These files run the bridge, its monitor, the maintenance and a consumer with systemd and Kubernetes.
 var (
-	units       = []string{"deploy/systemd/tidegate.service", "deploy/systemd/tidegate-monitor.service", "deploy/systemd/tidegate-maintain.service"}
-	deployments = []string{"deploy/kubernetes/bridge.yaml", "deploy/kubernetes/monitor.yaml", "deploy/kubernetes/maintain.yaml"}
+	units       = []string{"deploy/systemd/tidegate.service", "deploy/systemd/tidegate-monitor.service", "deploy/systemd/tidegate-maintain.service", consumerUnit}
+	deployments = []string{"deploy/kubernetes/bridge.yaml", "deploy/kubernetes/monitor.yaml", "deploy/kubernetes/maintain.yaml", consumerDeployment}
 )
 
 // TestDeployedCommandsAreAccepted runs every command of the deployment files with a last flag that is refused. The program checks that
@@ -29,7 +29,7 @@ func TestDeployedCommandsAreAccepted(t *testing.T) {
 	commands := [][]string{}
 	for _, unit := range units {
 		for _, m := range regexp.MustCompile(`(?m)^Exec\w+=tidegate (.*)$`).FindAllStringSubmatch(read(t, unit), -1) {
-			commands = append(commands, strings.Fields(m[1]))
+			commands = append(commands, strings.Fields(strings.Replace(m[1], "$FLAGS", exampleFlags(t), 1)))
 		}
 	}
 	for _, service := range project(t).Services {
@@ -46,7 +46,7 @@ func TestDeployedCommandsAreAccepted(t *testing.T) {
 	if m := regexp.MustCompile(`(?m)^CMD \["(\w+)"\]$`).FindStringSubmatch(read(t, "deploy/Dockerfile")); m != nil {
 		commands = append(commands, m[1:])
 	}
-	if len(commands) != 14 {
+	if len(commands) != 17 {
 		t.Errorf("found %d commands: %v", len(commands), commands)
 	}
 	for _, args := range commands {
@@ -99,6 +99,7 @@ type deployment struct {
 		Template struct {
 			Metadata struct{ Labels map[string]string }
 			Spec     struct {
+				Grace      int `yaml:"terminationGracePeriodSeconds"`
 				Containers []container
 				Volumes    []struct {
 					Name      string
@@ -191,8 +192,8 @@ func TestMonitorSharesTheScrapeJobButNotThePodLabel(t *testing.T) {
 			DNS  []struct{ Names []string } `yaml:"dns_sd_configs"`
 		} `yaml:"scrape_configs"`
 	}](t, "deploy/compose/prometheus.yml")
-	if len(scraped.Jobs) != 1 || len(scraped.Jobs[0].DNS) != 2 {
-		t.Fatalf("compose scrapes %v: want one job with bridge and monitor", scraped)
+	if len(scraped.Jobs) != 1 || len(scraped.Jobs[0].DNS) != 3 {
+		t.Fatalf("compose scrapes %v: want one job with bridge, monitor and consumer", scraped)
 	}
 	services := project(t).Services
 	for _, at := range scraped.Jobs[0].DNS {

@@ -10,3 +10,4 @@ scrape_configs:
     dns_sd_configs: # every instance of the service
       - {names: [tidegate], type: A, port: 9464}
       - {names: [monitor], type: A, port: 9465}
+      - {names: [deliver], type: A, port: 9464}

@@ -3,5 +3,5 @@
 set -e
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	systemctl try-restart tidegate.service tidegate-monitor.service
+	systemctl try-restart tidegate.service tidegate-monitor.service 'tidegate-deliver@*.service'
 fi
