@@ -83,7 +83,7 @@ func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 	}
 }
 
-// startUnit starts an installed unit with its command line, environment and credentials, without capabilities.
+// startUnit starts an installed unit in the folder /, with its command line, environment and credentials, and without capabilities.
 func startUnit(t *testing.T, file, instance string) *testkit.Process {
 	t.Helper()
 	text, err := os.ReadFile("/usr/lib/systemd/system/" + file)
@@ -94,8 +94,8 @@ func startUnit(t *testing.T, file, instance string) *testkit.Process {
 	t.Cleanup(func() { os.RemoveAll(s.credentials) })
 	run(t, "chown", "--recursive", dynamicUser, s.credentials)
 
-	user := []string{"--reuid", dynamicUser, "--regid", dynamicUser, "--clear-groups", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"}
-	return testkit.Command(t, append(s.env, "PATH=/usr/bin"), "setpriv", append(user, s.command...)...)
+	user := []string{"--chdir=/", "setpriv", "--reuid", dynamicUser, "--regid", dynamicUser, "--clear-groups", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"}
+	return testkit.Command(t, append(s.env, "PATH=/usr/bin"), "env", append(user, s.command...)...)
 }
 
 // nextVersion returns a copy of a package with a later version.
