@@ -39,10 +39,11 @@ const (
 	// leasedSQL holds if $2 has the lease of the consumer $1.
 	leasedSQL = `EXISTS (SELECT FROM tidegate_inbox.active WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time())`
 
-	// checkSQL returns the ids for which claimSQL would return no row. With EXISTS, the planner may read all ids of the consumer.
+	// checkSQL returns the ids for which claimSQL would return no row. With EXISTS or IN, the planner may read all rows of the consumer.
 	checkSQL = `SELECT ` + leasedSQL + `, json_object_agg(id, true)::text FROM json_to_recordset($3::text::json) AS e (id text, aggregate text, markers text)
 		WHERE (SELECT true FROM tidegate_inbox.processed WHERE consumer = $1 AND msg_id = e.id)
-			OR (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate IN (e.aggregate, e.markers) LIMIT 1)
+			OR (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = e.aggregate LIMIT 1)
+			OR (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = e.markers LIMIT 1)
 			OR CASE WHEN e.aggregate = e.markers THEN (SELECT true FROM tidegate_inbox.parked WHERE consumer = $1 AND ` + markersSQL + ` = e.markers LIMIT 1) END`
 
 	// Ids are inserted in their order, so that two instances cannot deadlock.
