@@ -28,6 +28,9 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	in.limitStream(t, 2)
 	in.insertEvents(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "tidegate_publish_retries_total") > 0 }, "messages are sent again")
+	testkit.Eventually(t, time.Minute, func() bool {
+		return in.removeExported(t, map[string]bool{"tidegate_problem_cause": true})
+	}, "the full stream is named as a cause")
 	in.limitStream(t, -1)
 
 	// Some metrics are only exported while something is wrong.
@@ -44,6 +47,7 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows
 	delete(missing, "tidegate_unverified_rows_total")
+	delete(missing, "tidegate_problem_cause") // seen above
 
 	// These depend on the role and on the version of PostgreSQL.
 	delete(missing, "tidegate_slot_spill_files_bytes")
