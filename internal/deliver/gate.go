@@ -44,8 +44,8 @@ func newGate(workers int, h *health) *gate {
 	return g
 }
 
-// enter waits until a request may begin, and returns the function that ends it. With alone, no other request is made meanwhile.
-func (g *gate) enter(ctx context.Context, alone bool) (leave func(), err error) {
+// enter waits until the request of an event with this past may begin, and returns the function that ends it.
+func (g *gate) enter(ctx context.Context, p past) (leave func(), err error) {
 	g.waiting.Add(1)
 	defer func() {
 		g.leftAt.Store(new(time.Now()))
@@ -59,18 +59,18 @@ func (g *gate) enter(ctx context.Context, alone bool) (leave func(), err error) 
 		<-g.turnstile
 		return nil, ctx.Err()
 	}
-	if alone {
+	if p.alone {
 		g.awaitOthers(ctx)
 	}
 	g.awaitApplication(ctx)
-	g.awaitPace(ctx)
+	g.awaitPace(ctx, p.singledOut())
 
 	if ctx.Err() != nil {
 		<-g.slots
 		<-g.turnstile
 		return nil, ctx.Err()
 	}
-	if !alone {
+	if !p.alone {
 		<-g.turnstile
 		return func() { <-g.slots }, nil
 	}
@@ -128,11 +128,11 @@ func (g *gate) awaitApplication(ctx context.Context) {
 	}
 }
 
-func (g *gate) awaitPace(ctx context.Context) {
+func (g *gate) awaitPace(ctx context.Context, singledOut bool) {
 	for {
 		g.mu.Lock()
 		now := time.Now()
-		left := g.pace.next().Sub(now)
+		left := g.pace.next(singledOut).Sub(now)
 		if left <= 0 {
 			g.pace.began = now
 		}
@@ -150,10 +150,10 @@ func (g *gate) awaitPace(ctx context.Context) {
 	}
 }
 
-func (g *gate) accepted() {
+func (g *gate) accepted(singledOut bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pace.accepted()
+	g.pace.accepted(singledOut)
 	signal(g.answered)
 }
 
@@ -164,6 +164,12 @@ func (g *gate) refused(r reply) int {
 	g.pace.refused(r, time.Now())
 	signal(g.answered)
 	return g.pace.refusedInRow
+}
+
+func (g *gate) refusedAgain() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pace.refusedAgain()
 }
 
 // inDemand reports whether events wait. A parked one waits in its table for a moment after each trial.

@@ -34,16 +34,22 @@ type pace struct {
 
 	// Only one of these is above 0.
 	acceptedInRow, refusedInRow int
+	// relented means that the last answer has accepted an event that was singled out.
+	relented bool
 	// last is the last refusal, and refusedSince the time of the first one in its row.
 	last                    reply
 	refusedSince, refusedAt time.Time
 }
 
-// next returns when the next request may begin.
-func (p *pace) next() time.Time {
-	// A refused request has used up nothing. After a whole interval, a limit that allows no burst would be used only by half.
+// next returns when the next request may begin. singledOut means that its event was refused several times, and others were not.
+func (p *pace) next(singledOut bool) time.Time {
 	pause := p.interval
-	if p.refusedInRow > 0 {
+	switch {
+	case singledOut:
+		// Under a limit that happens by chance. The event pauses ever longer, so it must not be unlucky again.
+		pause = 2 * p.interval
+	case p.refusedInRow > 0:
+		// A refused request has used up nothing. After a whole interval, a limit that allows no burst would be used only by half.
 		pause = p.interval * time.Duration(min(p.refusedInRow, longRun)) / longRun
 	}
 
@@ -54,9 +60,14 @@ func (p *pace) next() time.Time {
 	return next
 }
 
-func (p *pace) accepted() {
+// accepted shortens the interval. An event that was singled out has had a longer one, so it begins a new row.
+func (p *pace) accepted(singledOut bool) {
+	if singledOut {
+		p.acceptedInRow = 0
+	}
 	p.acceptedInRow++
 	p.refusedInRow, p.backoff = 0, 0
+	p.relented = singledOut
 
 	p.scale(max(1-0.04*float64(p.acceptedInRow), 0.5))
 	if p.interval < firstInterval/10 {
@@ -69,7 +80,7 @@ func (p *pace) refused(r reply, now time.Time) {
 		p.refusedSince = now
 	}
 	p.refusedInRow++
-	p.acceptedInRow = 0
+	p.acceptedInRow, p.relented = 0, false
 	p.last, p.refusedAt = r, now
 
 	switch {
@@ -83,6 +94,15 @@ func (p *pace) refused(r reply, now time.Time) {
 	if r.status == http.StatusTooManyRequests && p.refusedInRow >= generalRun {
 		p.resumes = now.Add(min(r.retryAfter, maxGeneralPause))
 	}
+}
+
+// refusedAgain notes the refusal of an event that was singled out. That shows a limit only if another such event has just been accepted.
+func (p *pace) refusedAgain() {
+	if p.relented {
+		p.interval = max(p.interval, firstInterval)
+		p.scale(2)
+	}
+	p.relented = false
 }
 
 func (p *pace) scale(factor float64) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,12 +18,12 @@ func acceptedPerSecond(answer func(now time.Time) (int, time.Duration)) float64 
 	accepted := 0
 	start := time.Unix(1e9, 0)
 	for now := start; now.Sub(start) < span; now = now.Add(time.Millisecond) {
-		if next := p.next(); next.After(now) {
+		if next := p.next(false); next.After(now) {
 			now = next
 		}
 		p.began = now
 		if status, after := answer(now); status == http.StatusOK {
-			p.accepted()
+			p.accepted(false)
 			accepted++
 		} else {
 			p.refused(reply{status: status, retryAfter: after}, now)
@@ -105,5 +106,54 @@ func TestPaceRecoversAtOnceFromAnOutage(t *testing.T) {
 	})
 	if requests > 70 || got < 1000*8/60 {
 		t.Errorf("%d requests in an outage of 50 s, and %.0f accepted in the 10 s after it", requests, got*60)
+	}
+}
+
+// Under a limit, some events are refused several times by chance. Their pauses double, so each must be accepted soon.
+func TestNoEventStaysUnluckyUnderARateLimit(t *testing.T) {
+	const events, limit = 5000, 200
+	for _, burst := range []int{1, 3} {
+		bucket, j := rate.NewLimiter(limit, burst), newJudge()
+		var p pace
+		start := time.Unix(1e9, 0)
+		now := start
+
+		type waiting struct {
+			id  string
+			due time.Time
+		}
+		var line []waiting
+		for i := range events {
+			line = append(line, waiting{fmt.Sprint(i), start.Add(time.Duration(i) * time.Second / (2 * limit))})
+		}
+		byDue := func(a, b waiting) int { return a.due.Compare(b.due) }
+
+		for len(line) > 0 {
+			e := line[0]
+			line = line[1:]
+			before := j.pastOf(e.id)
+			now = slices.MaxFunc([]time.Time{now.Add(time.Millisecond), e.due, p.next(before.singledOut())}, time.Time.Compare)
+			p.began = now
+			if bucket.AllowN(now, 1) {
+				j.accept(e.id)
+				p.accepted(before.singledOut())
+				continue
+			}
+
+			r := replyTo(http.StatusTooManyRequests, "", now)
+			v := j.decide(e.id, evidence{reply: r, now: now})
+			switch {
+			case v.slows:
+				p.refused(r, now)
+			case before.singledOut():
+				p.refusedAgain()
+			}
+			e.due = now.Add(v.After)
+			place, _ := slices.BinarySearchFunc(line, e, byDue)
+			line = slices.Insert(line, place, e)
+		}
+		if used := events / now.Sub(start).Seconds() / limit; used < 0.7 {
+			t.Errorf("with a burst of %d, %.2f of the limit is used until the last event", burst, used)
+		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 // turn is the right to make one request.
 type turn struct {
 	*Delivery
-	id      string
-	suspect bool
+	id   string
+	past past
 	// leave frees the request's place in the gate. It may be called again.
 	leave func()
 }
@@ -21,14 +21,14 @@ type turn struct {
 // Await returns when an event may be sent.
 func (d *Delivery) Await(ctx context.Context, id string, parked bool) (receiver.Turn, error) {
 	p := d.judge.pastOf(id)
-	t := &turn{Delivery: d, id: id, suspect: p.suspect}
+	t := &turn{Delivery: d, id: id, past: p}
 	if p.suspect {
 		if err := d.awaitSolo(ctx, parked); err != nil {
 			return nil, err
 		}
 	}
 
-	leave, err := d.gate.enter(ctx, p.alone)
+	leave, err := d.gate.enter(ctx, p)
 	if err != nil {
 		t.endSolo()
 		return nil, err
@@ -60,7 +60,7 @@ func (d *Delivery) awaitSolo(ctx context.Context, parked bool) error {
 }
 
 func (t *turn) endSolo() {
-	if t.suspect {
+	if t.past.suspect {
 		<-t.solo
 	}
 }
@@ -76,7 +76,7 @@ func (t *turn) Send(ctx context.Context, event *receiver.Event) receiver.Result 
 	defer t.Cancel()
 
 	var e evidence
-	if t.suspect {
+	if t.past.suspect {
 		e.before = t.health.check(ctx)
 	}
 	state, breaksBefore := t.health.state(), t.breaks.Load()
@@ -104,15 +104,18 @@ func (t *turn) Send(ctx context.Context, event *receiver.Event) receiver.Result 
 	e.allRefused = t.gate.refusals().Cause != ""
 	e.now = time.Now()
 	v := t.judge.decide(t.id, e)
-	if v.slows {
+	switch {
+	case v.slows:
 		t.slowDown(ctx, e.reply)
+	case e.kind == notNow && t.past.singledOut():
+		t.gate.refusedAgain()
 	}
 	return v.Result
 }
 
 // accept notes an accepted event. state is that at the beginning of its request.
 func (t *turn) accept(ctx context.Context, state healthState) {
-	t.gate.accepted()
+	t.gate.accepted(t.past.singledOut())
 	t.leave()
 
 	first := t.judge.accept(t.id)
