@@ -47,6 +47,11 @@ func (t *Table) MakeGrow(column string) string {
 	return ""
 }
 
+// AllowNull returns the statement after which a column is NULL in a row whose insert leaves it out.
+func (t *Table) AllowNull(column string) string {
+	return briefly("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " DROP NOT NULL, ALTER " + ident(column) + " DROP DEFAULT")
+}
+
 // IndexOn returns the statements that create an index on a column, which may be yet to be added, without blocking writers for long. A
 // partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have.
 func (t *Table) IndexOn(ctx context.Context, q Querier, column string) (statements []string, err error) {

@@ -31,7 +31,12 @@ type Growth struct {
 	// Sequence names the sequence of the column's identity or default, quoted for SQL. It is set even if its values do not grow.
 	Sequence string
 	Nullable bool
+	// HasDefault means that an insert without the column gives it a value.
+	HasDefault bool
 }
+
+// AlwaysFilled reports whether every new row has a value, unless its insert writes NULL on purpose.
+func (g Growth) AlwaysFilled() bool { return !g.Nullable || g.HasDefault }
 
 // Grows reports whether a row has a higher value than each row that was inserted before it. An insert that sets the column itself can
 // break that, and so can a clock that is set back.
@@ -60,8 +65,9 @@ type columnDefault struct {
 	Clock, Start bool
 	Sequence     string
 	// Counts means that the column gets the sequence's own values, and that these rise by one and never begin again.
-	Counts bool
-	Cached bool
+	Counts     bool
+	Cached     bool
+	HasDefault bool
 }
 
 func (d columnDefault) filler() Filler {
@@ -85,7 +91,7 @@ func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
-		coalesce(s.seqcache > 1, false)
+		coalesce(s.seqcache > 1, false), given IS NOT NULL
 		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
 		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
 		CROSS JOIN LATERAL (SELECT a.atttypid = 'timestamptz'::regtype AND a.atttypmod IN (-1, 6) AS exact_time) AS typed
@@ -102,7 +108,7 @@ func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth
 	}
 	growth := make(map[string]Growth, len(defaults))
 	for _, d := range defaults {
-		growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable}
+		growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
 	}
 	return growth, nil
 }

@@ -132,7 +132,7 @@ func (o Order) String() string { return strings.Join(o.Columns, ", ") }
 func (o Order) Lead() string { return cmp.Or(o.table.leading()...) }
 
 // Doubt returns why the events of an aggregate may be in another order than they were written in, or "". It assumes that their writers
-// lock the aggregate. That the due column comes first is what the user has asked for.
+// lock the aggregate, and that no row has a time in the due column.
 func (o Order) Doubt() string {
 	lead := o.Lead()
 	switch g := o.table.GrowthOf(lead); {

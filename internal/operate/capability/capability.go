@@ -1,10 +1,12 @@
 // Package capability says what an outbox's table allows: an exact order, verification and recovery. All three need a column that grows.
-// If one is missing, it proposes the change that gives all three. It reads only the catalog.
+// If one is missing, it proposes the change that gives all three. It reads the catalog, and a sample of a due column.
 package capability
 
 import (
 	"context"
 	"slices"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -40,16 +42,20 @@ type outbox struct {
 	polled    bool
 	// kept is set if published rows stay in the table.
 	kept bool
+	// dueDecides is set if rows without a delay have a time in the due column too. That time then decides their order.
+	dueDecides bool
 }
 
 // Read returns what the table t of an outbox allows. It needs no privilege on the table.
-func Read(ctx context.Context, q outboxsql.Querier, of *source.Outbox, t *outboxsql.Table) (*Report, error) {
+func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Table) (*Report, error) {
 	finders, err := t.Finders(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	order, unordered := t.Order()
 	o := &outbox{table: t, order: order, unordered: unordered != nil, finders: finders, polled: t.Marks || t.Deletes, kept: of.Replayable() == nil}
+	o.dueDecides = dueDecides(ctx, q, t)
+
 	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery()}
 	if r.Order.Lacking || r.Verification.Lacking || r.Recovery.Lacking {
 		r.Cure, err = o.cure(ctx, q)
@@ -68,8 +74,12 @@ func (o *outbox) ordering() Aspect {
 		return allowed("exact, by commit")
 	case o.unordered:
 		return lacking("new rows are in commit order, but no column orders its rows for a first start or a repair")
+	case o.dueDecides && doubt != "":
+		return lacking("events may be out of order, because " + o.dueDoubt() + ", and " + doubt)
+	case o.dueDecides:
+		return lacking("events may be out of order, because " + o.dueDoubt())
 	case doubt == "":
-		return allowed("exact, by " + o.order.String())
+		return allowed("exact, by " + o.order.String() + o.dueCondition())
 	case o.polled:
 		return lacking("events may be out of order, because " + doubt)
 	}

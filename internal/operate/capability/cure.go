@@ -48,6 +48,7 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	if byVersion := o.versionOrder(); byVersion != nil {
 		c.Notes = append(c.Notes, "for the exact order alone, the aggregate's version suffices: set order_by to "+yamlOf(byVersion))
 	}
+	c.Notes = append(c.Notes, o.waysOutOfDue()...)
 	return c, nil
 }
 

@@ -50,10 +50,10 @@ type Find struct {
 	// Questions are what the table does not show, and the user has to decide. For sets them.
 	Questions           []config.Question
 	forSlot, forPolling []config.Question
-	dueNote             string // applies only where Due does
-	hasUnknown          bool   // some of Keys are unknownColumn
-	lacksAggregate      bool   // no column has the aggregate's type, or none its id
-	keeps               bool   // see keepsEvents
+	pollingNotes        []string // apply only if it is polled
+	hasUnknown          bool     // some of Keys are unknownColumn
+	lacksAggregate      bool     // no column has the aggregate's type, or none its id
+	keeps               bool     // see keepsEvents
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
@@ -74,7 +74,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	for _, t := range tables {
 		g := newGuess(ctx, conn, t)
 		switch {
-		case g.recognize(all, len(named) > 0):
+		case g.recognize(ctx, conn, all, len(named) > 0):
 			taken = append(taken, g)
 		case len(named) > 0, !g.isOther() && (t.holdsEvents() || g.Framework != ""):
 			skipped = append(skipped, g.skip(all))
@@ -139,30 +139,40 @@ func choose(all []*relation, names []string, what string) ([]*relation, error) {
 }
 
 // recognize maps the table, and reports whether it is taken as an outbox. requested is set if the user has named it.
-func (g *guess) recognize(all []*relation, requested bool) bool {
+func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, requested bool) bool {
 	g.assign()
-	if (g.payload == nil || !g.hasAggregate()) && g.asFeature(all) {
+	carriesEvents := g.payload != nil && g.hasAggregate()
+	switch {
+	case !carriesEvents && g.asFeature(all):
 		g.due = g.findDue()
 		g.mark = g.findMark()
-	} else if !g.asEvent(requested) {
+	case g.asEvent(requested):
+		g.checkColumns(ctx, conn) // after asEvent, so that an event store stays one without its version
+		g.message()
+	default:
 		return false
 	}
+
 	g.finish(all)
 	g.delay()
+	g.consult(ctx, conn, g.checkTurnover)
 	g.order()
 	g.remark()
+
 	if g.reject != "" && requested {
 		g.note("Taken as requested, but " + g.reject + ".")
 	}
 	return g.reject == "" || requested
 }
 
-// asEvent maps an outbox that carries its payload, and reports whether the table has the columns for that.
+// asEvent finds the parts of an outbox that carries its payload, and reports whether the table has the columns for that.
 func (g *guess) asEvent(requested bool) bool {
 	f := frameworkOf(g.t)
-	if !requested && !g.mayBeOutbox() && (f == nil || g.isOther()) {
+	ofFramework := f != nil && !g.isOther()
+	if !requested && !g.mayBeOutbox() && !ofFramework {
 		return false
 	}
+
 	g.due = g.findDue()
 	g.mark = g.findMark()
 	switch {
@@ -174,17 +184,11 @@ func (g *guess) asEvent(requested bool) bool {
 	case g.isStore():
 		g.takeAsStore()
 	}
+
 	if g.payload == nil && requested {
 		g.wholeRow()
 	}
-	if g.id == nil || g.payload == nil {
-		return false
-	}
-	if g.payload.Type == "oid" {
-		g.reject = "column " + g.payload.Name + " refers to large objects, which tidegate cannot read"
-	}
-	g.message()
-	return true
+	return g.id != nil && g.payload != nil
 }
 
 func (f *Find) note(text string) { f.Notes = append(f.Notes, sqlcaution.Append(text)) }

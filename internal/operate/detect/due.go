@@ -45,15 +45,17 @@ func (g *guess) findDue() *column {
 
 // delay records why the table's rows may have to wait, which only polling can make them do.
 func (g *guess) delay() {
-	isAsked := slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
-	switch epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) }); {
-	case g.due != nil && g.mayBeMark(g.due) && g.mark.Column == "" && isAsked:
+	markIsAsked := g.mark.Column == "" && slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
+	epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) })
+
+	switch {
+	case g.due != nil && markIsAsked && g.mayBeMark(g.due): // such as publish_at
 		g.note("If " + g.due.Name + " is the time at which a row is to be published, poll with due: " + g.due.Name + ", and write it first in order_by.")
-	case g.due != nil && g.due.Name != g.mark.Column:
+	case g.due != nil && g.due.Name != g.mark.Column: // such as available_at
 		g.Due, g.Waits = g.due.Name, "rows that are due later ("+g.due.Name+")"
-	case g.status != nil && g.status.holdsNew():
+	case g.status != nil && g.status.holdsNew(): // new rows are drafts
 		g.Waits = "rows whose " + g.status.Name + " is still " + list(g.status.initial)
-	case epoch != nil:
+	case epoch != nil: // Laravel's tables count seconds
 		g.note("Rows that are due later (" + epoch.Name + ") are published at once: due needs a timestamp, not a number.")
 	}
 }
@@ -61,26 +63,35 @@ func (g *guess) delay() {
 // For returns the outbox as a source kind publishes it, with the questions that this kind needs answered.
 func (f Find) For(polls bool) Find {
 	f.Keys, f.Notes = maps.Clone(f.Keys), slices.Clone(f.Notes)
-	if f.Questions = f.forSlot; polls {
+	f.Questions = f.forSlot
+	if polls {
 		f.Questions = f.forPolling
 	}
 	for _, q := range f.Questions {
 		f.forget(q.Key)
 		f.Marks = f.Marks || q.Key == "published" // nothing is deleted before the answer
 	}
+
 	switch {
-	case f.Waits != "" && !polls:
+	case polls:
+		f.Notes = append(f.Notes, f.pollingNotes...)
+		f.waitForDue()
+	case f.Waits != "":
 		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them (--source-kind poll).")
-	case f.Due != "" && polls:
-		if f.Keys["due"] = f.Due; f.dueNote != "" {
-			f.note(f.dueNote)
-		}
-		switch order := f.Keys["order_by"].(type) {
-		case string:
-			f.Keys["order_by"] = distinct([]string{f.Due, order})
-		case []string:
-			f.Keys["order_by"] = distinct([]string{f.Due}, order)
-		}
 	}
 	return f
+}
+
+// waitForDue sets the key due, if the table has such a column. It must come first in the order.
+func (f *Find) waitForDue() {
+	if f.Due == "" {
+		return
+	}
+	f.Keys["due"] = f.Due
+	switch order := f.Keys["order_by"].(type) {
+	case string:
+		f.Keys["order_by"] = distinct([]string{f.Due, order})
+	case []string:
+		f.Keys["order_by"] = distinct([]string{f.Due}, order)
+	}
 }

@@ -170,7 +170,7 @@ func isOutbox(ctx context.Context, conn *pgx.Conn, all []*relation, name string)
 		return false
 	}
 	g := newGuess(ctx, conn, all[i])
-	return g.recognize(all, false) && (!g.isQueue() || g.hasOutboxQueue()) || g.Polled || g.Streamed && g.id != nil && g.payload != nil
+	return g.recognize(ctx, conn, all, false) && (!g.isQueue() || g.hasOutboxQueue()) || g.Polled || g.Streamed && g.id != nil && g.payload != nil
 }
 
 // check loads a configuration that has only this table.

@@ -147,7 +147,7 @@ func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
 		g.Keys["time_zone"] = d.Zone
 		g.note("Check time_zone: without it, " + d.Seen + ".")
 	case d.Unclear:
-		g.dueNote = d.Seen + ". Set time_zone to " + d.Value() + "."
+		g.pollingNotes = append(g.pollingNotes, d.Seen+". Set time_zone to "+d.Value()+".")
 	default:
 		g.note("Set time_zone to " + d.Value() + ": " + d.Seen + ".")
 	}

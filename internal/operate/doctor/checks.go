@@ -161,13 +161,19 @@ func tableChecks() []check {
 			checkRows,
 		},
 		{
+			"evidence", "whether up to 10,000 rows, the statistics or a foreign key [contradict the mapping](mapping.md#guesses-that-are-checked)",
+			"events would be reordered, skipped or deleted without an error",
+			[]need{sql, server},
+			checkEvidence,
+		},
+		{
 			"first-start", "until the first start: how many rows it publishes, skips and holds, what polling writes, which columns are not published, and whether another column contradicts that",
 			"a row that has been published cannot be taken back",
 			[]need{sql, server},
 			checkFirstStart,
 		},
 		{
-			"due", "whether an outbox has a column that is named like the time at which a row is due, and `outboxes[].due` is not set",
+			"due", "whether an outbox has a column that is named like the time at which a row is due, and `outboxes[].due` is not set; if every row has such a time, it warns only when a sampled row is due later",
 			"a row that is due next week would be published now",
 			[]need{sql, server},
 			checkDue,

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
@@ -70,25 +69,6 @@ func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error)
 		return nil, nil
 	}
 	return firststart.Read(ctx, f.sql, t.outbox, !f.polls() && f.config.Slot.Snapshot == "skip")
-}
-
-// checkDue warns about a column that delays rows, and that the configuration does not wait for.
-func checkDue(_ context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil || t.outbox.Due != "" {
-			continue
-		}
-		fix := []Step{step(Do, "with source.kind: poll, set outboxes[%d].due to the column, and write it first in order_by", i)}
-		if !f.polls() {
-			fix = append(fix, step(Do, "or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
-		}
-		for _, column := range firststart.Delays(t.outbox) {
-			seen := fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column)
-			all = append(all, found(Warn, seen, fix...).of(o.Table.Name))
-		}
-	}
-	return all
 }
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.

@@ -441,7 +441,7 @@ func (s *setup) find(all []doctor.Finding, want expected) doctor.Finding {
 	s.Helper()
 	for _, f := range all {
 		if f.Check == want.check && f.Level == want.level && strings.Contains(f.Seen, want.seen) && strings.HasSuffix(f.Object, want.object) {
-			if f.Why == "" {
+			if f.Why == "" && f.Level != doctor.OK {
 				s.Errorf("%s does not explain why it matters", f.Check)
 			}
 			return f

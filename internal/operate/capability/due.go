@@ -1,0 +1,67 @@
+package capability
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// dueDecides reports whether rows without a delay have a time in the due column that need not grow. If the rows cannot be read, only the
+// catalog counts.
+func dueDecides(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) bool {
+	growth := t.GrowthOf(t.Due)
+	if t.Due == "" || growth.Grows() {
+		return false
+	}
+	if growth.AlwaysFilled() {
+		return true
+	}
+
+	table, err := evidence.Open(ctx, conn, t.Name)
+	if err != nil {
+		return false
+	}
+	delays, err := table.Delays(ctx, t, t.Due)
+	return err == nil && delays.AllFilled()
+}
+
+func (o *outbox) dueDoubt() string {
+	due := o.table.Due
+	if o.table.GrowthOf(due).Filler == outboxsql.ByTransactionStart {
+		return "they are sorted by " + due + " first, which has the time at which the transaction began"
+	}
+	return "they are sorted by " + due + " first, which is also set in rows without a delay"
+}
+
+// dueCondition returns what an exact order assumes about the due column, after a comma, or "".
+func (o *outbox) dueCondition() string {
+	switch due := o.table.Due; {
+	case due == "":
+		return ""
+	case o.table.GrowthOf(due).Grows():
+		return ", if " + due + " is left to its default in rows without a delay"
+	default:
+		return ", if " + due + " is NULL in rows without a delay"
+	}
+}
+
+// waysOutOfDue returns the alternatives after which the due column puts no event out of order. Only the application's owner can choose.
+func (o *outbox) waysOutOfDue() []string {
+	if !o.dueDecides {
+		return nil
+	}
+	t, due := o.table, o.table.Due
+
+	null := "or let the application write NULL to " + due + " in rows without a delay"
+	if t.GrowthOf(due).AlwaysFilled() {
+		null += ", after: " + t.AllowNull(due)
+	}
+	ways := []string{"if no row is ever delayed, remove the key due, and " + due + " from order_by", null}
+	if grow := t.MakeGrow(due); grow != "" {
+		ways = append(ways, "or, if the application writes "+due+" only to delay a row: "+grow)
+	}
+	return append(ways, "then run tidegate doctor, which prints the index that polling needs, and restart the bridge")
+}

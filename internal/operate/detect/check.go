@@ -1,0 +1,140 @@
+package detect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// checkColumns drops the guesses about an event's columns that the table contradicts. Where the table shows nothing, they stay.
+func (g *guess) checkColumns(ctx context.Context, conn *pgx.Conn) {
+	g.checkEventType()
+	g.consult(ctx, conn, g.checkID, g.checkPayload, g.checkVersion, g.checkSeq)
+}
+
+// consult runs checks. A check that cannot read the rows changes nothing, and remark reports that.
+func (g *guess) consult(ctx context.Context, conn *pgx.Conn, checks ...func(context.Context, *evidence.Table) error) {
+	table, err := evidence.Open(ctx, conn, g.Table)
+	if err != nil {
+		g.note("Its guesses were not checked: " + err.Error())
+		return
+	}
+	for _, check := range checks {
+		if err := check(ctx, table); err != nil && g.t.unread == nil {
+			g.t.unread = err
+		}
+	}
+}
+
+// checkEventType is for a table with both type and message_type. One names the event, and the other its category, such as command.
+func (g *guess) checkEventType() {
+	specific := g.t.named("messagetype messagename msgtype", (*column).isText)
+	isBrighter := g.headers != nil && g.headers.folded == "headerbag" // its MessageType is the category
+	if specific == nil || fold(g.eventType.name()) != "type" || g.Framework != "" || isBrighter {
+		return
+	}
+	if len(g.sample(specific, documentRows)) >= len(g.sample(g.eventType, documentRows)) {
+		g.eventType, g.native = specific, false
+	}
+}
+
+// checkID is for a table whose id is unique only together with another column, such as a tenant.
+func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
+	if g.id.Unique || g.t.unread != nil {
+		return nil
+	}
+	repeats, rows, err := table.Repeats(ctx, g.id.Name)
+	if repeats == 0 {
+		return err
+	}
+
+	seen := fmt.Sprintf("column %s repeats in %d of %d sampled rows, and a second event with an id is taken for a duplicate", g.id.Name, repeats, rows)
+	switch counter := g.t.find(func(c *column) bool { return c.isCounter() && c != g.id }); {
+	case g.Published: // another id would store events twice
+		g.note("Check columns.id: " + seen + ".")
+	case counter != nil:
+		g.note("Events are identified by " + counter.Name + ", because " + seen + ".")
+		g.id, g.native = counter, false
+	default:
+		g.reject = seen
+	}
+	return nil
+}
+
+// checkPayload is for a table of JPA, whose @Lob stores the number of a large object.
+func (g *guess) checkPayload(ctx context.Context, table *evidence.Table) (err error) {
+	refers := g.payload.Type == "oid"
+	if (g.payload.isText() || g.payload.isInteger()) && g.t.unread == nil {
+		refers, err = table.HasLargeObjects(ctx, g.payload.Name)
+	}
+	if refers {
+		g.reject = "column " + g.payload.Name + " refers to large objects, which tidegate cannot read"
+	}
+	return err
+}
+
+// checkVersion is for a table that numbers something else than an aggregate's events: those of a transaction, or the payload's schema.
+func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
+	if g.version == nil || g.numbersEvents() {
+		return nil
+	}
+	n, err := g.numbering(ctx, table, g.version)
+
+	const skips = "consumers skip an event with a lower version"
+	name := g.version.Name
+	namesAggregate := slices.Contains([]string{"aggregateversion", "streamversion", "entityversion", "streamposition"}, g.version.folded)
+	switch {
+	case n.Doubt() != "":
+		g.note("Column " + name + " is not published as the aggregate's version, because " + n.Doubt() + ".")
+		g.version, g.Keys["columns.version"] = nil, ""
+	case n.Falls > 0:
+		g.note(fmt.Sprintf("Check columns.version: %s, and %s falls in %d of %d sampled aggregates.", skips, name, n.Falls, n.Aggregates))
+	case n.Rises == 0 && !namesAggregate && g.Framework == "":
+		g.note("No row shows that " + name + " rises within an aggregate. It is assumed to, because " + skips + `; otherwise set columns.version: "".`)
+	}
+	return err
+}
+
+// checkSeq is for a table whose column seq begins anew in each transaction. Without order_by, it would order the rows.
+func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
+	seq := g.t.column(outboxsql.Seq)
+	if seq == nil || !seq.mayRepeat() || g.aggregateID == nil || !g.hasDefaultOrder() {
+		return nil
+	}
+	n, err := g.numbering(ctx, table, seq)
+	if n.Falls == 0 || n.Doubt() == "" {
+		return err
+	}
+
+	if g.seqFalls = g.created != nil || g.counter() != nil; g.seqFalls {
+		g.note("Rows are not ordered by seq, because " + n.Doubt() + ".")
+	} else {
+		g.note("Set order_by: column seq puts events out of order, because " + n.Doubt() + ".")
+	}
+	return nil
+}
+
+func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column) (evidence.Numbering, error) {
+	if g.t.unread != nil {
+		return evidence.Numbering{}, nil
+	}
+	return table.Numbering(ctx, c.Name, evidence.Aggregate{Type: g.aggregateType.name(), ID: g.aggregateID.name(), Created: g.created.name()})
+}
+
+// checkTurnover is for a table whose application deletes each row at once, as is usual with Debezium.
+func (g *guess) checkTurnover(ctx context.Context, table *evidence.Table) error {
+	if g.Polled || g.t.unread != nil { // polling may have deleted the rows itself
+		return nil
+	}
+	turnover, err := table.Turnover(ctx)
+	if hint := turnover.Hint(); err == nil && hint != "" {
+		g.pollingNotes = append(g.pollingNotes, "Check that the application keeps its rows, because "+hint+". "+
+			"Polling publishes no row that is deleted in the transaction that inserts it. Such rows need a slot (--source-kind wal) and rows: deleted.")
+	}
+	return err
+}

@@ -1,0 +1,62 @@
+package detect
+
+import (
+	"cmp"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// order sets order_by, unless the default is right. Without any order, it proposes a column.
+func (g *guess) order() {
+	if g.Keys["order_by"] != nil || g.hasDefaultOrder() {
+		return
+	}
+
+	switch counter := g.counter(); {
+	case counter != nil: // such as global_position beside a uuid
+		g.Keys["order_by"] = counter.Name
+	case g.created == nil: // Debezium's outbox has only a uuid
+		g.Numbering = outboxsql.AddColumn(g.Table, outboxsql.Seq)
+		g.NotPolled = cmp.Or(g.NotPolled, "no column orders its rows: "+g.Numbering)
+	case g.numbersEvents(): // an event store without a global position
+		g.Keys["order_by"] = []string{g.version.Name, g.created.Name}
+	case g.version != nil: // events of one transaction have the same time
+		g.Keys["order_by"] = []string{g.created.Name, g.version.Name}
+	default:
+		g.Keys["order_by"] = g.created.Name
+	}
+}
+
+// hasDefaultOrder reports whether the column that orders rows without order_by is the best: seq, or else an integer id.
+func (g *guess) hasDefaultOrder() bool {
+	counter := g.counter()
+	hasNoRival := func(c *column) bool { return counter == nil || counter == c }
+
+	if seq := g.t.column(outboxsql.Seq); seq != nil {
+		return seq.Counted || hasNoRival(seq) && !g.seqFalls
+	}
+	return g.idOrders() && hasNoRival(g.id)
+}
+
+// counter returns the column that numbers all rows, or nil.
+func (g *guess) counter() *column {
+	uniqueNumber := func(c *column) bool { return c.isInteger() && c.Unique }
+	c := cmp.Or(g.t.find((*column).isCounter), g.t.named(sequenceNames, uniqueNumber))
+	if c == g.id && !g.idOrders() {
+		return nil
+	}
+	return c
+}
+
+// idOrders reports whether the id is taken to grow. One that the application assigns may come from a block or a range for each
+// instance, so a time is the better guess.
+func (g *guess) idOrders() bool { return g.id.isInteger() && (g.id.Counted || g.created == nil) }
+
+// numbersEvents reports whether each event of an aggregate has a version of its own.
+func (g *guess) numbersEvents() bool {
+	if g.version == nil || !g.version.NotNull {
+		return false
+	}
+	aggregate := []string{g.aggregateType.name(), g.aggregateID.name()}
+	return g.isUnique(append(aggregate, g.version.Name)...) && !g.isUnique(aggregate...)
+}

@@ -1,0 +1,51 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
+	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// checkDue warns about a column that delays rows, and that the configuration does not wait for.
+func checkDue(ctx context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil || t.outbox.Due != "" {
+			continue
+		}
+		for _, column := range firststart.Delays(t.outbox) {
+			all = append(all, f.unusedDue(ctx, i, t.outbox, column).of(o.Table.Name))
+		}
+	}
+	return all
+}
+
+// unusedDue judges a column that is named like a delay. If every row has a time there, the key due would put events out of order. So it
+// is advised only if a row is seen to wait, or if the rows cannot be read.
+func (f *Facts) unusedDue(ctx context.Context, outbox int, t *outboxsql.Table, column string) Finding {
+	if d, err := f.delays(ctx, t, column); err == nil && d.Waiting == 0 && (d.AllFilled() || t.GrowthOf(column).AlwaysFilled()) {
+		assumed := ok("every row is published at once, whatever its %s; none of %d sampled rows is due later, and none must ever be", column, d.Rows)
+		assumed.notable = true
+		return assumed
+	}
+
+	fix := []Step{step(Do, "with source.kind: poll, set outboxes[%d].due to the column, and write it first in order_by", outbox)}
+	if !f.polls() {
+		fix = append(fix, step(Do, "or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
+	}
+	return found(Warn, fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column), fix...)
+}
+
+func (f *Facts) delays(ctx context.Context, t *outboxsql.Table, column string) (evidence.Delays, error) {
+	if !hasTime(ctx) {
+		return evidence.Delays{}, context.DeadlineExceeded
+	}
+	table, err := evidence.Open(ctx, f.sql, t.Name)
+	if err != nil {
+		return evidence.Delays{}, err
+	}
+	return table.Delays(ctx, t, column)
+}

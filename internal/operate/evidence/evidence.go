@@ -1,0 +1,99 @@
+// Package evidence checks what a mapping assumes about an outbox against the table: its constraints, its statistics, and a bounded sample
+// of its rows. It has a check for each assumption that can reorder, skip or delete events. init drops a guess that the table contradicts,
+// and doctor warns of such a key.
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// sampleRows is the most rows that a check reads.
+const sampleRows = 10_000
+
+// Table is an outbox that can be asked for evidence.
+type Table struct {
+	conn    *pgx.Conn
+	name    string
+	columns []event.Column
+	// counter is a column that grows with each insert, and has a unique index. It is "" if there is none.
+	counter string
+}
+
+// Open reads a table's definition. It needs no privilege.
+func Open(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
+	columns, err := outboxsql.Columns(ctx, conn, name)
+	if err != nil {
+		return nil, err
+	}
+	growth, err := outboxsql.ReadGrowth(ctx, conn, name)
+	if err != nil {
+		return nil, err
+	}
+
+	t := &Table{conn: conn, name: name, columns: columns}
+	for _, c := range columns {
+		if g := growth[c.Name]; g.Filler != outboxsql.BySequence || g.Nullable {
+			continue
+		}
+		unique, err := outboxsql.IsUnique(ctx, conn, name, []string{c.Name})
+		if err != nil {
+			return nil, fmt.Errorf("read the indexes of %s: %w", name, err)
+		}
+		if unique {
+			t.counter = c.Name
+			break
+		}
+	}
+	return t, nil
+}
+
+// typeOf returns the type of a column, or 0 if the table has none of that name.
+func (t *Table) typeOf(column string) uint32 {
+	if i := slices.IndexFunc(t.columns, func(c event.Column) bool { return c.Name == column }); i >= 0 {
+		return t.columns[i].TypeOID
+	}
+	return 0
+}
+
+// sample returns a subquery s with some values of the newest rows, or of any rows if no index finds those.
+func (t *Table) sample(values string, rows int) string {
+	order := ""
+	if t.counter != "" {
+		order = " ORDER BY " + outboxsql.Column(t.counter) + " DESC"
+	}
+	return fmt.Sprintf("(SELECT %s FROM %s AS t%s LIMIT %d) AS s", values, outboxsql.Quote(t.name), order, rows)
+}
+
+// read runs a query for a limited time, in a transaction that cannot write.
+func (t *Table) read(ctx context.Context, sql string, each func(decoder.Tuple)) error {
+	err := pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"); err != nil {
+			return err
+		}
+		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			each(row)
+			return nil
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("sample the rows of %s: %w", t.name, err)
+	}
+	return nil
+}
+
+// count runs a query that returns one row of counts.
+func (t *Table) count(ctx context.Context, sql string, counts ...*int) error {
+	return t.read(ctx, sql, func(row decoder.Tuple) {
+		for i, n := range counts {
+			*n = int(number(row[i]))
+		}
+	})
+}

@@ -1,0 +1,188 @@
+package evidence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// Numbering is how a column changes from one write of an aggregate to the next. The events of one write may share a version.
+type Numbering struct {
+	Rises, Stays, Falls int
+	// Aggregates is how many have several writes in the sample.
+	Aggregates int
+}
+
+// Doubt returns why the column cannot number the events of an aggregate, or "".
+func (n Numbering) Doubt() string {
+	steps := n.Rises + n.Stays + n.Falls
+	// An aggregate that is deleted and created again begins anew, but that is an exception.
+	fallsOften := n.Falls >= 2 && (4*n.Falls > n.Rises+n.Falls || n.Falls >= n.Aggregates)
+
+	switch {
+	case fallsOften, n.Falls > 0 && n.Rises == 0:
+		return fmt.Sprintf("it falls in %d of %d sampled steps within an aggregate", n.Falls, steps)
+	case n.Stays >= 3 && n.Rises == 0:
+		return fmt.Sprintf("it rises in none of %d sampled steps within an aggregate", steps)
+	}
+	return ""
+}
+
+// Aggregate names the columns that tell a row's aggregate and its time. Only ID is required.
+type Aggregate struct{ Type, ID, Created string }
+
+// numbered is a sampled row.
+type numbered struct {
+	number int64
+	// counter is 0 if the table has none.
+	counter int64
+	// time is in microseconds, and 0 if the table has none.
+	time int64
+	// writer is equal in rows of one transaction. An update changes it, unless it comes from a column.
+	writer string
+}
+
+// overtakesWithin is how far, in microseconds, the time of a row may be behind that of an earlier one. now() is when its transaction began.
+const overtakesWithin = 60e6
+
+// Numbering samples an integer column.
+func (t *Table) Numbering(ctx context.Context, column string, a Aggregate) (Numbering, error) {
+	values := []string{
+		"ROW(" + outboxsql.Column(a.Type) + ", " + outboxsql.Column(a.ID) + ")::text AS aggregate",
+		outboxsql.Column(column) + " AS number",
+		outboxsql.Column(t.counter) + "::bigint AS counter",
+		t.microseconds(a.Created) + " AS time",
+		t.writer() + "::text AS writer",
+		outboxsql.Column(a.ID) + " IS NOT NULL AS named",
+	}
+	// Ranks are sent instead of text, which may be long, or not convertible to UTF-8.
+	sql := `SELECT dense_rank() OVER (ORDER BY aggregate COLLATE "C"), number, counter, time, dense_rank() OVER (ORDER BY writer COLLATE "C") FROM ` +
+		t.sample(strings.Join(values, ", "), sampleRows) + " WHERE named AND number IS NOT NULL"
+
+	aggregates := map[int64][]numbered{}
+	err := t.read(ctx, sql, func(row decoder.Tuple) {
+		key := number(row[0])
+		aggregates[key] = append(aggregates[key], numbered{number(row[1]), number(row[2]), number(row[3]), string(row[4].Data)})
+	})
+
+	var n Numbering
+	for _, rows := range aggregates {
+		n.add(rows)
+	}
+	return n, err
+}
+
+// microseconds returns a time as a number, or NULL. An integer column has milliseconds.
+func (t *Table) microseconds(column string) string {
+	value := outboxsql.Column(column)
+	switch t.typeOf(column) {
+	case pgtype.TimestampOID, pgtype.TimestamptzOID:
+		return "CASE WHEN isfinite(" + value + ") THEN (extract(epoch FROM " + value + ") * 1e6)::bigint END"
+	case pgtype.Int8OID:
+		return "CASE WHEN " + value + " BETWEEN 0 AND 1e15 THEN " + value + " * 1000 END"
+	}
+	return "NULL::bigint"
+}
+
+func (t *Table) writer() string {
+	for _, c := range t.columns {
+		if name := strings.ToLower(strings.ReplaceAll(c.Name, "_", "")); name == "transactionid" || name == "txid" {
+			return outboxsql.Column(c.Name)
+		}
+	}
+	return "t.xmin"
+}
+
+// number returns an integer, or 0 for NULL.
+func number(v decoder.Value) int64 {
+	n, _ := strconv.ParseInt(string(v.Data), 10, 64)
+	return n
+}
+
+// add counts the steps of one aggregate.
+func (n *Numbering) add(rows []numbered) {
+	before := *n
+	writes := writesOf(rows)
+
+	used := map[int64]bool{}
+	for i, write := range writes {
+		if write[0].counter == 0 && hasTwins(write) {
+			n.Falls++
+		}
+		if i > 0 {
+			n.addStep(writes[i-1], write, used)
+		}
+		for _, r := range write {
+			used[r.number] = true
+		}
+	}
+
+	if *n != before {
+		n.Aggregates++
+	}
+}
+
+// addStep compares two writes. used holds the numbers of all writes before the later one.
+func (n *Numbering) addStep(earlier, later []numbered, used map[int64]bool) {
+	from, first, last := earlier[len(earlier)-1], later[0], later[len(later)-1]
+	mayHaveOvertaken := first.counter == 0 && first.time-from.time < overtakesWithin && !used[first.number]
+
+	switch {
+	case first.number < from.number && mayHaveOvertaken:
+	case first.number < from.number:
+		n.Falls++
+	case last.number > from.number:
+		n.Rises++
+	default:
+		n.Stays++
+	}
+}
+
+// writesOf sorts the rows of an aggregate, and groups those that may have been written together. No number falls within a group.
+func writesOf(rows []numbered) (writes [][]numbered) {
+	slices.SortFunc(rows, func(a, b numbered) int {
+		return cmp.Or(cmp.Compare(a.counter, b.counter), cmp.Compare(a.time, b.time), cmp.Compare(a.number, b.number))
+	})
+
+	begin := 0
+	for i := 1; i <= len(rows); i++ {
+		if i == len(rows) || !mayBeTogether(rows[i-1], rows[i]) {
+			writes = append(writes, rows[begin:i])
+			begin = i
+		}
+	}
+	return writes
+}
+
+func mayBeTogether(a, b numbered) bool {
+	onlyCounted := a.counter != 0 && a.time == 0
+	return a.time == b.time && a.number <= b.number && (!onlyCounted || a.writer == b.writer)
+}
+
+// hasTwins reports whether two transactions have both counted through the same two numbers. Whichever came first, the number has fallen.
+func hasTwins(rows []numbered) bool {
+	last := map[string]int64{}
+	counted := map[[2]int64]bool{}
+	for _, r := range rows {
+		previous, seen := last[r.writer]
+		last[r.writer] = r.number
+		if !seen || previous == r.number {
+			continue
+		}
+
+		step := [2]int64{previous, r.number}
+		if counted[step] {
+			return true
+		}
+		counted[step] = true
+	}
+	return false
+}
