@@ -109,6 +109,8 @@ func (t *turn) Send(ctx context.Context, event *receiver.Event) receiver.Result 
 		t.slowDown(ctx, e.reply)
 	case e.kind == notNow && t.past.singledOut():
 		t.gate.refusedAgain()
+	case e.kind == rejected && v.Outcome == receiver.Failed: // It has passed every limit, so earlier refusals are over.
+		t.gate.accepted(t.past.singledOut())
 	}
 	return v.Result
 }

@@ -43,6 +43,19 @@ func TestOutageUsesUpNoAttemptAndLeavesTheInstanceReady(t *testing.T) {
 	}
 }
 
+func TestFailingEventsAreNotSlowedByEarlierRefusals(t *testing.T) {
+	t.Parallel()
+	const events = 300 // at the pace of refusals, they would take five minutes
+	s := newSystem(t)
+	s.app.behave(http.StatusNoContent, always(http.StatusTooManyRequests))
+	s.publish(numbered("a", events)...)
+	s.start("--attempts", "1")
+	s.untilCount(1, "SELECT count(waits_for) FROM tidegate_inbox.reader")
+
+	s.app.behave(http.StatusNoContent, always(http.StatusInternalServerError))
+	s.untilCount(events, failedRows)
+}
+
 func TestRefusedEventMovesToTheTableSoThatThePositionAdvances(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t)
