@@ -57,18 +57,27 @@ func (c *column) isText() bool {
 	return c.Labels != nil || slices.Contains([]string{"text", "varchar", "bpchar", "citext"}, c.Type)
 }
 
+func (c *column) isBool() bool    { return c.Type == "bool" }
 func (c *column) isJSON() bool    { return c.Type == "json" || c.Type == "jsonb" }
 func (c *column) isTime() bool    { return c.Type == "timestamp" || c.Type == "timestamptz" }
 func (c *column) isCounter() bool { return c.isInteger() && c.Counted }
 func (c *column) isDocument() bool {
-	return c.isJSON() || c.Type == "bytea" || c.Type == "xml" || c.isText() && c.Labels == nil
+	freeText := c.isText() && c.Labels == nil
+	return freeText || slices.Contains([]string{"json", "jsonb", "bytea", "xml"}, c.Type)
 }
 
-// isUnsetTime reports whether the column is a time that a new row can lack.
-func (c *column) isUnsetTime() bool { return c.isTime() && !c.NotNull && c.Default == "" }
+// startsUnset reports whether the column allows NULL, and has no default.
+func (c *column) startsUnset() bool { return !c.NotNull && c.Default == "" }
 
+// isUnsetTime reports whether the column is a time that a new row can lack.
+func (c *column) isUnsetTime() bool { return c.isTime() && c.startsUnset() }
+
+// isSwitch reports whether the column is either set or not: it is a boolean, or a time that a new row can lack.
+func (c *column) isSwitch() bool { return c.isBool() || c.isUnsetTime() }
+
+// isKey reports whether the column's type can name something.
 func (c *column) isKey() bool {
-	return c.isText() || c.isInteger() || c.Type == "uuid" || c.Type == "numeric"
+	return c.isText() || c.isInteger() || slices.Contains([]string{"uuid", "numeric"}, c.Type)
 }
 
 func (c *column) isInteger() bool {

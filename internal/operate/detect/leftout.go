@@ -18,17 +18,17 @@ type filter map[string][]string
 func (f filter) value() map[string]any {
 	all := map[string]any{}
 	for name, values := range f {
-		items := make([]any, len(values))
+		if slices.Equal(values, []string{event.Null}) {
+			all[name] = nil
+			continue
+		}
+		items := labels(values).items()
 		for i, v := range values {
 			if n, err := strconv.Atoi(v); err == nil && strconv.Itoa(n) == v {
 				items[i] = n
-			} else if v != event.Null {
-				items[i] = v
 			}
 		}
-		if all[name] = items; len(items) == 1 && values[0] == event.Null {
-			all[name] = nil
-		}
+		all[name] = items
 	}
 	return all
 }
@@ -37,45 +37,63 @@ func (f filter) value() map[string]any {
 func (g *guess) leaveOut() {
 	g.followIndex()
 	for _, c := range g.t.columns {
-		switch {
-		case c.Generated || g.hasPart(c) || c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil || g.doubtful[c.Name] != nil:
-		case g.status != nil && c == g.status.column:
-			if s := g.status; s.hasNoDone() {
-				g.restrict(c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
-			} else if s.pending != nil && slices.ContainsFunc(s.known, isOtherState) {
-				g.doubt(c, distinct(slices.DeleteFunc(slices.Clone(s.known), isOtherState), nullOf(c)), c.Name+" shows a failure")
-			}
-		case !c.isUnsetTime() && c.Type != "bool" || strings.HasPrefix(c.folded, "last"):
-		case deadName.MatchString(c.folded) && domainName.MatchString(c.folded):
-			g.doubt(c, unset(c), c.Name+" is set")
-		case deadName.MatchString(c.folded):
-			g.restrict(c, unset(c), "the old relay appears to give rows up with it")
-		case failedName.MatchString(c.folded) && g.mark.Pending == nil && !g.hasRelayIndex() && g.count(outboxsql.And(g.done(), isSet(c))) == 0:
-			g.doubt(c, unset(c), c.Name+" is set")
+		if c.Generated || g.isDecided(c) || g.doubtful[c.Name] != nil {
+			continue
+		}
+		if g.status != nil && c == g.status.column {
+			g.leaveOutByStatus(g.status)
+		} else if c.isSwitch() {
+			g.leaveOutBySwitch(c)
 		}
 	}
 	if len(g.doubts) == 0 {
 		g.doubtExhausted()
 	}
+
 	if len(g.only) > 0 {
 		g.Keys["only"] = g.only.value()
 	}
-	if len(g.doubts) == 0 || slices.ContainsFunc(g.forSlot, func(q config.Question) bool { return q.Key == "only" }) {
-		return
-	}
-	q := config.Question{Key: "only", Text: "Is a pending row to be published if " + strings.Join(g.doubts, ", or ") + "? The old relay may leave it out."}
-	if len(g.doubtful) > 0 {
-		maps.Copy(g.doubtful, g.only)
-		q.Answers = []config.Answer{{Value: g.doubtful.value(), Meaning: "no, such rows are never published"}}
-	}
-	q.Answers = append(q.Answers, config.Answer{Value: g.only.value(), Meaning: "yes, such rows are published too"})
-	g.ask(q)
+	g.askDoubts()
 }
 
-// doubt records that perhaps only the rows are to be published in which a column has one of some values. others describes the rest.
-func (g *guess) doubt(c *column, values []string, others string) {
-	g.doubtful[c.Name] = values
-	g.doubts = append(g.doubts, others+" ("+rowsHave(g.count(outboxsql.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")))+" that)")
+// isDecided reports whether a column is in the message, the mark or the filter already.
+func (g *guess) isDecided(c *column) bool {
+	return g.hasPart(c) || g.mark.has(c) || g.only[c.Name] != nil
+}
+
+// leaveOutByStatus is for a status beside the mark, which is a time or a flag.
+func (g *guess) leaveOutByStatus(s *status) {
+	c := s.column
+	switch {
+	case s.hasNoDone(): // only pending and failed are allowed
+		g.restrict(c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
+	case s.pending != nil && slices.ContainsFunc(s.known, isOtherState): // the old relay may try failed rows again
+		g.doubt(c, distinct(except(s.known, isOtherState), nullOf(c)), c.Name+" shows a failure")
+	}
+}
+
+// leaveOutBySwitch is for a time or a flag beside the mark.
+func (g *guess) leaveOutBySwitch(c *column) {
+	if strings.HasPrefix(c.folded, "last") { // it describes an attempt, and not the row
+		return
+	}
+	switch {
+	case c.matches(deadName) && c.matches(domainName): // deleted or cancelled_at, which may describe the event's entity
+		g.doubt(c, unset(c), c.Name+" is set")
+	case c.matches(deadName): // dead_at
+		g.restrict(c, unset(c), "the old relay appears to give rows up with it")
+	case c.matches(failedName) && g.mayBeFinal(c): // failed_at
+		g.doubt(c, unset(c), c.Name+" is set")
+	}
+}
+
+// mayBeFinal reports whether nothing shows that the old relay tries a row again after it has set a column for a failure.
+func (g *guess) mayBeFinal(failed *column) bool {
+	if g.mark.Pending != nil || g.hasRelayIndex() { // the status or the index would show it
+		return false
+	}
+	sentAfterFailure := g.count(outboxsql.And(g.done(), isSet(failed)))
+	return sentAfterFailure == 0
 }
 
 // restrict publishes only the rows in which a column has one of some values.
@@ -84,106 +102,35 @@ func (g *guess) restrict(c *column, values []string, because string) {
 	g.note("Only rows whose " + c.Name + " is " + list(values) + " are published, because " + because + ".")
 }
 
-// done returns the condition for the rows that are not pending.
-func (g *guess) done() string { return "(" + g.pending() + ") IS NOT TRUE" }
-
-// relayIndexes returns the terms of the partial indexes that select pending rows. Without a mark, every partial index does.
-func (g *guess) relayIndexes() [][]term {
-	c := g.t.column(g.mark.Column)
-	return slices.DeleteFunc(g.t.indexes(), func(terms []term) bool {
-		return c != nil && !slices.ContainsFunc(terms, func(t term) bool {
-			return t.column == c && (t.isUnset() || !t.excludes && len(without(t.values, g.mark.Pending...)) < len(t.values))
-		})
-	})
+// doubt records that perhaps only the rows are to be published in which a column has one of some values. others describes the rest.
+func (g *guess) doubt(c *column, values []string, others string) {
+	g.doubtful[c.Name] = values
+	g.doubts = append(g.doubts, others+" ("+rowsHave(g.countPending(isNoneOf(c, values)))+" that)")
 }
 
-func (g *guess) hasRelayIndex() bool { return g.mark.Column != "" && len(g.relayIndexes()) > 0 }
-
-// followIndex takes over the conditions that all of the old relay's indexes have besides the mark. It leaves out locks and delays, which
-// pass, and conditions on the message, which may only serve one kind of query.
-func (g *guess) followIndex() {
-	indexes := g.relayIndexes()
-	if len(indexes) == 0 {
+// askDoubts asks one question for all doubts, unless a framework has asked about the key only.
+func (g *guess) askDoubts() {
+	isAsked := slices.ContainsFunc(g.forSlot, func(q config.Question) bool { return q.Key == "only" })
+	if len(g.doubts) == 0 || isAsked {
 		return
 	}
-	for _, t := range indexes[0] {
-		c := t.column
-		common := !slices.ContainsFunc(indexes, func(terms []term) bool {
-			return !slices.ContainsFunc(terms, func(u term) bool {
-				return u.column == c && u.excludes == t.excludes && slices.Equal(u.values, t.values)
-			})
-		})
-		givesUp := t.isUnset() && (deadName.MatchString(c.folded) || errorName.MatchString(c.folded)) || c.isInteger() && attemptName.MatchString(c.folded)
-		own := c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil
-		passes := lockName.MatchString(c.folded) || c == g.due || retryName.MatchString(c.folded)
-		switch initial := literals(c.Default); {
-		case !common || t.excludes || own || passes || g.hasPart(c):
-		case initial != nil && !slices.Contains(t.values, initial[0]): // it is no index of new rows
-		case givesUp, g.mark.Column != "" && t.isUnset():
-			g.restrict(c, t.values, "the index of the old relay has that condition")
-		case g.mark.Column != "" && (c.isKey() || c.Type == "bool"):
-			g.doubt(c, t.values, c.Name+" is not "+list(t.values)+", as an index requires")
-		}
-	}
-}
 
-// exhausted returns the column that counts attempts, and the condition for rows at which the old relay may have stopped. Without a column
-// for the limit, that is a guess, and a status would show such rows.
-func (g *guess) exhausted() (c *column, condition string) {
-	counts := func(is func(*column) bool) *column {
-		return g.t.find(func(c *column) bool { return c.isInteger() && attemptName.MatchString(c.folded) && is(c) })
+	q := config.Question{
+		Key:  "only",
+		Text: "Is a pending row to be published if " + strings.Join(g.doubts, ", or ") + "? The old relay may leave it out.",
 	}
-	isLimit := func(c *column) bool { return limitName.MatchString(c.folded) }
-	c, limit := counts(func(c *column) bool { return !isLimit(c) }), counts(isLimit)
-	switch {
-	case g.Framework != "":
-	case limit != nil && leftName.MatchString(limit.folded):
-		return limit, outboxsql.Column(limit.Name) + " <= 0"
-	case c != nil && limit != nil:
-		return c, outboxsql.Column(c.Name) + " >= greatest(" + outboxsql.Column(limit.Name) + ", 1) AND " + outboxsql.Column(limit.Name) + " IS NOT NULL"
-	case c != nil && g.status == nil && len(g.only) == 0:
-		at := 3
-		for _, r := range g.tally(outboxsql.Column(c.Name), g.pending(), nil) {
-			n, _ := strconv.Atoi(r.value)
-			at = max(at, n)
-		}
-		return c, outboxsql.Column(c.Name) + " >= " + strconv.Itoa(at)
+	if len(g.doubtful) > 0 {
+		maps.Copy(g.doubtful, g.only)
+		q.Answers = append(q.Answers, config.Answer{Value: g.doubtful.value(), Meaning: "no, such rows are never published"})
 	}
-	return nil, ""
-}
-
-// doubtExhausted adds a doubt about pending rows that have used up their attempts.
-func (g *guess) doubtExhausted() {
-	c, condition := g.exhausted()
-	if c == nil || g.only[c.Name] != nil {
-		return
-	}
-	lowest, rows := mostListed, 0
-	for _, r := range g.tally(outboxsql.Column(c.Name), outboxsql.And(g.pending(), condition), nil) {
-		n, _ := strconv.Atoi(r.value)
-		lowest, rows = min(lowest, n), rows+r.rows
-	}
-	values := distinct(below(lowest), nullOf(c))
-	switch {
-	case rows == 0:
-	case lowest > 0 && g.count(outboxsql.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")) == rows:
-		g.doubt(c, values, c.Name+" has reached "+strconv.Itoa(lowest))
-	default: // no list of values tells them from the others
-		g.doubts = append(g.doubts, "it has used up its attempts, by "+c.Name+" ("+rowsHave(rows)+" that; to keep such rows back, delete or mark them first)")
-	}
+	q.Answers = append(q.Answers, config.Answer{Value: g.only.value(), Meaning: "yes, such rows are published too"})
+	g.ask(q)
 }
 
 // unset returns the values of a time or a flag that is not set.
 func unset(c *column) []string {
-	if c.Type == "bool" {
+	if c.isBool() {
 		return append([]string{"false"}, nullOf(c)...)
-	}
-	return []string{event.Null}
-}
-
-func nullOf(c *column) []string {
-	if c.NotNull {
-		return nil
 	}
 	return []string{event.Null}
 }

@@ -50,6 +50,12 @@ func isHeaderName(name string) bool {
 	return headerName.MatchString(name) && !ownHeader.MatchString(name)
 }
 
+// hasPart reports whether a column is a part of the message.
+func (g *guess) hasPart(c *column) bool {
+	parts := []*column{g.id, g.payload, g.eventType, g.aggregateType, g.aggregateID, g.topic, g.headers, g.created, g.version}
+	return slices.Contains(parts, c)
+}
+
 // propose sets a key, unless it is set.
 func (g *guess) propose(key string, value any) {
 	if g.Keys[key] == nil {

@@ -102,6 +102,14 @@ func among(values []string, names string) (found []string) {
 	return found
 }
 
+// isAmong reports whether a value is one of the folded names.
+func isAmong(value, names string) bool { return among([]string{value}, names) != nil }
+
+// matches reports whether one of the patterns matches the column's folded name.
+func (c *column) matches(patterns ...*regexp.Regexp) bool {
+	return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(c.folded) })
+}
+
 // find returns the first column that fits, or nil. Generated columns never fit, because a slot does not send them.
 func (t *relation) find(fits func(*column) bool) *column {
 	for _, c := range t.columns {
@@ -111,6 +119,9 @@ func (t *relation) find(fits func(*column) bool) *column {
 	}
 	return nil
 }
+
+// has reports whether find finds a column.
+func (t *relation) has(fits func(*column) bool) bool { return t.find(fits) != nil }
 
 // named returns the column that fits and has the earliest of the folded names, or nil.
 func (t *relation) named(names string, fits func(*column) bool) *column {
@@ -136,5 +147,6 @@ func (t *relation) bareName() string {
 // isNamedOutbox reports whether the table is called outbox, or holds the events of a schema that is.
 func (t *relation) isNamedOutbox() bool {
 	name := words(t.bareName())
-	return outboxTable.MatchString(name) || outboxTable.MatchString(words(t.Name)) && eventsTable.MatchString(name)
+	eventsOfSchema := outboxTable.MatchString(words(t.Name)) && eventsTable.MatchString(name)
+	return outboxTable.MatchString(name) || eventsOfSchema
 }

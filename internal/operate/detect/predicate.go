@@ -21,6 +21,18 @@ func (t term) isUnset() bool {
 	return !t.excludes && every(t.values, func(v string) bool { return v == event.Null || v == "false" })
 }
 
+// selects reports whether the term lists a value as one that a row may have.
+func (t term) selects(value string) bool { return !t.excludes && slices.Contains(t.values, value) }
+
+func (t term) equals(u term) bool {
+	return t.column == u.column && t.excludes == u.excludes && slices.Equal(t.values, u.values)
+}
+
+// selectsValue reports whether one of the terms selects a value.
+func selectsValue(terms []term, value string) bool {
+	return slices.ContainsFunc(terms, func(t term) bool { return t.selects(value) })
+}
+
 // mostListed is the highest bound of an integer that is turned into a list of values.
 const mostListed = 100
 
@@ -59,14 +71,20 @@ func (t *relation) indexes() (all [][]term) {
 
 // terms returns what the partial indexes require of a column.
 func (t *relation) terms(c *column) []term {
-	return slices.DeleteFunc(slices.Concat(t.indexes()...), func(t term) bool { return t.column != c })
+	return those(slices.Concat(t.indexes()...), func(t term) bool { return t.column == c })
 }
 
-// alternatives reads comparisons of one column that are joined by OR.
+// alternatives reads comparisons of one column that are joined by OR. ok is false if they do not make one term.
 func (t *relation) alternatives(parts []string) (all term, ok bool) {
 	for _, part := range parts {
 		one := t.compared(part)
-		if one.column == nil || len(one.values) == 0 || len(parts) > 1 && one.excludes || all.column != nil && all.column != one.column {
+		if one.column == nil || len(one.values) == 0 { // it is not understood
+			return term{}, false
+		}
+		if one.excludes && len(parts) > 1 { // a <> 1 OR a IS NULL
+			return term{}, false
+		}
+		if all.column != nil && all.column != one.column { // a = 1 OR b = 1
 			return term{}, false
 		}
 		all = term{one.column, distinct(all.values, one.values), one.excludes}
@@ -74,51 +92,68 @@ func (t *relation) alternatives(parts []string) (all term, ok bool) {
 	return all, true
 }
 
-// compared reads one comparison, as PostgreSQL prints it.
+// compared reads one comparison, as PostgreSQL prints it. The term has no column if it is not understood.
 func (t *relation) compared(sql string) term {
 	m := comparison.FindStringSubmatch(sql)
 	if m == nil {
 		return term{}
 	}
-	name := m[2]
-	if name[0] == '"' {
-		name = strings.ReplaceAll(name[1:len(name)-1], `""`, `"`)
+	c := t.column(unquoted(m[2]))
+	if c == nil {
+		return term{}
 	}
-	c, operator, values := t.column(name), m[3], literals(m[4])
+
+	negated := m[1] != ""
+	operator, operand := m[3], m[4]
 	switch operator {
-	case "":
-		return term{column: c, values: []string{strconv.FormatBool(m[1] == "")}}
-	case "IS NULL", "IS NOT NULL":
-		return term{c, []string{event.Null}, operator != "IS NULL"}
+	case "": // a boolean by itself
+		return term{column: c, values: []string{strconv.FormatBool(!negated)}}
+	case "IS TRUE":
+		return term{column: c, values: []string{"true"}}
+	case "IS FALSE":
+		return term{column: c, values: []string{"false"}}
 	case "IS NOT TRUE":
 		return term{column: c, values: []string{"false", event.Null}}
-	case "IS TRUE", "IS FALSE":
-		return term{column: c, values: []string{strings.ToLower(operator[len("IS "):])}}
-	case "=", "<>":
-		return term{c, values, operator == "<>"}
+	case "IS NULL":
+		return term{column: c, values: []string{event.Null}}
+	case "IS NOT NULL":
+		return term{column: c, values: []string{event.Null}, excludes: true}
+	case "=":
+		return term{column: c, values: literals(operand)}
+	case "<>":
+		return term{column: c, values: literals(operand), excludes: true}
 	}
-	bound, err := strconv.Atoi(strings.TrimSpace(m[4]))
+	return bounded(c, operator, operand)
+}
+
+// bounded reads a comparison such as attempts < 5 as a list of values.
+func bounded(c *column, operator, operand string) term {
+	bound, err := strconv.Atoi(strings.TrimSpace(operand))
 	if operator == "<=" {
 		bound++
 	}
-	if err != nil || bound > mostListed || c == nil || !c.isInteger() {
+	if err != nil || bound > mostListed || !c.isInteger() {
 		return term{}
 	}
 	return term{column: c, values: below(bound)}
 }
 
-// below returns the integers from 0 up to, but without, bound.
-func below(bound int) (values []string) {
-	for n := range bound {
-		values = append(values, strconv.Itoa(n))
+// unquoted returns the name that an SQL identifier stands for.
+func unquoted(identifier string) string {
+	if identifier[0] != '"' {
+		return identifier
 	}
-	return values
+	return strings.ReplaceAll(identifier[1:len(identifier)-1], `""`, `"`)
 }
 
 // operands splits an expression at an operator outside parentheses and quotes. Parentheses around the whole are removed.
 func operands(sql, operator string) (parts []string) {
-	var quote byte
-	depth, start, closed := 0, 0, -1
+	var (
+		quote  byte // the one that is open; 0: none
+		depth  int  // of parentheses
+		start  int  // of the current part
+		closed = -1 // where the first parenthesis ends
+	)
 	for i := range len(sql) {
 		switch c := sql[i]; {
 		case quote != 0:
@@ -130,14 +165,17 @@ func operands(sql, operator string) (parts []string) {
 		case c == '(':
 			depth++
 		case c == ')':
-			if depth--; depth == 0 && closed < 0 {
+			depth--
+			if depth == 0 && closed < 0 {
 				closed = i
 			}
 		case depth == 0 && i >= start && strings.HasPrefix(sql[i:], operator):
-			parts, start = append(parts, sql[start:i]), i+len(operator)
+			parts = append(parts, sql[start:i])
+			start = i + len(operator)
 		}
 	}
-	if closed > 0 && closed == len(sql)-1 && sql[0] == '(' {
+
+	if strings.HasPrefix(sql, "(") && closed == len(sql)-1 {
 		return operands(sql[1:closed], operator)
 	}
 	return append(parts, sql[start:])

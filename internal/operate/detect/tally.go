@@ -22,6 +22,12 @@ type group struct {
 	clean  int // rows that have that time, and show none
 }
 
+// hasSent reports whether a row has a time of publication, and shows no failure.
+func (r group) hasSent() bool { return r.clean > 0 }
+
+// hasUntimed reports whether a row lacks a time of publication.
+func (r group) hasUntimed() bool { return r.timed < r.rows }
+
 // tally groups the sampled rows that meet a condition by an expression, the most frequent first. at is the time of publication, or nil.
 type tally func(by, where string, at *column) []group
 
@@ -57,26 +63,35 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 func (t *relation) failed() string {
 	signs := []string{"false"}
 	for _, c := range t.columns {
-		switch sql := outboxsql.Column(c.Name); {
-		case limitName.MatchString(c.folded):
-		case c.isInteger() && (errorName.MatchString(c.folded) || strings.Contains(c.folded, "retr")):
+		if c.matches(limitName) {
+			continue
+		}
+
+		sql := outboxsql.Column(c.Name)
+		countsFailures := c.matches(errorName) || strings.Contains(c.folded, "retr")
+		mayDescribe := c.isText() || c.isJSON() || c.isUnsetTime()
+		switch {
+		case c.isInteger() && countsFailures: // error_count or retries
 			signs = append(signs, sql+" > 0")
-		case c.isInteger() && attemptName.MatchString(c.folded): // the first attempt may be counted
+		case c.countsAttempts(): // the first attempt may be counted
 			signs = append(signs, sql+" > 1")
-		case (c.isText() || c.isJSON() || c.isUnsetTime()) && errorName.MatchString(c.folded):
+		case mayDescribe && c.matches(errorName): // last_error or failed_at
 			signs = append(signs, sql+"::text NOT IN ('', 'null', '{}', '[]')")
 		}
 	}
 	return strings.Join(signs, " OR ")
 }
 
-// count returns the number of sampled rows that meet a condition.
-func (g *guess) count(where string) int {
-	for _, all := range g.tally("1", where, nil) {
-		return all.rows
+// total returns the sampled rows that meet a condition, as one group. at is the time of publication, or nil.
+func (g *guess) total(where string, at *column) group {
+	if groups := g.tally("1", where, at); len(groups) > 0 {
+		return groups[0]
 	}
-	return 0
+	return group{}
 }
+
+// count returns the number of sampled rows that meet a condition.
+func (g *guess) count(where string) int { return g.total(where, nil).rows }
 
 // readRows runs a query with a time limit, in a transaction that cannot write.
 func readRows(ctx context.Context, conn *pgx.Conn, sql string, each func(decoder.Tuple)) error {
@@ -102,6 +117,17 @@ func isOneOf(c *column, values []string) string {
 		}
 	}
 	return "(" + strings.Join(terms, " OR ") + ")"
+}
+
+// isNoneOf returns the opposite of isOneOf, which also holds where that is NULL.
+func isNoneOf(c *column, values []string) string { return isOneOf(c, values) + " IS NOT TRUE" }
+
+// isSet returns the condition that a time or a flag is set.
+func isSet(c *column) string {
+	if c.isBool() {
+		return outboxsql.Column(c.Name) + " IS TRUE"
+	}
+	return outboxsql.Column(c.Name) + " IS NOT NULL"
 }
 
 // rowsHave returns "1 row has", or the like.

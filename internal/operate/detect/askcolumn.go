@@ -1,0 +1,101 @@
+package detect
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+)
+
+// whichColumn begins the questions about the mark's column.
+const whichColumn = "Which column shows that a row is published? "
+
+// askColumn asks which of some columns is the mark, if any.
+func (g *guess) askColumn(columns []*column) {
+	q := config.Question{Key: "published", Text: whichColumn + "tidegate does not understand the columns that could."}
+	for _, c := range atMost(columns, mostAnswers) {
+		q.Answers = append(q.Answers, g.answerColumn(c))
+	}
+	q.Answers = append(q.Answers, config.Answer{
+		Value:   mark{},
+		Meaning: "no column does: every row is pending, and published rows are deleted",
+		Deletes: true,
+	})
+	g.ask(q)
+}
+
+// askRival is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if rows have
+// only the one that was not chosen.
+func (g *guess) askRival() {
+	chosen := g.t.column(g.mark.Column)
+	if g.Framework != "" || g.isIndexed(chosen) || chosen.matches(outwardName) { // each of these decides
+		return
+	}
+	rival := g.t.find(func(c *column) bool { return c != chosen && g.isRival(c) })
+	if rival == nil {
+		return
+	}
+
+	own := g.answerColumn(chosen)
+	own.Value = g.mark
+	g.ask(config.Question{
+		Key:     "published",
+		Text:    whichColumn + "There are rows with " + rival.Name + ", but without " + chosen.Name + ".",
+		Answers: []config.Answer{own, g.answerColumn(rival)},
+	})
+}
+
+// isRival reports whether a column is named like a mark, and is set in pending rows that show no failure.
+func (g *guess) isRival(c *column) bool {
+	if c == g.created || !c.isSwitch() || !c.matches(markName) {
+		return false
+	}
+	return g.countPending(isSet(c), "("+g.t.failed()+") IS NOT TRUE") > 0
+}
+
+// answerColumn returns the answer that a column is the mark.
+func (g *guess) answerColumn(c *column) config.Answer {
+	if g.marksByBeingSet(c) {
+		meaning := fmt.Sprintf("%s is set when a row is published (%s it set)", c.Name, rowsHave(g.count(isSet(c))))
+		return config.Answer{Value: mark{Column: c.Name}, Meaning: meaning}
+	}
+
+	values := g.values(c)
+	pending := g.firstValue(c, values)
+	m := mark{Column: c.Name, Pending: []string{pending}}
+	if c.startsAsNull() {
+		m.Pending = distinct(m.Pending, []string{event.Null})
+	}
+
+	waits := "a row waits if " + c.Name + " is " + list(m.Pending)
+	if rest := without(values, pending); len(rest) == 1 && len(rest[0]) < epochDigits { // one other value, and it is no time
+		m.Done = rest[0]
+		return config.Answer{Value: m, Meaning: waits + ", and is published if it is " + m.Done}
+	}
+	return config.Answer{Value: m, Meaning: waits + "; for polling, add the value of published rows as done in the file"}
+}
+
+// marksByBeingSet reports whether a column needs no list of values to be a mark: it is a boolean, or a time that begins as NULL.
+func (g *guess) marksByBeingSet(c *column) bool {
+	if c.isBool() {
+		return true
+	}
+	holdsTime := c.isTime() || c.Type == "date" || c.Type == "int8"
+	return holdsTime && c.startsUnset() && !slices.Contains(g.sample(c, labelRows), "0")
+}
+
+// firstValue returns the value that a new row probably has in a column with these values.
+func (g *guess) firstValue(c *column, values []string) string {
+	switch initial := literals(c.Default); {
+	case initial != nil:
+		return initial[0]
+	case c.isInteger():
+		return "0"
+	case c.startsAsNull() && g.count(isOneOf(c, []string{event.Null})) > 0:
+		return event.Null
+	case values != nil: // the most frequent one is first, and most rows are published
+		return values[len(values)-1]
+	}
+	return "PENDING"
+}
