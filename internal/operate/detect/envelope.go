@@ -2,11 +2,6 @@ package detect
 
 import (
 	"cmp"
-	"encoding/base64"
-	"encoding/json"
-	"maps"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -26,104 +21,6 @@ const (
 		"occurredat source producer service partition priority ttl contenttype traceparent " + contextNames + " " + vagueTopicMembers
 )
 
-var (
-	topicValue = regexp.MustCompile(`^[\pL_/][\pL\pN_.:/\\-]*$`)
-	plainName  = regexp.MustCompile(`^\w+$`)
-)
-
-// member returns the field for a member of the JSON object in c.
-func (c *column) member(name, otherwise string) field {
-	if !plainName.MatchString(strings.ReplaceAll(name, "-", "")) {
-		quoted, _ := json.Marshal(name) // every string can be encoded
-		name = string(quoted)
-	}
-	return field{Column: c.Name, Path: name, Default: otherwise}
-}
-
-// objects holds the sampled values of a column. A value that is no JSON object is nil.
-type objects []map[string]any
-
-func parseObjects(values []string) objects {
-	all := make(objects, len(values))
-	for i, text := range values {
-		_ = json.Unmarshal([]byte(text), &all[i]) // it stays nil
-	}
-	return all
-}
-
-// names returns the sorted names of the members that any object has.
-func (all objects) names() []string {
-	var names []string
-	for _, o := range all {
-		names = slices.AppendSeq(names, maps.Keys(o))
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// have reports whether a member fits in every object. A missing member is nil.
-func (all objects) have(name string, fits func(any) bool) bool {
-	return !slices.ContainsFunc(all, func(o map[string]any) bool { return !fits(o[name]) })
-}
-
-// find returns the member that has the earliest of the folded names and fits in every object, or "".
-func (all objects) find(folded string, fits func(any) bool) string {
-	for _, name := range among(all.names(), folded) {
-		if all.have(name, fits) {
-			return name
-		}
-	}
-	return ""
-}
-
-func isPresent(v any) bool { return v != nil }
-
-func isTopic(v any) bool {
-	text, _ := v.(string)
-	return topicValue.MatchString(text)
-}
-
-// isContainer reports whether v is an object or array, or a string with the JSON of one.
-func isContainer(v any) bool {
-	switch v := v.(type) {
-	case map[string]any, []any:
-		return true
-	case string:
-		return isJSON(v) && strings.ContainsAny(strings.TrimSpace(v)[:1], "{[")
-	}
-	return false
-}
-
-func fromBase64(v any) (decoded string, ok bool) {
-	text, isText := v.(string)
-	data, err := base64.StdEncoding.DecodeString(text)
-	return string(data), isText && err == nil
-}
-
-func isBase64(v any) bool {
-	_, ok := fromBase64(v)
-	return ok
-}
-
-func isEncodedContainer(v any) bool {
-	decoded, ok := fromBase64(v)
-	return ok && isContainer(decoded)
-}
-
-func mayBeKey(v any) bool {
-	switch v.(type) {
-	case nil, string, float64:
-		return true
-	}
-	return false
-}
-
-func mayBeHeaders(v any) bool {
-	_, isObject := v.(map[string]any)
-	list, isList := v.([]any)
-	return v == nil || isObject || isList && len(list) == 0
-}
-
 // envelope names the members of a payload that wraps the message.
 type envelope struct {
 	topic, body, headers, key string
@@ -134,27 +31,36 @@ type envelope struct {
 // event can have a topic and a body too, but then its body is a plain text, or it has members of its business beside them.
 func (all objects) envelope() (e envelope, ok bool) {
 	e = envelope{
-		topic: all.find(topicMembers+" "+vagueTopicMembers, isTopic), body: all.body(),
-		headers: all.find(headersMembers, mayBeHeaders), key: all.find(keyMembers, mayBeKey),
+		topic:   all.find(topicMembers+" "+vagueTopicMembers, isTopic),
+		body:    all.body(),
+		headers: all.find(headersMembers, mayBeHeaders),
+		key:     all.find(keyMembers, mayBeKey),
 	}
 	if e.topic == "" || e.body == "" {
 		return e, false
 	}
-	e.others = slices.DeleteFunc(all.names(), func(name string) bool { return slices.Contains([]string{e.topic, e.body, e.headers, e.key}, name) })
+	e.others = without(all.names(), e.topic, e.body, e.headers, e.key)
+	if !every(e.others, isHeaderName) { // unwrapping would lose them
+		return e, false
+	}
+
 	structured := all.have(e.body, isContainer) || all.have(e.body, isEncodedContainer)
 	hasHeaders := among(all.names(), "headers") != nil
-	transport := every(e.others, func(name string) bool {
-		return among([]string{name}, transportMembers+" "+headersMembers+" "+keyMembers) != nil || bodyName.MatchString(fold(name))
-	})
+	onlyTransport := every(e.others, isTransport)
 	switch {
-	case !every(e.others, isHeaderName):
-		return e, false
-	case among([]string{e.topic}, vagueTopicMembers) != nil:
-		return e, structured && (len(e.others) == 0 || hasHeaders && transport)
-	case structured:
-		return e, transport || hasHeaders
+	case isAmong(e.topic, vagueTopicMembers): // {subject, data} may as well be a CloudEvent or a mail
+		withHeaders := hasHeaders && onlyTransport
+		return e, structured && (len(e.others) == 0 || withHeaders)
+	case structured: // {topic, body: {...}}
+		return e, onlyTransport || hasHeaders
+	default: // {topic, body: "text"} may as well be a post in a forum
+		return e, onlyTransport && (hasHeaders || e.key != "")
 	}
-	return e, transport && (hasHeaders || e.key != "")
+}
+
+// isTransport reports whether a member's name says nothing about the business.
+func isTransport(name string) bool {
+	return isAmong(name, transportMembers+" "+headersMembers+" "+keyMembers) || bodyName.MatchString(fold(name))
 }
 
 // body returns the member that holds the message, or "". Beside an object, a member such as event is only its name.
@@ -162,9 +68,11 @@ func (all objects) body() string {
 	return cmp.Or(all.find(bodyMembers, isContainer), all.find(bodyMembers, isEncodedContainer), all.find(bodyMembers, isPresent))
 }
 
-// inside looks into the payload for what the table has no column for: it unwraps an envelope, or takes a topic or an event type.
+// inside is for a table without a column for the topic. It looks into the payload: it unwraps an envelope, or takes a topic
+// or an event type.
 func (g *guess) inside() {
-	if g.topic != nil || g.Framework != "" || !g.payload.isDocument() || g.payload.Type == "xml" {
+	mayHoldJSON := g.payload.isDocument() && g.payload.Type != "xml"
+	if g.topic != nil || g.Framework != "" || !mayHoldJSON {
 		return
 	}
 	all := parseObjects(g.sample(g.payload, documentRows))
@@ -172,16 +80,15 @@ func (g *guess) inside() {
 		g.unwrap(all, e)
 		return
 	}
-	for i := range all {
-		if e, ok := all[i : i+1].envelope(); ok || e.body != "" && among([]string{e.topic}, topicMembers) != nil {
-			g.note("Column " + g.payload.Name + " is published whole, because its rows are not clearly envelopes. For " + e.body +
-				" alone, set columns.payload: " + config.InlineYAML(g.payload.member(e.body, "")) + ".")
-			break
-		}
+
+	if body := all.possibleBody(); body != "" {
+		g.note("Column " + g.payload.Name + " is published whole, because its rows are not clearly envelopes. For " + body +
+			" alone, set columns.payload: " + config.InlineYAML(g.payload.member(body, "")) + ".")
 	}
 	if g.eventType != nil {
 		return
 	}
+
 	if name := all.find(topicMembers, isTopic); name != "" {
 		g.routeByMember(name)
 	} else if name := all.find(typeMembers, isTopic); name != "" {
@@ -190,24 +97,37 @@ func (g *guess) inside() {
 	g.unseen()
 }
 
+// possibleBody returns the member with the body of the first object that looks like an envelope by itself, or "".
+func (all objects) possibleBody() string {
+	for _, one := range all {
+		e, ok := objects{one}.envelope()
+		hasTopicAndBody := e.body != "" && isAmong(e.topic, topicMembers)
+		if ok || hasTopicAndBody {
+			return e.body
+		}
+	}
+	return ""
+}
+
 // unwrap maps the members of an envelope. Those that no part of the message takes become headers.
 func (g *guess) unwrap(all objects, e envelope) {
-	body, text := g.payload.member(e.body, ""), "Column "+g.payload.Name+" holds envelopes: only "+e.body+" is published as the body"
-	if all.have(e.body, isEncodedContainer) {
-		body.Decode, text = "base64", text+", decoded from base64"
-	} else if all.have(e.body, isBase64) {
-		text += " (if it is base64, add decode: base64 to columns.payload)"
-	}
-	g.Keys["columns.payload"] = body
-	g.note(text + ", and " + e.topic + " is the topic. For the whole envelope, set columns.payload: " + g.payload.Name + ".")
+	g.unwrapBody(all, e)
 	g.routeByMember(e.topic)
+
+	rest := e.others
 	if e.headers != "" && g.headers == nil {
-		g.Keys["columns.headers"], e.headers = g.payload.member(e.headers, ""), ""
+		g.Keys["columns.headers"] = g.payload.member(e.headers, "")
+	} else {
+		rest = append(rest, e.headers)
 	}
-	if e.key != "" && g.aggregateID == nil && g.Keys["columns.aggregate_id"] == nil {
-		g.Keys["columns.aggregate_id"], e.key = g.payload.member(e.key, anyAggregate), ""
+	hasKey := g.aggregateID != nil || g.Keys["columns.aggregate_id"] != nil
+	if e.key != "" && !hasKey {
+		g.Keys["columns.aggregate_id"] = g.payload.member(e.key, anyAggregate)
+	} else {
+		rest = append(rest, e.key)
 	}
-	for _, name := range append(e.others, e.headers, e.key) {
+
+	for _, name := range rest {
 		switch {
 		case fold(name) == "contenttype":
 			g.extra["Content-Type"] = g.payload.member(name, "")
@@ -217,45 +137,54 @@ func (g *guess) unwrap(all objects, e envelope) {
 	}
 }
 
-// routeByMember routes by a topic in the payload. A subject cannot name a member, so a part that has no column carries it.
-func (g *guess) routeByMember(name string) {
+// unwrapBody maps the body of an envelope, and says so.
+func (g *guess) unwrapBody(all objects, e envelope) {
+	body := g.payload.member(e.body, "")
+	text := "Column " + g.payload.Name + " holds envelopes: only " + e.body + " is published as the body"
 	switch {
-	case g.eventType == nil:
-		g.Keys["columns.event_type"] = g.payload.member(name, anyEvent)
-		g.routeByTopic("{event_type...}")
-	case g.aggregateType == nil:
-		g.Keys["columns.aggregate_type"] = g.payload.member(name, g.t.bareName())
-		g.routeByTopic("{aggregate_type...}")
-	default:
-		g.extra[fold(name)] = g.payload.member(name, "")
-		g.note("The subject names the aggregate, and the topic is in the header " + fold(name) + ".")
+	case all.have(e.body, isEncodedContainer): // Go encodes bytes so
+		body.Decode = "base64"
+		text += ", decoded from base64"
+	case all.have(e.body, isBase64): // many plain words are valid base64 too
+		text += " (if it is base64, add decode: base64 to columns.payload)"
 	}
+
+	g.Keys["columns.payload"] = body
+	g.note(text + ", and " + e.topic + " is the topic. For the whole envelope, set columns.payload: " + g.payload.Name + ".")
 }
 
-// forwarder unwraps the envelopes of Watermill's forwarder. Its table is named after its topic, which is forwarder_topic by default.
+// forwarder unwraps the envelopes of Watermill's forwarder, if the table is one of its.
 func (g *guess) forwarder() {
-	values := g.sample(g.payload, documentRows)
-	wrapped := most(values, func(v string) bool {
-		one := parseObjects([]string{v})
-		_, hasPayload := one[0]["payload"]
-		return hasPayload && one.have("destination_topic", isPresent) && one.have("uuid", isPresent)
-	})
-	if !wrapped || len(values) == 0 && !strings.Contains(fold(g.t.bareName()), "forwarder") {
+	if !g.isForwarder() {
 		g.unseen()
 		return
 	}
+
 	g.headers = nil // the forwarder drops the envelope's own metadata
 	g.Keys["columns.payload"] = field{Column: g.payload.Name, Path: "payload", Decode: "base64"}
 	g.Keys["columns.headers"] = g.payload.member("metadata", "")
 	g.extra["_watermill_message_uuid"] = g.payload.member("uuid", "") // the row's uuid is that of the envelope
-	g.note("Column " + g.payload.Name + " holds the envelopes of Watermill's forwarder: the body is decoded from base64, the metadata become headers, " +
-		"and destination_topic is the topic.")
+	g.note("Column " + g.payload.Name + " holds the envelopes of Watermill's forwarder: the body is decoded from base64, " +
+		"the metadata become headers, and destination_topic is the topic.")
 	g.routeByMember("destination_topic")
+}
+
+// isForwarder reports whether a table of Watermill holds the envelopes of its forwarder.
+func (g *guess) isForwarder() bool {
+	values := g.sample(g.payload, documentRows)
+	if len(values) == 0 { // the table is named after its topic, which is forwarder_topic by default
+		return strings.Contains(fold(g.t.bareName()), "forwarder")
+	}
+	return most(values, func(v string) bool {
+		one := parseObjects([]string{v})
+		_, hasPayload := one[0]["payload"]
+		return hasPayload && one.have("destination_topic", isPresent) && one.have("uuid", isPresent)
+	})
 }
 
 // unseen says so if there is no row that could show an envelope.
 func (g *guess) unseen() {
-	if len(g.sample(g.id, 1)) > 0 {
+	if !g.seesNoRow() {
 		return
 	}
 	why, when := "the table is empty", "it has a row"

@@ -113,7 +113,9 @@ func marten(g *guess) {
 }
 
 func massTransit(g *guess) {
-	g.id, g.aggregateID, g.Deletes = g.t.called("messageid"), g.t.called("outboxid"), true
+	g.id = g.t.called("messageid")
+	g.aggregateID = g.t.called("outboxid")
+	g.Deletes = true
 	if g.eventType == nil {
 		g.topic = g.t.called("destinationaddress")
 	}
@@ -128,7 +130,10 @@ func messageDB(g *guess) {
 }
 
 func symfony(g *guess) {
-	g.aggregateID, g.mark, g.Deletes = g.t.called("queuename"), mark{}, true // delivered_at is a worker's lock
+	g.mark = mark{} // delivered_at is a worker's lock
+	g.Deletes = true
+
+	g.aggregateID = g.t.called("queuename")
 	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
 	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
 	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
@@ -147,7 +152,9 @@ func watermill(g *guess) {
 	if c := g.t.called("transactionid"); c != nil {
 		g.Keys["order_by"] = []string{c.Name, g.nameOf("offset")}
 	}
-	if g.mark = (mark{Column: g.nameOf("acked")}); g.mark.Column == "" {
+
+	g.mark = mark{Column: g.nameOf("acked")}
+	if g.mark.Column == "" {
 		g.NotPolled = "its subscribers keep their offsets in another table, so its rows must not be marked or deleted"
 	}
 }
@@ -156,32 +163,32 @@ func watermill(g *guess) {
 // does, it takes the framework's own values, or else asks.
 func (g *guess) share(folded, pattern string, own []string) {
 	c, wanted := g.t.called(folded), regexp.MustCompile(pattern)
-	var ours, others []string
-	for _, v := range g.sample(c, labelRows) {
-		if wanted.MatchString(fold(v)) && !neverTable.MatchString(words(v)) {
-			ours = append(ours, v)
-		} else {
-			others = append(others, v)
-		}
-	}
-	switch {
-	case ours != nil:
-	case own != nil:
-		ours = slices.Clone(own)
-		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so the usual choice was taken. No other row is published.")
-	default:
-		q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
-		for _, v := range append(others[:min(len(others), mostAnswers)], "outbox") {
-			q.Answers = append(q.Answers, config.Answer{
-				Value: filter{c.Name: {v}}.value(), Meaning: v + " (" + rowsHave(g.count(isOneOf(c, []string{v}))) + " it)",
-			})
-		}
-		g.ask(q)
+	isOurs := func(v string) bool { return wanted.MatchString(fold(v)) && !neverTable.MatchString(words(v)) }
+	values := g.sample(c, labelRows)
+	ours, others := those(values, isOurs), except(values, isOurs)
+
+	if len(ours) == 0 && own == nil {
+		g.askShare(c, others)
 		return
 	}
-	if others != nil {
+	if len(ours) == 0 {
+		ours = slices.Clone(own)
+		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so the usual choice was taken. No other row is published.")
+	}
+
+	if len(others) > 0 {
 		g.note("Rows whose " + c.Name + " is " + list(others) + " are not published. To publish them, add the value to only.")
 	}
 	slices.Sort(ours)
 	g.only[c.Name] = ours
+}
+
+// askShare asks which value of a column selects the rows to publish.
+func (g *guess) askShare(c *column, values []string) {
+	q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
+	for _, v := range append(atMost(values, mostAnswers), "outbox") {
+		rows := g.count(isOneOf(c, []string{v}))
+		q.Answers = append(q.Answers, config.Answer{Value: filter{c.Name: {v}}.value(), Meaning: v + " (" + rowsHave(rows) + " it)"})
+	}
+	g.ask(q)
 }

@@ -3,11 +3,52 @@ package detect
 import (
 	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
+
+var (
+	headerName = regexp.MustCompile(`^[\w.$@-]+$`)
+	ownHeader  = regexp.MustCompile(`(?i)^(nats|tidegate|ce)-`)
+)
+
+func isHeaderName(name string) bool {
+	return headerName.MatchString(name) && !ownHeader.MatchString(name)
+}
+
+// rowHeaders checks that the column of headers contains JSON objects, and looks there for the parts that have no column.
+func (g *guess) rowHeaders() {
+	if g.headers == nil {
+		return
+	}
+	values := g.sample(g.headers, documentRows)
+	if !headersFit(values) && !slices.ContainsFunc(values, hasMembers) { // such as a list of pairs
+		g.note("Column " + g.headers.Name + " is not published: headers must be a JSON object.")
+		g.headers = nil
+		g.Keys["columns.headers"] = ""
+		return
+	}
+
+	members := commonMembers(values)
+	if names := among(members, eventTypeNames+" "+topicMembers); g.eventType == nil && names != nil {
+		g.propose("columns.event_type", g.headers.member(names[0], anyEvent))
+	}
+	if names := among(members, "aggregateid partitionkey partitionid orderingkey"); g.aggregateID == nil && names != nil {
+		g.propose("columns.aggregate_id", g.headers.member(names[0], anyAggregate))
+	}
+}
+
+// contextHeaders makes headers of columns such as correlation_id and tenant_id.
+func (g *guess) contextHeaders() {
+	for name := range strings.FieldsSeq(contextNames) {
+		if c := g.t.named(name, (*column).isKey); c != nil && isHeaderName(c.Name) {
+			g.extra[c.Name] = c.Name
+		}
+	}
+}
 
 // membersOf returns the members of a JSON object, and nil for any other text.
 func membersOf(text string) (members map[string]json.RawMessage) {
@@ -47,29 +88,22 @@ func (g *guess) headersSource() field {
 	return field{Column: g.headers.name()}
 }
 
-// tryHeaders makes messages with the sampled headers. If rows would be parked, it maps the usable headers one by one instead.
+// tryHeaders is for rows with headers that would get them parked, such as Nats-Msg-Id. It maps the usable headers one by one.
 func (g *guess) tryHeaders() {
 	from := g.headersSource()
 	c := g.t.column(from.Column)
 	if c == nil {
 		return
 	}
-	var values []string
-	names := map[string]json.RawMessage{}
-	for _, v := range g.sample(c, documentRows) {
-		if from.Path != "" {
-			v = string(membersOf(v)[from.Path])
-		}
-		values = append(values, v)
-		maps.Copy(names, membersOf(v))
-	}
+	values := g.sampleHeaders(c, from.Path)
 	strayRows := g.native && most(values, inflight.AcceptsHeaders) // the writers of our own layout know its rules
 	if strayRows || headersFit(values) {
 		return
 	}
+
 	g.Keys["columns.headers"] = ""
 	var refused []string
-	for _, name := range slices.Sorted(maps.Keys(names)) {
+	for _, name := range memberNames(values) {
 		if !headerName.MatchString(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
 			refused = append(refused, name)
 		} else if !g.hasHeader(name) {
@@ -78,12 +112,33 @@ func (g *guess) tryHeaders() {
 			g.extra[name] = header
 		}
 	}
+
 	text := "With the headers in column " + c.Name + " as columns.headers, rows would be parked. " +
 		"So only those listed under headers are published: add any that the sampled rows lack."
 	if len(refused) > 0 {
 		text += " Left out for a reserved or invalid name: " + strings.Join(refused, ", ") + "."
 	}
 	g.note(text)
+}
+
+// sampleHeaders returns the sampled values of a column, or of one of their members if that is not "".
+func (g *guess) sampleHeaders(c *column, member string) (values []string) {
+	for _, v := range g.sample(c, documentRows) {
+		if member != "" {
+			v = string(membersOf(v)[member])
+		}
+		values = append(values, v)
+	}
+	return values
+}
+
+// memberNames returns the sorted names of the members that any of the JSON objects has.
+func memberNames(documents []string) []string {
+	all := map[string]json.RawMessage{}
+	for _, text := range documents {
+		maps.Copy(all, membersOf(text))
+	}
+	return slices.Sorted(maps.Keys(all))
 }
 
 // hasHeader reports whether the key headers has this name, in any case.

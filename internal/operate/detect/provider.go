@@ -36,7 +36,7 @@ func ReadSigns(ctx context.Context, conn *pgx.Conn) (s Signs, err error) {
 	return s, err
 }
 
-// sign is a property that identifies a provider. The first match counts, because Aurora also has the signs of RDS.
+// sign is a setting, a role or a host that identifies a provider. The first match counts, because Aurora also has the signs of RDS.
 type sign struct{ provider, setting, role, host string }
 
 func allSigns() []sign {
@@ -69,13 +69,22 @@ func allSigns() []sign {
 
 // Provider returns the detected provider by its name in package grants, "self" if no sign matches.
 func (s Signs) Provider() string {
-	for _, g := range allSigns() {
-		if g.setting != "" && s.hasSetting(g.setting) || g.role != "" && slices.Contains(s.Roles, g.role) ||
-			g.host != "" && strings.Contains(s.Host, g.host) {
-			return g.provider
+	for _, one := range allSigns() {
+		if s.has(one) {
+			return one.provider
 		}
 	}
 	return "self"
+}
+
+func (s Signs) has(one sign) bool {
+	switch {
+	case one.setting != "":
+		return s.hasSetting(one.setting)
+	case one.role != "":
+		return slices.Contains(s.Roles, one.role)
+	}
+	return strings.Contains(s.Host, one.host)
 }
 
 func (s Signs) hasSetting(prefix string) bool {

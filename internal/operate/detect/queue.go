@@ -15,7 +15,9 @@ var (
 
 // isQueue reports whether a table that has the columns of an outbox may as well hold the application's jobs.
 func (g *guess) isQueue() bool {
-	if g.t.isNamedOutbox() || g.native || g.hasAggregate() || relayedName.MatchString(fold(g.mark.Column+g.mark.Done+g.mark.At)) {
+	holdsEvents := g.t.isNamedOutbox() || g.native || g.hasAggregate()
+	isRelayed := relayedName.MatchString(fold(g.mark.Column + g.mark.Done + g.mark.At))
+	if holdsEvents || isRelayed {
 		return false
 	}
 	return g.t.called("queue queuename jobtype jobname tasktype taskname handler") != nil || queueTable.MatchString(words(g.t.bareName()))

@@ -2,7 +2,6 @@ package detect
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -20,49 +19,72 @@ const unknownColumn = "COLUMN"
 // notOutbox is a reason to skip a table.
 const notOutbox = "nothing shows that its rows are meant to be published"
 
+// checklist records which columns of a skipped table have a part, and which keys lack a column.
+type checklist struct{ known, missing []string }
+
+// need returns the column for a key, or the placeholder if none was recognized.
+func (l *checklist) need(column, key string) string {
+	if column == "" {
+		l.missing = append(l.missing, key)
+		return unknownColumn
+	}
+	l.known = append(l.known, column)
+	return column
+}
+
 // skip drafts the configuration of a table that was not taken, with the reason.
 func (g *guess) skip(all []*relation) Skipped {
-	var missing []string
-	known := []string{g.eventType.name(), g.aggregateType.name(), g.aggregateID.name(), g.created.name(), g.headers.name(), g.topic.name()}
-	need := func(column, key string) string {
-		if column == "" {
-			missing = append(missing, key)
-			return unknownColumn
-		}
-		known = append(known, column)
-		return column
-	}
+	l := &checklist{known: []string{
+		g.eventType.name(), g.aggregateType.name(), g.aggregateID.name(), g.created.name(), g.headers.name(), g.topic.name(),
+	}}
 	if id, features := refersTo(g.t, all); id != nil && len(g.Keys) == 0 {
-		stem, _ := id.stem()
-		c, f := featureColumns(g.t, id.Name, stem), lookUp(features, id)
-		known = append(known, id.Name, c.RoutingKey, c.SchemaVersion)
-		c.ID, c.EventType = need(c.ID, "columns.id"), need(c.EventType, "columns.event_type")
-		c.FeatureVersion, f.Version = need(c.FeatureVersion, "columns.feature_version"), need(f.Version, "feature.version of "+features.Name)
-		if f.ID == nil {
-			f.ID = []string{need("", "feature.id of "+features.Name)}
-		}
-		g.setFeature(c, f)
+		g.draftFeatures(l, id, features)
 	} else {
-		g.propose("columns.id", need(g.id.name(), "columns.id"))
-		if g.Keys["columns.payload"] == nil {
-			g.Keys["columns.payload"] = need(g.payload.name(), "columns.payload")
-		}
+		g.draftEvents(l)
 	}
-	if missing == nil {
+
+	if l.missing == nil { // it has all that is needed, but may have another purpose
 		return Skipped{g.Find, cmp.Or(g.reject, notOutbox) + " (--outbox " + shquote.Word(g.Table) + " takes it anyway)"}
 	}
-	s := Skipped{g.Find, "no column was recognized as " + strings.Join(missing, ", ")}
+
+	s := Skipped{g.Find, "no column was recognized as " + strings.Join(l.missing, ", ")}
 	s.hasUnknown = true
-	var unknown []string
-	for _, c := range g.t.columns {
-		if !slices.Contains(known, c.Name) {
-			unknown = append(unknown, c.Name)
-		}
-	}
-	if unknown != nil {
+	if unknown := without(g.t.columnNames(), l.known...); len(unknown) > 0 {
 		s.Reason += "; not recognized: " + strings.Join(unknown, ", ")
 	}
 	return s
+}
+
+// draftEvents sets the keys that an outbox with a payload needs.
+func (g *guess) draftEvents(l *checklist) {
+	g.propose("columns.id", l.need(g.id.name(), "columns.id"))
+	if g.Keys["columns.payload"] == nil {
+		g.Keys["columns.payload"] = l.need(g.payload.name(), "columns.payload")
+	}
+}
+
+// draftFeatures sets the keys that an outbox needs whose column id refers to a table of features.
+func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
+	stem, _ := id.stem()
+	c := featureColumns(g.t, id.Name, stem)
+	l.known = append(l.known, id.Name, c.RoutingKey, c.SchemaVersion)
+	c.ID = l.need(c.ID, "columns.id")
+	c.EventType = l.need(c.EventType, "columns.event_type")
+	c.FeatureVersion = l.need(c.FeatureVersion, "columns.feature_version")
+
+	f := lookUp(features, id)
+	f.Version = l.need(f.Version, "feature.version of "+features.Name)
+	if f.ID == nil {
+		f.ID = []string{l.need("", "feature.id of "+features.Name)}
+	}
+	g.setFeature(c, f)
+}
+
+func (t *relation) columnNames() (names []string) {
+	for _, c := range t.columns {
+		names = append(names, c.Name)
+	}
+	return names
 }
 
 // refersTo returns the column that refers to a table with a geometry, by foreign key or by name, and that table.
@@ -73,7 +95,8 @@ func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 			continue
 		}
 		for _, other := range all {
-			if other != t && lookUp(other, id).Geometry != "" && (id.RefersTo == other.Name || isPlural(other.Name, stem)) {
+			refers := id.RefersTo == other.Name || isPlural(other.Name, stem)
+			if other != t && refers && lookUp(other, id).Geometry != "" {
 				return id, other
 			}
 		}

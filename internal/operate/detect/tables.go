@@ -56,14 +56,10 @@ func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err err
 		return p, fmt.Errorf("look for tables: %w", err)
 	}
 	if len(r.Tables) == 0 {
-		for _, t := range all {
-			if slices.ContainsFunc(t.columns, func(c *column) bool { return c.Spatial }) {
-				p.Layers = append(p.Layers, t.Name)
-			}
-		}
-		return p, nil
+		return Proposal{Layers: layers(all)}, nil
 	}
-	named, err := chooseNamed(all, slices.DeleteFunc(slices.Clone(r.Tables), IsPattern), "table")
+
+	named, err := chooseNamed(all, except(r.Tables, IsPattern), "table")
 	if err != nil {
 		return p, err
 	}
@@ -74,6 +70,7 @@ func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err err
 		}
 		p.Tables = append(p.Tables, t)
 	}
+
 	if slices.ContainsFunc(r.Tables, IsPattern) {
 		if err := p.expand(ctx, conn, all, named, r); err != nil {
 			return p, err
@@ -81,6 +78,16 @@ func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err err
 	}
 	p.nameCollections()
 	return p, nil
+}
+
+// layers returns the names of the tables that have a geometry.
+func layers(all []*relation) (names []string) {
+	for _, t := range all {
+		if slices.ContainsFunc(t.columns, func(c *column) bool { return c.Spatial }) {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }
 
 // chooseNamed returns the full names of the named tables, and none without names.
@@ -102,69 +109,111 @@ func (p *Proposal) nameCollections() {
 	for _, t := range p.Tables {
 		uses[bare(t)]++
 	}
+
 	for _, t := range p.Tables {
-		if uses[bare(t)] > 1 {
-			name := strings.ReplaceAll(t.Name, ".", "_")
-			for uses[name] > 0 {
-				name += "_"
-			}
-			t.Keys["collection"], uses[name] = name, 1
+		if uses[bare(t)] < 2 {
+			continue
 		}
+		name := strings.ReplaceAll(t.Name, ".", "_")
+		for uses[name] > 0 {
+			name += "_"
+		}
+		t.Keys["collection"] = name
+		uses[name] = 1
 	}
 }
 
+// proposeTable chooses the key, the geometry and the columns of a table, and checks that it can be published with them.
 func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, error) {
 	if strings.Contains(name, `"`) {
-		return Table{}, &slot.RefusedError{Check: "table " + name, Seen: "its name contains a double quote, which tables[].table does not allow", Fix: "rename it"}
+		return Table{}, &slot.RefusedError{
+			Check: "table " + name,
+			Seen:  "its name contains a double quote, which tables[].table does not allow",
+			Fix:   "rename it",
+		}
 	}
 	r, err := catalog.ReadRelation(ctx, conn, name)
 	if err != nil {
 		return Table{}, err
 	}
+
 	t := Table{Name: name, Keys: map[string]any{}}
-	note := func(text string, names []string) {
-		if len(names) > 0 {
-			t.Notes = append(t.Notes, text+": "+strings.Join(names, ", ")+".")
-		}
+	t.chooseKey(r)
+	geometry := t.chooseGeometry(r)
+	columns := t.chooseColumns(r)
+	if _, err := r.Shape(ctx, conn, columns, t.Key, geometry); err != nil {
+		return Table{}, err
 	}
-	var key []string
+
+	hasGeometry := geometry != config.NoGeometry
+	fullByDefault := isBefore18(conn) && r.NotFull == ""
+	t.foreseeIdentity(r, hasGeometry || fullByDefault)
+	return t, nil
+}
+
+// chooseKey takes the first key that identifies every row at all times. The primary key needs no entry in the file.
+func (t *Table) chooseKey(r *catalog.Relation) {
+	allowsNull := func(c string) bool { return !r.Column(c).NotNull }
 	for _, k := range r.Keys {
-		if !k.Deferrable && !slices.ContainsFunc(k.Columns, func(c string) bool { return !r.Column(c).NotNull }) {
-			if key = k.Columns; !k.Primary {
-				t.Keys["key"] = key
-			}
-			break
+		if k.Deferrable || slices.ContainsFunc(k.Columns, allowsNull) {
+			continue
 		}
+		t.Key = k.Columns
+		if !k.Primary {
+			t.Keys["key"] = k.Columns
+		}
+		return
 	}
+}
+
+// chooseGeometry takes the first geometry that a slot sends, and returns its name or config.NoGeometry.
+func (t *Table) chooseGeometry(r *catalog.Relation) string {
 	geometry := config.NoGeometry
 	if all := r.Names(func(a catalog.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 {
 		geometry = all[0]
-		note("Rows are routed by "+geometry+". Other geometries are left out", all[1:])
+		t.noteColumns("Rows are routed by "+geometry+". Other geometries are left out", all[1:]...)
 	}
 	if r.Column(geometry).NoSRID {
-		note("Geometries without an SRID are read as longitude and latitude, unless you set assume_srid. This column prescribes none", []string{geometry})
+		t.noteColumns("Geometries without an SRID are read as longitude and latitude, unless you set assume_srid. This column prescribes none", geometry)
 	}
-	isSecret := func(a catalog.Attribute) bool { return SecrecyOf(name, a.Name, a.Type) == Secret }
-	note("Left out, because they look like secrets", r.Names(func(a catalog.Attribute) bool { return isSecret(a) && !slices.Contains(key, a.Name) }))
-	t.secretKey = r.Names(func(a catalog.Attribute) bool { return isSecret(a) && slices.Contains(key, a.Name) })
-	note("The key is in every message, and looks like a secret", t.secretKey)
-	note("Published, but check them for secrets", r.Names(func(a catalog.Attribute) bool { return !a.Unsent && SecrecyOf(name, a.Name, a.Type) == Doubtful }))
-	note("Left out, because the slot does not send these generated columns", r.Names(func(a catalog.Attribute) bool { return a.Unsent }))
-	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && !isSecret(a) })
-	t.Keys["columns"], t.Keys["geometry"] = append([]string{}, columns...), geometry
-	if _, err = r.Shape(ctx, conn, columns, key, geometry); err != nil {
-		return t, err
+
+	t.Keys["geometry"] = geometry
+	return geometry
+}
+
+// chooseColumns takes the columns that a slot sends, except geometries and secrets, and returns their names.
+func (t *Table) chooseColumns(r *catalog.Relation) []string {
+	secrecy := func(a catalog.Attribute) Secrecy { return SecrecyOf(t.Name, a.Name, a.Type) }
+	secrets := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Secret })
+	doubtful := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Doubtful })
+	unsent := r.Names(func(a catalog.Attribute) bool { return a.Unsent })
+	t.secretKey = those(secrets, func(name string) bool { return slices.Contains(t.Key, name) })
+
+	t.noteColumns("Left out, because they look like secrets", without(secrets, t.Key...)...)
+	t.noteColumns("The key is in every message, and looks like a secret", t.secretKey...)
+	t.noteColumns("Published, but check them for secrets", without(doubtful, unsent...)...)
+	t.noteColumns("Left out, because the slot does not send these generated columns", unsent...)
+
+	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && secrecy(a) != Secret })
+	t.Keys["columns"] = append([]string{}, columns...) // without any, the list is empty and not null
+	return columns
+}
+
+// noteColumns adds a note that ends with the names of columns, if there are any.
+func (t *Table) noteColumns(text string, names ...string) {
+	if len(names) > 0 {
+		t.Notes = append(t.Notes, text+": "+strings.Join(names, ", ")+".")
 	}
-	t.Key = key
-	t.foreseeIdentity(r, geometry != config.NoGeometry || isBefore18(conn) && r.NotFull == "")
-	return t, nil
 }
 
 // foreseeIdentity records what the SQL of init --sql will do with the table's replica identity.
 func (t *Table) foreseeIdentity(r *catalog.Relation, needsFull bool) {
+	lacksFull := func(p catalog.Part) bool { return !p.Full }
 	t.Full = needsFull || r.Parts[0].Full
-	t.GetsFull = t.Full && slices.ContainsFunc(r.Parts, func(p catalog.Part) bool { return !p.Full })
-	if t.Full || slices.ContainsFunc(r.Parts, func(p catalog.Part) bool { return p.Full || !slices.Equal(p.Identity, t.Key) }) {
+	t.GetsFull = t.Full && slices.ContainsFunc(r.Parts, lacksFull)
+
+	differsFromKey := func(p catalog.Part) bool { return p.Full || !slices.Equal(p.Identity, t.Key) }
+	if t.Full || slices.ContainsFunc(r.Parts, differsFromKey) {
 		t.conflict = r.NotFull
 	}
 }

@@ -1,0 +1,105 @@
+package detect
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+)
+
+// subject sets the key subject, unless the default is right. The first token is fixed, so that the stream takes topics that
+// no row has yet.
+func (g *guess) subject() {
+	g.lacksAggregate = g.aggregateType == nil || g.aggregateID == nil
+	if g.Keys["subject"] != nil { // by a framework or an envelope
+		return
+	}
+
+	switch {
+	case g.isFilled(g.topic): // rows for a broker
+		g.routeByTopic(g.topicToken())
+	case g.lacksAggregate:
+		g.Keys["subject"] = g.subjectByType()
+	case g.eventType.name() == "eventType": // it gets the default, like any other table with an aggregate
+		g.FormerSubject = g.formerSubject()
+	}
+}
+
+// subjectByType returns the template for a table with neither a topic nor a whole aggregate.
+func (g *guess) subjectByType() string {
+	switch {
+	case !g.hasEventType():
+		return "outbox.{aggregate_type}"
+	case g.aggregateType != nil: // an entity and an action
+		return "outbox.{aggregate_type...}.{event_type...}"
+	case g.eventType != nil && g.eventType.NotNull:
+		return "outbox.{column:" + g.eventType.Name + "...}"
+	}
+	return "outbox.{event_type...}" // it has a default
+}
+
+// isFilled reports whether the table has a column, and nothing shows that it is always NULL.
+func (g *guess) isFilled(c *column) bool {
+	if c == nil {
+		return false
+	}
+	return c.NotNull || len(g.sample(c, documentRows)) > 0 || g.seesNoRow()
+}
+
+// seesNoRow reports whether the table is empty, or its rows cannot be read.
+func (g *guess) seesNoRow() bool { return len(g.sample(g.id, 1)) == 0 }
+
+// hasEventType reports whether the rows have an event type, in a column or in a member that a sample has shown.
+func (g *guess) hasEventType() bool {
+	chosen, _ := g.Keys["columns.event_type"].(field)
+	isMember := chosen.Path != "" && g.Framework == ""
+	return g.isFilled(g.eventType) || isMember
+}
+
+// formerSubject returns the template that releases up to 0.6.0 gave a table with an aggregate and a column eventType. They
+// took the event type for the topic, unless it was an action alone.
+func (g *guess) formerSubject() string {
+	values := g.sample(g.eventType, documentRows)
+	switch {
+	case len(values) > 0 && len(among(values, bareActions)) == len(values):
+		return config.DefaultSubject
+	case g.eventType.NotNull:
+		return "outbox.{column:eventType...}"
+	case g.hasEventType():
+		return "outbox.{event_type...}"
+	}
+	return "outbox.{aggregate_type}"
+}
+
+// topicToken returns the token for the topic's column. If a row can lack the topic, its event type takes the place.
+func (g *guess) topicToken() string {
+	c := g.topic
+	mayBeNull := !c.NotNull && !g.isBrighter() // Brighter allows NULL, but routes every message by its topic
+	if mayBeNull || strings.HasPrefix(c.Default, "''::") || slices.Contains(g.sample(c, documentRows), "") {
+		return "{topic:" + c.Name + "...}"
+	}
+	return "{column:" + c.Name + "...}"
+}
+
+// isBrighter reports whether the table is that of the framework Brighter.
+func (g *guess) isBrighter() bool { return g.headers != nil && g.headers.folded == "headerbag" }
+
+func (g *guess) routeByTopic(token string) {
+	g.Keys["subject"] = "outbox." + token
+	g.note("Subjects begin with outbox. so that the stream takes every topic. For the topics alone, remove that from subject and set streams[].subjects.")
+}
+
+// routeByMember routes by a topic in the payload. A subject cannot name a member, so a part that has no column carries it.
+func (g *guess) routeByMember(name string) {
+	switch {
+	case g.eventType == nil:
+		g.Keys["columns.event_type"] = g.payload.member(name, anyEvent)
+		g.routeByTopic("{event_type...}")
+	case g.aggregateType == nil:
+		g.Keys["columns.aggregate_type"] = g.payload.member(name, g.t.bareName())
+		g.routeByTopic("{aggregate_type...}")
+	default:
+		g.extra[fold(name)] = g.payload.member(name, "")
+		g.note("The subject names the aggregate, and the topic is in the header " + fold(name) + ".")
+	}
+}
