@@ -74,9 +74,6 @@ func (g *guess) leaveOutByStatus(s *status) {
 
 // leaveOutBySwitch is for a time or a flag beside the mark.
 func (g *guess) leaveOutBySwitch(c *column) {
-	if strings.HasPrefix(c.folded, "last") { // it describes an attempt, and not the row
-		return
-	}
 	switch {
 	case c.matches(deadName) && c.matches(domainName): // deleted or cancelled_at, which may describe the event's entity
 		g.doubt(c, unset(c), c.Name+" is set")

@@ -30,7 +30,7 @@ func (g *guess) followIndex() {
 		switch {
 		case t.leavesOutFailed(): // dead_at IS NULL, or attempts < 5
 			g.restrict(c, t.values, because)
-		case marked && t.isUnset(): // sent_at IS NULL AND NOT paused
+		case marked && t.isUnset(): // sent_at IS NULL AND paused_at IS NULL
 			g.restrict(c, t.values, because)
 		case marked && (c.isKey() || c.isBool()): // sent_at IS NULL AND region = 'eu', which may only serve one query
 			g.doubt(c, t.values, c.Name+" is not "+list(t.values)+", as an index requires")
