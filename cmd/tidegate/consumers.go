@@ -165,7 +165,7 @@ func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []stri
 		reason = c.Wait.Reason
 	}
 	if reason != "" {
-		problem += ": " + cut(reason, 200)
+		problem += ": " + screen.Shorten(reason, 200)
 	}
 	return []string{c.Name, kind, c.Stream, c.State, behind, oldest, expires, failing, problem}
 }

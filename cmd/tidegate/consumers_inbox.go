@@ -190,7 +190,7 @@ func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
 	for _, e := range events {
 		parts := strings.SplitN(e.Aggregate, "/", 3) // source, table, and the aggregate
 		table = append(table, []string{
-			fmt.Sprint(e.ID), cut(parts[len(parts)-1], 60), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), cut(e.Error, 200),
+			fmt.Sprint(e.ID), screen.Shorten(parts[len(parts)-1], 60), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), screen.Shorten(e.Error, 200),
 		})
 	}
 	out.Table([]string{"ID", "AGGREGATE", "AGE", "ATTEMPTS", "NEXT", "WAITING", "ERROR"}, table)

@@ -94,7 +94,7 @@ func bodyText(body []byte, shown int) string {
 	if shown == 0 || utf8.RuneCountInString(text) <= shown {
 		return text
 	}
-	return fmt.Sprintf("%s (%d bytes: --full prints them all)", cut(text, shown), len(body))
+	return fmt.Sprintf("%s (%d bytes: --full prints them all)", screen.Shorten(text, shown), len(body))
 }
 
 // shownFates is how many consumers explain prints without --full.

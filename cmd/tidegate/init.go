@@ -4,42 +4,27 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"maps"
 	"os"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// initFlags holds the flags of init.
+// initFlags holds the flags of init. Nothing changes them after they are parsed.
 type initFlags struct {
-	settings *settings
-
-	url, output, provider, role, format, kind, passwordFile string
-	outboxes, tables                                        []string
-	force, sql, nats, namesSlot, annotated                  bool
-	// mayBeAway is set if url is that of --postgres-url, with which a file can also be written for a database that cannot be searched.
-	mayBeAway bool
-	// former is what the file says that --force overwrites.
-	former config.Former
-	// given holds all flags, among them those that say where NATS is.
-	given *pflag.FlagSet
-	// name is the value for source.name, or "".
-	name string
+	url, output, provider, role, format, kind, name, passwordFile string
+	outboxes, tables                                              []string
+	force, sql, nats, annotated                                   bool
 }
 
 func newInitCmd(s *settings) *cobra.Command {
-	f := initFlags{settings: s}
+	var f initFlags
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
@@ -59,9 +44,9 @@ func newInitCmd(s *settings) *cobra.Command {
 			"  tidegate init --sql --provider rds > grants.sql\n" +
 			"  tidegate init --nats > tidegate-user.conf",
 	}
+
 	s.addFlags(cmd)
 	flags := cmd.Flags()
-	f.given = flags
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
 	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox, or of all tables of 'schema.*'; may be repeated")
@@ -77,47 +62,134 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats {
-			f.url, f.mayBeAway = given.Value.String(), len(f.outboxes)+len(f.tables) == 0
-		}
-		if err := f.check(*asJSON); err != nil {
+		if err := f.check(cmd, *asJSON); err != nil {
 			return err
 		}
-		if f.sql || f.nats {
+		if f.readsConfig() {
 			return f.writeAccess(cmd, s)
 		}
-		return f.writeConfig(cmd, *asJSON)
+
+		options, err := f.options(cmd)
+		if err != nil {
+			return err
+		}
+		return writeConfig(cmd, s, options)
 	}
 	return cmd
 }
 
+// readsConfig reports whether init reads a configuration, and writes none.
+func (f *initFlags) readsConfig() bool {
+	return f.sql || f.nats
+}
+
+// database returns the URL of the database to search, or "". borrowed means that it is that of --postgres-url.
+func (f *initFlags) database(cmd *cobra.Command) (url string, borrowed bool) {
+	postgresURL := cmd.Flag("postgres-url")
+	if f.url != "" || !postgresURL.Changed || f.readsConfig() {
+		return f.url, false
+	}
+	return postgresURL.Value.String(), true
+}
+
+func (f *initFlags) sourceKind() string {
+	return cmp.Or(f.kind, os.Getenv("TIDEGATE_SOURCE_KIND"))
+}
+
 // check refuses flags that do not fit together.
-func (f *initFlags) check(asJSON bool) error {
-	usage := func(problem, hint string) error {
-		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + problem), Hint: hint}
-	}
-	switch reads := f.sql || f.nats; {
+func (f *initFlags) check(cmd *cobra.Command, asJSON bool) error {
+	url, _ := f.database(cmd)
+	kind := f.sourceKind()
+	shapesNewConfig := asJSON || f.annotated || f.kind != "" || f.passwordFile != ""
+
+	switch {
 	case f.sql && f.nats:
-		return usage("--sql and --nats were both given", "run the command once for each")
-	case reads && f.url != "":
-		return usage("--url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
-	case reads && (asJSON || f.annotated || f.kind != "" || f.passwordFile != ""):
-		return usage("--json, --annotated, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
-	case reads && f.name != "":
-		return usage("--source-name applies to a new configuration, not to --sql or --nats", "leave it out")
-	case f.name != "" && !sourceName.MatchString(f.name):
-		return usage("--source-name must be 1 to 64 letters, digits, _ or -", "use --source-name "+suggestSource(f.name))
+		return usage("init: --sql and --nats were both given", "run the command once for each")
+	case f.readsConfig() && url != "":
+		return usage("init: --url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
+	case f.readsConfig() && shapesNewConfig:
+		return usage("init: --json, --annotated, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
+	case f.readsConfig() && f.name != "":
+		return usage("init: --source-name applies to a new configuration, not to --sql or --nats", "leave it out")
+	case f.name != "" && f.name != setup.SourceName(f.name):
+		return usage("init: --source-name must be 1 to 64 letters, digits, _ or -", "use --source-name "+setup.SourceName(f.name))
 	case f.passwordFile != "" && f.role == "":
-		return usage("--password-file needs a role", "add --role "+grants.DefaultName)
-	case f.url == "" && len(f.outboxes) > 0:
-		return usage("--outbox needs a database", "add --url")
-	case f.url == "" && len(f.tables) > 0:
-		return usage("--table needs a database", "add --url")
+		return usage("init: --password-file needs a role", "add --role "+grants.DefaultName)
+	case url == "" && len(f.outboxes) > 0:
+		return usage("init: --outbox needs a database", "add --url")
+	case url == "" && len(f.tables) > 0:
+		return usage("init: --table needs a database", "add --url")
+	case kind != "" && kind != "wal" && kind != "poll":
+		return usage(fmt.Sprintf("init: unknown source kind %q", kind), "wal or poll")
 	}
-	if f.kind = cmp.Or(f.kind, os.Getenv("TIDEGATE_SOURCE_KIND")); f.kind != "" && f.kind != "wal" && f.kind != "poll" {
-		return usage(fmt.Sprintf("unknown source kind %q", f.kind), "wal or poll")
+	return nil
+}
+
+// options returns what the flags ask of a new configuration.
+func (f *initFlags) options(cmd *cobra.Command) (setup.Options, error) {
+	keys, err := config.FlagValues(cmd.Flags())
+	if err != nil {
+		return setup.Options{}, err
 	}
+
+	url, borrowed := f.database(cmd)
+	namesTables := len(f.outboxes)+len(f.tables) > 0
+	return setup.Options{
+		File:             cmp.Or(f.output, config.DefaultFile),
+		Force:            f.force,
+		Annotated:        f.annotated,
+		URL:              config.CleanPostgresURL(url),
+		SearchIsOptional: borrowed && !namesTables,
+		Outboxes:         f.outboxes,
+		Tables:           f.tables,
+		Kind:             f.sourceKind(),
+		SourceName:       f.name,
+		Provider:         f.provider,
+		Role:             f.role,
+		PasswordFile:     f.passwordFile,
+		Keys:             keys,
+	}, nil
+}
+
+// writeConfig writes a new configuration, and reports what it contains.
+func writeConfig(cmd *cobra.Command, s *settings, o setup.Options) error {
+	ctx := cmd.Context()
+
+	stop := func() {}
+	if o.URL != "" {
+		stop = s.working("searching the database for outboxes")
+	}
+	facts, err := setup.Read(ctx, o, cmd.Flags())
+	stop()
+	if err != nil {
+		return err
+	}
+
+	quiet := s.json || wouldRefuse(o.File, o.Force) // no answer is asked for a file that will not be written
+	answers, err := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), quiet).ask(ctx, setup.Questions(facts, o))
+	if err != nil {
+		return err
+	}
+
+	result, err := setup.Decide(facts, o, answers)
+	if leftOut, is := errors.AsType[*setup.LeftOutError](err); is {
+		printLeftOut(s.errs, leftOut.Tables)
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := writeDraft(cmd, result, o, s.json); err != nil {
+		return err
+	}
+
+	result.Preview(ctx)
+	if s.json {
+		return printJSON(cmd.OutOrStdout(), result.Report)
+	}
+	printInitReport(s.errs, result.Report)
 	return nil
 }
 
@@ -127,115 +199,26 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	if err != nil {
 		return err
 	}
-	text, err := f.access(cfg, configFlag(cmd.Flag("config").Value.String()))
+	text, err := f.access(cfg, setup.ConfigFlag(cmd.Flag("config").Value.String()))
 	if err != nil {
 		return err
 	}
-	name := cmp.Or(f.output, "-")
-	if err = f.write(cmd, name, text); err == nil && name != "-" {
-		s.errs.Verdict(screen.Good, "", "Wrote "+name+".")
-		if f.sql {
-			s.errs.Next("run it with psql in the database; if it needs another role, it says which")
-		} else {
-			s.errs.Next("give these permissions to the users in NATS; docs/security.md shows how")
-		}
-	}
-	return err
-}
 
-// writeConfig writes a new configuration, and reports what it contains.
-func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
-	f.url = config.CleanPostgresURL(f.url)
-	given, err := f.givenKeys(cmd)
-	if err != nil {
+	name := cmp.Or(f.output, setup.Stdout)
+	if err := writeOutput(cmd, name, text, f.force); err != nil {
 		return err
 	}
-	f.namesSlot = given.Values["slot.name"] != ""
-	r := &initReport{File: cmp.Or(f.output, config.DefaultFile), Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
-	_, missing := os.Lstat(r.File)
-	refused := missing == nil && r.File != "-" && !f.force // no answer is asked for a file that will not be written
-	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON || refused)
-	if f.force && r.File != "-" {
-		f.former = config.ReadFormer(r.File)
+	if name == setup.Stdout {
+		return nil
 	}
-	if f.kind == "" && f.former.Kind == "poll" {
-		f.kind = f.former.Kind
-		given.Notes = append(given.Notes, "The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
+
+	s.errs.Verdict(screen.Good, "", "Wrote "+name+".")
+	if f.sql {
+		s.errs.Next("run it with psql in the database; if it needs another role, it says which")
+	} else {
+		s.errs.Next("give these permissions to the users in NATS; docs/security.md shows how")
 	}
-	d, err := f.draft(cmd.Context(), ask, r)
-	if err != nil && f.mayBeAway && cmd.Context().Err() == nil {
-		given.Notes = append(given.Notes, "The database of --postgres-url was not searched for outboxes: "+oneLine(err).Error()+
-			". To search it, run init again with --force --url URL.")
-		f.url, *r = "", initReport{File: r.File, Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
-		d, err = f.draft(cmd.Context(), ask, r)
-	}
-	if err != nil {
-		return err
-	}
-	d.Annotated = f.annotated
-	maps.Copy(d.Values, given.Values)
-	if f.name != "" {
-		d.Values["source.name"] = f.name
-	}
-	d.Notes = append(d.Notes, given.Notes...)
-	if f.url != "" || given.Values["nats.url"] != "" {
-		addReplicas(cmd, &d)
-	}
-	newPasswordFile, err := f.addPassword(&d, r)
-	if err != nil {
-		return err
-	}
-	r.Notes, r.SourceKind = append([]string{}, d.Notes...), cmp.Or(d.Values["source.kind"], "wal")
-	d.Notes = append(d.Notes, r.omittedNotes()...)
-	var page strings.Builder
-	if err := d.Write(&page); err != nil {
-		return err
-	}
-	if r.File != "-" {
-		r.Next = f.next(r)
-	}
-	err = withPassword(newPasswordFile, func() error {
-		if asJSON && r.File == "-" {
-			r.Config = page.String()
-			return nil
-		}
-		return f.write(cmd, r.File, page.String())
-	})
-	if err != nil {
-		return err
-	}
-	delete(d.Values, "postgres.password_file") // the preview logs in with --url
-	d.Outboxes = slices.DeleteFunc(d.Outboxes, func(o config.DraftItem) bool { return len(o.Questions) > 0 })
-	page.Reset()
-	if err := d.Write(&page); err != nil {
-		return err
-	}
-	r.preview(cmd.Context(), page.String(), f.url)
-	if asJSON {
-		return printJSON(cmd.OutOrStdout(), r)
-	}
-	r.print(f.settings.errs)
 	return nil
-}
-
-var natsLogin = regexp.MustCompile(`[^/,]*@`)
-
-// givenKeys returns the keys that flags such as --nats-url set, without their secrets.
-func (f *initFlags) givenKeys(cmd *cobra.Command) (d config.Draft, err error) {
-	if d.Values, err = config.FlagValues(cmd.Flags()); err != nil {
-		return d, err
-	}
-	if servers := d.Values["nats.url"]; natsLogin.MatchString(servers) {
-		d.Values["nats.url"] = natsLogin.ReplaceAllString(servers, "")
-		d.Notes = append(d.Notes, "The NATS login was left out: set nats.user and nats.password_file, or nats.token_file.")
-	}
-	if conn := d.Values["postgres.url"]; conn != "" {
-		var hadPassword bool
-		if d.Values["postgres.url"], hadPassword, err = loginAs(conn, f.role); hadPassword {
-			d.Notes = append(d.Notes, "The password of --postgres-url was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
-		}
-	}
-	return d, err
 }
 
 // access returns the SQL or the NATS permissions that the configured bridge needs.
@@ -243,6 +226,7 @@ func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 	if f.sql {
 		return grants.SQL(cfg, grants.SQLOptions{Role: f.role, Provider: f.provider, Flags: flags})
 	}
+
 	p, err := grants.NATS(cfg)
 	if err != nil {
 		return "", err
@@ -254,32 +238,4 @@ func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 		return p.NSC(), nil
 	}
 	return "", &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("init: unknown --format %q", f.format), Hint: "server or nsc"}
-}
-
-func (f *initFlags) write(cmd *cobra.Command, name, text string) error {
-	if name == "-" {
-		_, err := io.WriteString(cmd.OutOrStdout(), text)
-		return err
-	}
-	return writeNew(name, text, 0o644, f.force)
-}
-
-// writeNew writes a file. It overwrites an existing one only if force is set.
-func writeNew(name, text string, perm fs.FileMode, force bool) error {
-	mode := os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	if force {
-		mode = os.O_WRONLY | os.O_CREATE | os.O_TRUNC
-	}
-	file, err := os.OpenFile(name, mode, perm)
-	if errors.Is(err, fs.ErrExist) {
-		return &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),
-			Hint: "--force overwrites it, -o FILE writes another file, -o - prints to standard output",
-		}
-	}
-	if err != nil {
-		return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("write %s: %w", name, err)}
-	}
-	_, err = file.WriteString(text)
-	return errors.Join(err, file.Close())
 }

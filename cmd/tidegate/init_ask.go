@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -27,23 +28,35 @@ func newPrompter(in io.Reader, out io.Writer, quiet bool) *prompter {
 	return &prompter{out: out}
 }
 
-// about asks the questions of an outbox. From the first that the user leaves open, all stay open.
-func (a *prompter) about(ctx context.Context, f *detect.Find) error {
-	for a.in != nil && len(f.Questions) > 0 {
-		answer, err := a.choose(ctx, f.Table, f.Questions[0])
-		if answer == nil {
-			return err
-		}
-		f.Answer(*answer)
+// ask asks the questions of the outboxes. From the first that the user leaves open, all of that outbox stay open.
+func (a *prompter) ask(ctx context.Context, outboxes []detect.Find) (setup.Answers, error) {
+	answers := setup.Answers{}
+	if a.in == nil {
+		return answers, nil
 	}
-	return nil
+
+	for _, outbox := range outboxes {
+		for _, question := range outbox.Questions {
+			answer, err := a.choose(ctx, outbox.Table, question)
+			if err != nil {
+				return nil, err
+			}
+			if answer == nil {
+				break
+			}
+			answers[outbox.Table] = append(answers[outbox.Table], *answer)
+		}
+	}
+	return answers, nil
 }
 
+// choose returns the answer that the user types, or nil if the question stays open.
 func (a *prompter) choose(ctx context.Context, table string, q config.Question) (*config.Answer, error) {
 	fmt.Fprintln(a.out, screen.Printable(table+": "+q.Text))
 	for i, answer := range q.Answers {
 		fmt.Fprintf(a.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
 	}
+
 	for {
 		fmt.Fprint(a.out, "Type a number, or press Enter to decide in the file: ")
 		line, err := a.readLine(ctx)

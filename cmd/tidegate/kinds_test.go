@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
@@ -50,7 +51,7 @@ func TestLogRecordsAreShownByTheirKind(t *testing.T) {
 
 func TestAdministratorIsNotToldToCreateTheBridgesRole(t *testing.T) {
 	for code, want := range map[string]string{"28P01": "PGPASSWORD", "28000": "LOGIN"} {
-		hint := connectHint(&pgconn.PgError{Code: code}, "--url")
+		hint := errorpolicy.ConnectHint(&pgconn.PgError{Code: code}, "--url")
 		if !strings.Contains(hint, want) || !strings.Contains(hint, "--url") || strings.Contains(hint, "init --sql") {
 			t.Errorf("%s: %s", code, hint)
 		}

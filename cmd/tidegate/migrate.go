@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/migrations"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const installPostGIS = "run CREATE EXTENSION postgis in this database as a superuser, then tidegate migrate up again"
@@ -273,7 +272,7 @@ func explainMigration(err error) error {
 	if errors.As(err, &refused) {
 		return &exitcode.Error{Code: exitcode.Usage, Err: refused, Hint: refused.Hint}
 	}
-	e := &exitcode.Error{Code: exitcode.Postgres, Err: oneLine(err)}
+	e := &exitcode.Error{Code: exitcode.Postgres, Err: pgsession.OneLine(err)}
 	var (
 		pg      *pgconn.PgError
 		connect *pgconn.ConnectError
@@ -294,7 +293,7 @@ func explainMigration(err error) error {
 	case pg != nil && pg.Code == "55P03":
 		e.Hint = "a long transaction uses the table: run it again later"
 	default:
-		e.Hint = connectHint(err, "postgres.url (or --url)")
+		e.Hint = errorpolicy.ConnectHint(err, "postgres.url (or --url)")
 	}
 	return e
 }
@@ -302,27 +301,4 @@ func explainMigration(err error) error {
 // namesGrant reports whether a migration was refused with the missing grant as its hint.
 func namesGrant(pg *pgconn.PgError) bool {
 	return pg != nil && pg.Code == "42501" && pg.SchemaName == migrations.Schema
-}
-
-// connectHint returns a hint for an error of the server or of the connection to it, or "" if there is none. url is the
-// name of the setting or flag that holds the address.
-func connectHint(err error, url string) string {
-	hint := slot.Explain(pgsession.Decisive(err))
-	if pg, is := errors.AsType[*pgconn.PgError](pgsession.Decisive(err)); is {
-		hint = cmp.Or(pgsession.LoginAdvice(pg, "PGPASSWORD"), hint) // --url names an administrator, and init creates none
-	}
-	if hint != "" {
-		return strings.ReplaceAll(hint, "postgres.url", url)
-	}
-	var connect *pgconn.ConnectError
-	if errors.As(err, &connect) {
-		return "check host, port and database in " + url + ", and that the server is running"
-	}
-	return exitcode.Hint(err)
-}
-
-// oneLine returns an error of pgx in this program's style: pgx writes a line for each attempt to connect.
-func oneLine(err error) error {
-	text := strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " ")
-	return errors.New(strings.ReplaceAll(text, "failed to connect", "connect"))
 }

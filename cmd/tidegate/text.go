@@ -8,14 +8,6 @@ import (
 	"unicode/utf8"
 )
 
-// cut shortens text to at most n characters.
-func cut(text string, n int) string {
-	if utf8.RuneCountInString(text) <= n {
-		return text
-	}
-	return string([]rune(text)[:n-1]) + "…"
-}
-
 // age returns a duration in its largest unit.
 func age(d time.Duration) string {
 	switch {

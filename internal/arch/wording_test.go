@@ -23,7 +23,7 @@ var readsText = map[string][]string{
 		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/ensure.go lacksStorage", "publish/optional.go", "slot/catalog.go take",
 	},
 	"a library's error that has no type": {
-		"cmd/tidegate/migrate.go oneLine", "internal/config/address.go", "internal/config/yaml.go", "internal/operate/doctor/doctor.go oneLine",
+		"internal/config/address.go", "internal/config/yaml.go", "internal/operate/doctor/doctor.go oneLine",
 		"internal/process/login", "internal/text/screen/cause.go", "outbox/check.go notJSON", "publish/classify.go classifyClient",
 		"publish/connevents.go connectHint", "slot/classify.go tlsTrouble", "slot/hints.go",
 	},

@@ -74,3 +74,9 @@ type decided struct {
 
 func (e *decided) Error() string   { return e.text }
 func (e *decided) Unwrap() []error { return e.causes }
+
+// OneLine returns an error of pgx in this program's style: pgx writes a line for each attempt to connect.
+func OneLine(err error) error {
+	text := strings.Join(strings.Fields(Decisive(err).Error()), " ")
+	return errors.New(strings.ReplaceAll(text, "failed to connect", "connect"))
+}

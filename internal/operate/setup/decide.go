@@ -1,0 +1,204 @@
+package setup
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+)
+
+// exampleURL is the postgres.url of a draft for which no database was searched.
+const exampleURL = "postgres://localhost:5432/app"
+
+// defaultSlot is the default of slot.name.
+const defaultSlot = "tidegate"
+
+// Answers holds the user's answers by table, in the order of its questions. The questions after the last answer stay open.
+type Answers map[string][]config.Answer
+
+// Result is what init writes and reports.
+type Result struct {
+	Draft  config.Draft
+	Report *Report
+	// NewPasswordFile is the path at which a random password has to be written, or "".
+	NewPasswordFile string
+
+	url string // of the database that the draft is for; "" if none was searched
+}
+
+// Questions returns the outboxes about which the user has to decide something, each with its Questions.
+func Questions(f Facts, o Options) []detect.Find {
+	d := newDecision(f, o)
+	if f.Database == nil || d.checkFinds() != nil {
+		return nil
+	}
+
+	d.chooseOutboxes()
+	return slices.DeleteFunc(d.outboxes, func(outbox detect.Find) bool { return len(outbox.Questions) == 0 })
+}
+
+// Decide returns the new configuration and its report. It does no I/O, and changes none of its arguments.
+func Decide(f Facts, o Options, answers Answers) (*Result, error) {
+	d := newDecision(f, o)
+	searchError := f.SearchError
+
+	if f.Database != nil {
+		searchError = d.draftForDatabase(answers)
+	}
+	if searchError != nil && !o.SearchIsOptional {
+		return nil, searchError
+	}
+	if f.Database == nil || searchError != nil {
+		if err := d.draftWithoutDatabase(); err != nil {
+			return nil, err
+		}
+	}
+
+	if err := d.addOptions(); err != nil {
+		return nil, err
+	}
+	if searchError != nil {
+		d.note("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
+			". To search it, run init again with --force --url URL.")
+	}
+	d.addReplicas()
+	if err := d.addPasswordFile(); err != nil {
+		return nil, err
+	}
+
+	d.finishReport()
+	return &d.Result, nil
+}
+
+// decision is the working state of Decide.
+type decision struct {
+	Result
+
+	// facts and options are only read.
+	facts   Facts
+	options Options
+
+	// askedKind is the source kind of the options, or else poll if the former file polls. If it is "", the facts decide.
+	askedKind string
+	// provider is that of the options, or else the detected one.
+	provider string
+
+	// polls is the chosen source kind, and kindNote explains it.
+	polls    bool
+	kindNote string
+	// outboxes go into the draft. Each step may move some of them to skipped.
+	outboxes []detect.Find
+	skipped  []detect.Skipped
+}
+
+func newDecision(f Facts, o Options) *decision {
+	d := &decision{facts: f, options: o, askedKind: o.Kind, provider: o.Provider}
+	d.Report = &Report{File: o.File, Outboxes: []Found{}, Skipped: []Skipped{}}
+
+	if d.keepsPolling() {
+		d.askedKind = "poll"
+	}
+	return d
+}
+
+// keepsPolling reports whether the source kind is taken over from a former file that polls.
+func (d *decision) keepsPolling() bool {
+	return d.options.Kind == "" && d.facts.Former.Kind == "poll"
+}
+
+func (d *decision) note(text string) {
+	d.Draft.Notes = append(d.Draft.Notes, text)
+}
+
+// draftWithoutDatabase drafts a configuration for the outbox that tidegate migrate creates.
+func (d *decision) draftWithoutDatabase() error {
+	url, _, err := loginAs(exampleURL, cmp.Or(d.options.Role, grants.DefaultName))
+	if err != nil {
+		return err
+	}
+
+	d.Draft = config.Draft{Values: map[string]string{"postgres.url": url}}
+	if d.pollsWithoutDatabase() {
+		d.Draft.Values["source.kind"] = "poll"
+	}
+	return nil
+}
+
+// draftForDatabase drafts a configuration for what the search has found. If it fails, the report stays empty.
+func (d *decision) draftForDatabase(answers Answers) error {
+	url, hadPassword, err := loginAs(d.options.URL, d.options.Role)
+	if err != nil {
+		return err
+	}
+	if err := d.checkFinds(); err != nil {
+		return err
+	}
+
+	d.chooseOutboxes()
+	d.answer(answers)
+	if err := d.skipUnusable(); err != nil {
+		return err
+	}
+
+	d.Draft = detect.Draft(d.outboxes, d.skipped, d.polls)
+	if err := d.addTables(); err != nil {
+		return err
+	}
+	if d.kindNote != "" {
+		d.Draft.Notes = slices.Insert(d.Draft.Notes, 0, d.kindNote)
+	}
+
+	d.Draft.Values["postgres.url"] = url
+	d.Draft.Values["source.name"] = SourceName(d.facts.Database.Name) // so that renaming the database changes no message id
+	d.chooseSlotName()
+	d.notePassword(hadPassword)
+
+	d.url = d.options.URL
+	d.reportTables()
+	return nil
+}
+
+// searched reports whether the draft is for a database that was searched.
+func (d *decision) searched() bool {
+	return d.url != ""
+}
+
+// chooseSlotName names another slot if the default is taken. All databases of a server share the names of slots.
+func (d *decision) chooseSlotName() {
+	if d.polls || d.options.Keys["slot.name"] != "" {
+		return
+	}
+
+	db := d.facts.Database
+	name := detect.FreeSlotName(defaultSlot, db.Name, db.ForeignSlots)
+	if name == defaultSlot {
+		return
+	}
+
+	d.Draft.Values["slot.name"] = name
+	d.note("The server has a slot " + defaultSlot + " of another database or program, so this source uses the slot " + name + ".")
+}
+
+// addOptions adds what the user has set. It overrides what was found.
+func (d *decision) addOptions() error {
+	keys, notes, err := keysWithoutSecrets(d.options)
+	if err != nil {
+		return err
+	}
+
+	d.Draft.Annotated = d.options.Annotated
+	maps.Copy(d.Draft.Values, keys)
+	if name := d.options.SourceName; name != "" {
+		d.Draft.Values["source.name"] = name
+	}
+
+	d.Draft.Notes = append(d.Draft.Notes, notes...)
+	if d.keepsPolling() {
+		d.note("The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
+	}
+	return nil
+}

@@ -1,0 +1,310 @@
+package setup
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// input is what Decide gets. By default it is a database "shop" that allows slots, with the one outbox public.outbox.
+type input struct {
+	Facts
+	Options
+}
+
+// change is one way in which a case differs from the default input.
+type change func(*input)
+
+type given []change
+
+func (changes given) input() input {
+	in := input{Options: Options{File: config.DefaultFile, URL: "postgres://admin@db/shop", Keys: map[string]string{}}}
+	in.Database = &Database{
+		Name:     "shop",
+		Signs:    detect.Signs{Settings: map[string]string{"wal_level": "logical", "server_version_num": "150014"}, Roles: []string{"admin"}},
+		Outboxes: []detect.Find{{Table: "public.outbox", Kind: "event", Keys: map[string]any{}}},
+	}
+
+	for _, apply := range changes {
+		apply(&in)
+	}
+	return in
+}
+
+// decide also checks that Decide leaves its arguments as they are.
+func (changes given) decide(t *testing.T) (*Result, error) {
+	t.Helper()
+	in := changes.input()
+	result, err := Decide(in.Facts, in.Options, nil)
+	if !reflect.DeepEqual(in, changes.input()) {
+		t.Error("Decide has changed its arguments")
+	}
+	return result, err
+}
+
+// rule says which value follows from an input, and which words a note then has. If note is "", there is none.
+type rule struct {
+	name  string
+	given given
+	want  string
+	note  string
+}
+
+// check runs the rules of one decision. read returns the decided value, and the notes that may explain it.
+func check(t *testing.T, rules []rule, read func(*Result) (value string, notes []string)) {
+	t.Helper()
+	for _, r := range rules {
+		t.Run(r.name, func(t *testing.T) {
+			result, err := r.given.decide(t)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			value, notes := read(result)
+			if value != r.want {
+				t.Errorf("got %q, want %q", value, r.want)
+			}
+
+			notes = slices.DeleteFunc(notes, isGeneral)
+			all := strings.Join(notes, "\n")
+			if !strings.Contains(all, r.note) || r.note == "" && all != "" {
+				t.Errorf("the notes are %q, want %q", notes, r.note)
+			}
+		})
+	}
+}
+
+// isGeneral reports whether package detect gives a note to every draft of one source kind.
+func isGeneral(note string) bool {
+	outboxes := given{}.input().Database.Outboxes
+	return slices.Contains(detect.Draft(outboxes, nil, false).Notes, note) || slices.Contains(detect.Draft(outboxes, nil, true).Notes, note)
+}
+
+func valueOf(key string) func(*Result) (string, []string) {
+	return func(r *Result) (string, []string) { return r.Draft.Values[key], r.Report.Notes }
+}
+
+func force(in *input)      { in.Force = true }
+func noDatabase(in *input) { in.URL, in.Database = "", nil }
+func optional(in *input)   { in.SearchIsOptional = true }
+
+func kind(name string) change     { return func(in *input) { in.Kind = name } }
+func provider(name string) change { return func(in *input) { in.Provider = name } }
+func role(name string) change     { return func(in *input) { in.Role = name } }
+func key(path, value string) change {
+	return func(in *input) { in.Keys[path] = value }
+}
+
+func setting(name, value string) change {
+	return func(in *input) { in.Database.Signs.Settings[name] = value }
+}
+
+// overwrites sets Force, over a file that has a source kind and, unless subject is "", the outbox.
+func overwrites(kind, subject string) change {
+	return func(in *input) {
+		in.Force = true
+		in.Former = config.Former{Kind: kind, Subjects: map[string]string{"public.outbox": subject}}
+	}
+}
+
+func outbox(edit func(*detect.Find)) change {
+	return func(in *input) { edit(&in.Database.Outboxes[0]) }
+}
+
+var (
+	streamed = outbox(func(f *detect.Find) { f.Streamed, f.Published = true, true })
+	polled   = outbox(func(f *detect.Find) { f.Polled, f.Published = true, true })
+	dueLater = outbox(func(f *detect.Find) { f.Waits = "rows that are due later" })
+)
+
+func withTable(in *input) {
+	in.Database.Tables = []detect.Table{{Name: "public.roads", Full: true}}
+}
+
+func TestSourceKind(t *testing.T) {
+	lowLevel := setting("wal_level", "replica")
+	onRender := func(in *input) { in.Database.Signs.Host = "dpg-x.frankfurt-postgres.render.com" }
+
+	check(t, []rule{
+		{"a slot is the default", nil, "wal", ""},
+		{"the user asks for polling", given{kind("poll")}, "poll", ""},
+		{"a former file keeps polling", given{overwrites("poll", "")}, "poll", "which was kept"},
+		{"the user overrides the former file", given{overwrites("poll", ""), kind("wal")}, "wal", ""},
+
+		{"wal_level can be changed", given{lowLevel}, "wal", "If that is not possible, set source.kind: poll"},
+		{"PostgreSQL 19 needs no change", given{lowLevel, setting("server_version_num", "190000")}, "wal", ""},
+		{"the provider allows no slot", given{provider("heroku")}, "poll", "Heroku Postgres allows no logical replication slots"},
+		{"the user overrides the provider", given{provider("heroku"), kind("wal")}, "wal", ""},
+		{"a detected provider has not enabled slots", given{onRender, lowLevel}, "poll", "Render has not enabled logical replication"},
+		{"the provider has enabled slots", given{provider("render")}, "wal", ""},
+		{"no database shows that it has", given{provider("render"), noDatabase}, "poll", ""},
+
+		{"rows are due later", given{dueLater}, "poll", "A slot would publish them at once"},
+		{"but a slot publishes them already", given{dueLater, streamed}, "wal", ""},
+		{"but a script may have used a slot", given{dueLater, force}, "wal", ""},
+		{"and a script has polled them", given{dueLater, force, polled}, "poll", "A slot would publish them at once"},
+		{"but the former file has a slot", given{dueLater, overwrites("wal", "")}, "wal", ""},
+		{"but a table needs a slot", given{dueLater, withTable}, "wal", "Which columns hold secrets"},
+	}, func(r *Result) (string, []string) { return r.Report.SourceKind, r.Report.Notes })
+}
+
+func TestSubject(t *testing.T) {
+	const former, own = "outbox.{column:eventType...}", "outbox.{event_type}"
+	const kept = "keeps the subject that it had"
+	stream := func(subjects ...string) change {
+		return func(in *input) { in.NATS = NATS{Subjects: subjects} }
+	}
+
+	rules := []rule{
+		{"a new outbox", nil, "", ""},
+		{"new in the former file", given{overwrites("wal", "")}, "", ""},
+		{"the former file has a subject", given{overwrites("wal", own)}, own, kept},
+		{"the former file has the default", given{overwrites("wal", config.DefaultSubject), streamed}, "", ""},
+		{"the former subject needs a stream's subjects", given{overwrites("wal", "shop.{event_type}")}, former, kept},
+
+		{"published", given{streamed}, former, kept},
+		{"published, and the stream shows the default", given{streamed, stream("outbox.*.*")}, "", ""},
+		{"the stream takes the former subject", given{stream("outbox.>")}, former, kept},
+		{"a script without a file", given{force}, former, kept},
+	}
+
+	// Only an outbox to which releases up to 0.6.0 gave another subject has a choice.
+	for i := range rules {
+		rules[i].given = append(rules[i].given, outbox(func(f *detect.Find) { f.FormerSubject = former }))
+	}
+	check(t, rules, func(r *Result) (string, []string) {
+		subject, _ := r.Report.Outboxes[0].Guessed["subject"].(string) // "" is the default
+		return subject, r.Report.Outboxes[0].Notes
+	})
+}
+
+func TestSlotName(t *testing.T) {
+	taken := func(names ...string) change {
+		return func(in *input) { in.Database.ForeignSlots = names }
+	}
+
+	check(t, []rule{
+		{"the default is free", given{taken("other")}, "", ""},
+		{"the default is taken", given{taken("tidegate")}, "tidegate_shop", "uses the slot tidegate_shop"},
+		{"that name is taken too", given{taken("tidegate", "tidegate_shop")}, "tidegate_shop_2", "uses the slot tidegate_shop_2"},
+		{"the user names the slot", given{taken("tidegate"), key("slot.name", "mine")}, "mine", ""},
+		{"polling needs none", given{taken("tidegate"), kind("poll")}, "", ""},
+	}, valueOf("slot.name"))
+}
+
+func TestSourceName(t *testing.T) {
+	database := func(name string) change {
+		return func(in *input) { in.Database.Name = name }
+	}
+
+	check(t, []rule{
+		{"the database's name", nil, "shop", ""},
+		{"only its valid characters", given{database("my shop!")}, "my_shop", ""},
+		{"it has none", given{database("商店")}, "app", ""},
+		{"the user names the source", given{func(in *input) { in.SourceName = "eu" }}, "eu", ""},
+	}, valueOf("source.name"))
+}
+
+func TestReplicas(t *testing.T) {
+	room := func(in *input) { in.NATS = NATS{Stream: "OUTBOX", CanReplicate: true} }
+
+	check(t, []rule{
+		{"NATS shows no room", nil, "", ""},
+		{"a new stream has room", given{room}, "3", "stream OUTBOX gets 3 replicas"},
+	}, func(r *Result) (string, []string) {
+		if len(r.Draft.Streams) == 0 {
+			return "", r.Report.Notes
+		}
+		return r.Draft.Streams[0].Values["replicas"], r.Report.Notes
+	})
+}
+
+func passwordFile(file PasswordFile) change {
+	return func(in *input) {
+		file.Path = "/etc/password"
+		in.PasswordFile, in.Password = "password", file
+	}
+}
+
+func TestLogin(t *testing.T) {
+	url := func(text string) change {
+		return func(in *input) { in.URL = text }
+	}
+
+	check(t, []rule{
+		{"the user of the URL", nil, "postgres://admin@db/shop", ""},
+		{"its password is left out", given{url("postgres://admin:secret@db/shop")}, "postgres://admin@db/shop", "The password was left out"},
+		{"so is that of a key", given{key("postgres.url", "postgres://app:secret@db/shop")}, "postgres://app@db/shop", "--postgres-url was left out"},
+		{"a new role", given{role("bridge")}, "postgres://bridge@db/shop", "The new role gets no password"},
+		{"a new role with a password", given{role("bridge"), passwordFile(PasswordFile{})}, "postgres://bridge@db/shop", ""},
+		{"a role replaces the parameter", given{role("admin"), url("postgres://db/shop?user=app")}, "postgres://admin@db/shop", ""},
+		{"a role in keywords", given{role("admin"), url("host=db")}, "host=db user='admin'", ""},
+		{"no database", given{noDatabase}, "postgres://tidegate@localhost:5432/app", ""},
+	}, valueOf("postgres.url"))
+
+	check(t, []rule{
+		{"NATS without its login", given{key("nats.url", "nats://a:secret@n1,token@n2")}, "nats://n1,n2", "The NATS login was left out"},
+	}, valueOf("nats.url"))
+}
+
+func TestNewPassword(t *testing.T) {
+	check(t, []rule{
+		{"the file exists", given{role("bridge"), passwordFile(PasswordFile{})}, "", ""},
+		{"the file is missing", given{role("bridge"), passwordFile(PasswordFile{Missing: true})}, "/etc/password", "out of version control"},
+	}, func(r *Result) (string, []string) { return r.NewPasswordFile, r.Report.Notes })
+}
+
+var (
+	jobQueue  = outbox(func(f *detect.Find) { f.Queue = true })
+	notPolled = outbox(func(f *detect.Find) { f.NotPolled = "it has no key" })
+)
+
+func TestOptionalSearchFallsBackToTheDefaultOutbox(t *testing.T) {
+	const example = "postgres://tidegate@localhost:5432/app"
+	refused := errors.New("connection refused")
+	away := func(in *input) { in.Database, in.SearchError = nil, refused }
+
+	check(t, []rule{
+		{"the database is away", given{optional, away}, example, "not searched for outboxes: connection refused"},
+		{"it has a job queue", given{optional, jobQueue}, example, "public.outbox is a job queue"},
+		{"its outbox cannot be used", given{optional, kind("poll"), notPolled}, example, "it has no key"},
+	}, valueOf("postgres.url"))
+}
+
+func TestRefusals(t *testing.T) {
+	leftOutTable := func(in *input) {
+		in.Options.Tables = []string{"shop.*"}
+		in.Database.Omitted = []detect.Omitted{{Table: "shop.log", Reason: "it has no key"}}
+	}
+
+	for want, changes := range map[string]given{
+		"it cannot be polled":                          {kind("poll"), notPolled},
+		"--table needs a replication slot":             {kind("poll"), withTable},
+		"every table that --table matches is left out": {leftOutTable},
+		"does not change its password":                 {role("admin"), passwordFile(PasswordFile{Missing: true})},
+		"--password-file names the configuration file": {role("bridge"), passwordFile(PasswordFile{IsOutput: true})},
+	} {
+		_, err := changes.decide(t)
+		if exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestRowsThatMustWaitAreSkippedBesideATable(t *testing.T) {
+	result, err := given{dueLater, withTable}.decide(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	isOutbox := func(s Skipped) bool { return s.Table == "public.outbox" }
+	if len(result.Report.Outboxes) > 0 || !slices.ContainsFunc(result.Report.Skipped, isOutbox) {
+		t.Errorf("got %+v", result.Report)
+	}
+}

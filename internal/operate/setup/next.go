@@ -1,0 +1,57 @@
+package setup
+
+import (
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+)
+
+// next returns what to do after the file is written.
+func (d *decision) next() string {
+	r := d.Report
+	doctor := "tidegate doctor" + ConfigFlag(r.File)
+	if !d.searched() {
+		return "set postgres.url and nats.url in the file, then " + doctor
+	}
+
+	url, _ := config.WithoutPasswords(d.url)
+	if len(r.Outboxes)+len(r.Tables) == 0 {
+		return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; " +
+			"or add --outbox NAME or --table NAME to it"
+	}
+
+	edits := ""
+	if r.HasQuestions() {
+		edits += "choose an answer for each !choose in the file, then "
+	}
+	if d.Draft.Values["slot.snapshot"] == "" {
+		edits += "set slot.snapshot in the file, then "
+	}
+
+	needsGrants := d.polls || d.options.Role != "" || len(r.Tables) > 0
+	if needsGrants {
+		return edits + d.grantsCommand(url)
+	}
+	return edits + doctor
+}
+
+// grantsCommand returns the command that runs the SQL of init --sql in the database at url.
+func (d *decision) grantsCommand(url string) string {
+	flags := ConfigFlag(d.Report.File)
+	if d.provider != "self" {
+		flags += " --provider " + d.provider
+	}
+	if d.options.Role == "" && d.polls {
+		flags += grants.RoleFlag(url)
+	}
+
+	return "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url) + " # if it needs another role, it says which"
+}
+
+// ConfigFlag returns the flag that makes another command read a file, or "" if it needs none.
+func ConfigFlag(file string) string {
+	if file == "" || file == config.DefaultFile {
+		return ""
+	}
+	return " --config " + shquote.Quoted(file)
+}

@@ -1,0 +1,102 @@
+package setup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+// checkFinds fails if the search has found nothing from which a draft should be made.
+func (d *decision) checkFinds() error {
+	db := d.facts.Database
+
+	asksOnlyForTables := len(d.options.Tables) > 0 && len(d.options.Outboxes) == 0
+	if asksOnlyForTables && len(db.Tables) == 0 {
+		return noTable(db.Proposal)
+	}
+
+	// Scripts of 0.2.0 pass --postgres-url before they create public.outbox.
+	for _, outbox := range db.Outboxes {
+		if outbox.Queue && d.options.SearchIsOptional {
+			return fmt.Errorf("%s is a job queue", outbox.Table)
+		}
+	}
+	return nil
+}
+
+// chooseOutboxes chooses the outboxes, their subjects and the source kind. Each outbox then has the questions of that kind.
+func (d *decision) chooseOutboxes() {
+	db := d.facts.Database
+	d.skipped = slices.Clone(db.Skipped)
+	for _, outbox := range db.Outboxes {
+		outbox.Keys = maps.Clone(outbox.Keys)
+		outbox.Notes = slices.Clone(outbox.Notes)
+		d.outboxes = append(d.outboxes, outbox)
+	}
+
+	d.skipEventStores()
+	d.chooseSubjects()
+	d.chooseKind()
+
+	for i, outbox := range d.outboxes {
+		d.outboxes[i] = outbox.For(d.polls)
+	}
+}
+
+// skipEventStores skips the event stores beside an outbox, unless the user has named the tables.
+func (d *decision) skipEventStores() {
+	if len(d.options.Outboxes) > 0 {
+		return
+	}
+
+	inFormerFile := func(table string) bool { return d.facts.Former.Subjects[table] != "" }
+	d.keep(detect.WithoutStores(d.outboxes, inFormerFile))
+}
+
+// keep replaces the outboxes with those that remain, and skips the others.
+func (d *decision) keep(remaining []detect.Find, others []detect.Skipped) {
+	d.outboxes = remaining
+	d.skipped = append(d.skipped, others...)
+}
+
+func (d *decision) answer(answers Answers) {
+	for i := range d.outboxes {
+		outbox := &d.outboxes[i]
+		for _, answer := range answers[outbox.Table] {
+			outbox.Answer(answer)
+		}
+	}
+}
+
+// skipUnusable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a named table is skipped.
+func (d *decision) skipUnusable() error {
+	named := len(d.options.Outboxes) > 0
+	if named && len(d.skipped) > 0 {
+		return refuse(d.skipped[0], "see docs/your-outbox.md, which also shows how to map a table by hand")
+	}
+
+	usable, unusable := detect.Usable(d.outboxes, d.polls)
+	maySkip := !named && len(usable) > 0
+	if len(unusable) == 0 || maySkip {
+		d.keep(usable, unusable)
+		return nil
+	}
+
+	first := unusable[0]
+	switch {
+	case strings.Contains(first.Table, `"`): // neither source kind takes such a name
+		return refuse(first, "")
+	case d.polls:
+		return refuse(first, "to read the table as it is, use --source-kind wal")
+	default:
+		return refuse(first, "to read the table as it is, use --source-kind poll")
+	}
+}
+
+func refuse(table detect.Skipped, hint string) error {
+	return usage(screen.Printable(table.Table+": "+table.Reason), hint)
+}

@@ -1,0 +1,133 @@
+package setup
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
+func (r *Result) Preview(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+
+	src, invalid := r.load()
+	for _, list := range [][]Found{r.Report.Outboxes, r.Report.Tables} {
+		for i := range list {
+			found := &list[i]
+			switch {
+			case len(found.Questions) > 0:
+				found.Existing = "depends on your answer; tidegate doctor then shows the plan"
+			case invalid != nil:
+				found.Problem = "the file is not valid yet: " + pgsession.OneLine(invalid).Error()
+			case found.Summary == nil:
+				found.readNewest(ctx, src)
+			}
+		}
+	}
+
+	if invalid == nil && len(r.Report.Outboxes) > 0 {
+		r.readPlans(ctx, src)
+	}
+}
+
+// load loads the draft as run will, but without the outboxes that have questions. It logs in as the search has, because the role of the
+// draft may not exist yet.
+func (r *Result) load() (*source.Source, error) {
+	draft := r.Draft
+	draft.Values = maps.Clone(draft.Values)
+	delete(draft.Values, "postgres.password_file")
+	draft.Outboxes = slices.DeleteFunc(slices.Clone(draft.Outboxes), func(o config.DraftItem) bool { return len(o.Questions) > 0 })
+
+	var text strings.Builder
+	if err := draft.Write(&text); err != nil {
+		return nil, err
+	}
+
+	environ := slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "PG") })
+	environ = append(environ, "TIDEGATE_POSTGRES_URL="+r.url)
+	cfg, _, err := config.Load(config.Options{Text: text.String(), Environ: environ})
+	if err != nil {
+		return nil, err
+	}
+
+	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	src.OnlyReads = true
+	return src, nil
+}
+
+// readNewest sets Message and Problem.
+func (f *Found) readNewest(ctx context.Context, src *source.Source) {
+	newest, err := explain.Newest(ctx, src, f.Table)
+	if err != nil {
+		f.Problem = "cannot be shown: " + pgsession.OneLine(err).Error()
+		return
+	}
+	if newest == nil {
+		f.Problem = "none yet"
+		f.Empty = true
+		return
+	}
+
+	if newest.Refused != "" {
+		f.Problem = "would be parked: " + newest.Refused
+	}
+	f.Message = render.Explained(newest).Message
+}
+
+// readPlans reads the plans of the outboxes that have no questions. One that cannot be counted gets a note.
+func (r *Result) readPlans(ctx context.Context, src *source.Source) {
+	conn, connectErr := connect(ctx, r.url)
+	if connectErr == nil {
+		defer conn.Close(context.WithoutCancel(ctx))
+	}
+
+	for i := range r.Report.Outboxes {
+		outbox := &r.Report.Outboxes[i]
+		if len(outbox.Questions) > 0 {
+			continue
+		}
+
+		err := connectErr
+		if err == nil {
+			err = outbox.readPlan(ctx, conn, src)
+		}
+		if err != nil {
+			outbox.Notes = append(outbox.Notes, "Its rows were not counted: "+pgsession.OneLine(err).Error())
+		}
+	}
+}
+
+// readPlan sets Allows and Plan.
+func (f *Found) readPlan(ctx context.Context, conn *pgx.Conn, src *source.Source) error {
+	outbox := src.Outbox(f.Table)
+	table, err := outboxsql.Open(ctx, conn, outbox.Spec())
+	if err != nil {
+		return err
+	}
+
+	if f.Allows, err = capability.Read(ctx, conn, outbox, table); err != nil {
+		return err
+	}
+
+	skipsOldRows := !src.Config.Polls() && src.Config.Slot.Snapshot == "skip"
+	f.Plan, err = firststart.Read(ctx, conn, table, skipsOldRows)
+	return err
+}

@@ -1,0 +1,104 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// readTimeout bounds the search of a database, and the preview.
+const readTimeout = 30 * time.Second
+
+// Database is what the search has found.
+type Database struct {
+	// Proposal is the answer to Options.Tables.
+	detect.Proposal
+
+	Name     string
+	Signs    detect.Signs
+	Outboxes []detect.Find
+	Skipped  []detect.Skipped
+	// ForeignSlots names the server's slots that a bridge of this database cannot read.
+	ForeignSlots []string
+}
+
+// readDatabase searches the database at Options.URL. Its error is an *exitcode.Error.
+func readDatabase(ctx context.Context, o Options) (*Database, error) {
+	if err := checkURL(o.URL); err != nil {
+		return nil, err
+	}
+
+	timeout := readTimeout
+	if slices.ContainsFunc(o.Tables, detect.IsPattern) {
+		timeout *= 10 // each table takes a few round trips
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	db, err := search(ctx, o)
+	if err != nil {
+		return nil, withExitCode(err)
+	}
+	return db, nil
+}
+
+func search(ctx context.Context, o Options) (*Database, error) {
+	conn, err := connect(ctx, o.URL)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close(context.WithoutCancel(ctx))
+
+	db := &Database{Name: conn.Config().Database}
+	if db.Signs, err = detect.ReadSigns(ctx, conn); err != nil {
+		return nil, err
+	}
+	if db.Proposal, err = detect.Tables(ctx, conn, detect.Request{Tables: o.Tables, Outboxes: o.Outboxes, Role: o.Role}); err != nil {
+		return nil, err
+	}
+	if db.ForeignSlots, err = detect.ForeignSlots(ctx, conn); err != nil {
+		return nil, err
+	}
+
+	wantsOnlyTables := len(o.Tables) > 0 && len(o.Outboxes) == 0
+	if wantsOnlyTables {
+		return db, nil
+	}
+	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, o.Outboxes...); err != nil {
+		return nil, err
+	}
+	return db, nil
+}
+
+// connect connects without prepared statements, so that it also works through poolers.
+func connect(ctx context.Context, url string) (*pgx.Conn, error) {
+	c, err := pgx.ParseConfig(url)
+	if err != nil {
+		return nil, err
+	}
+
+	c.DefaultQueryExecMode = pgx.QueryExecModeExec
+	slot.SetUp(&c.Config, "tidegate_init")
+	return pgx.ConnectConfig(ctx, c)
+}
+
+// withExitCode gives an error of the search its exit code and its hint.
+func withExitCode(err error) error {
+	if refused, is := errors.AsType[*slot.RefusedError](err); is {
+		return usage(screen.Printable(refused.Error()), screen.Printable(refused.Fix))
+	}
+	if _, has := errors.AsType[*exitcode.Error](err); has {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: pgsession.OneLine(err), Hint: errorpolicy.ConnectHint(err, "--url")}
+}

@@ -1,0 +1,146 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
+)
+
+// Report is what init has found and written.
+type Report struct {
+	File       string    `json:"file"`
+	Config     string    `json:"config,omitempty"` // the caller sets it if it writes no file
+	SourceKind string    `json:"source_kind"`
+	Outboxes   []Found   `json:"outboxes"`
+	Tables     []Found   `json:"tables,omitempty"` // of kind table
+	Skipped    []Skipped `json:"skipped"`
+	Notes      []string  `json:"notes"`
+	Next       string    `json:"next,omitempty"`
+}
+
+// Found is an outbox of the draft, or a table whose changes are published.
+type Found struct {
+	Table     string             `json:"table"`
+	Kind      string             `json:"kind"`
+	Framework string             `json:"framework,omitempty"`
+	Guessed   map[string]any     `json:"guessed"`
+	Existing  string             `json:"existing_rows"`
+	Notes     []string           `json:"notes"`
+	Plan      *firststart.Plan   `json:"plan,omitempty"`
+	Allows    *capability.Report `json:"allows,omitempty"`
+	Questions []config.Question  `json:"questions,omitempty"` // those that are open
+	Message   *render.Message    `json:"message"`             // of the newest row that would be published, or else of the newest row
+	Problem   string             `json:"problem,omitempty"`   // why it has none
+
+	// Empty means that it has no row, which is its only Problem.
+	Empty bool `json:"-"`
+	// Own means that tidegate migrate has created it, so nothing was guessed.
+	Own bool `json:"-"`
+	// Summary is the line of a table that a pattern has chosen: name, key, number of columns, identity and notes. It gets no Message.
+	Summary []string `json:"-"`
+}
+
+// Skipped is a table that the draft does not publish.
+type Skipped struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+	Fix    string `json:"fix,omitempty"`
+
+	// Matched means that a pattern of Options.Tables matches it.
+	Matched bool `json:"-"`
+}
+
+// HasQuestions reports whether the user has to choose an answer in the file.
+func (r *Report) HasQuestions() bool {
+	return slices.ContainsFunc(r.Outboxes, func(outbox Found) bool { return len(outbox.Questions) > 0 })
+}
+
+// reportTables reports what is published, and what is not.
+func (d *decision) reportTables() {
+	r := d.Report
+	for _, outbox := range d.outboxes {
+		r.Outboxes = append(r.Outboxes, Found{
+			Table:     outbox.Table,
+			Kind:      outbox.Kind,
+			Framework: outbox.Framework,
+			Guessed:   outbox.Keys,
+			Existing:  outbox.Existing(),
+			Notes:     append([]string{}, outbox.Notes...),
+			Questions: outbox.Questions,
+			Own:       outbox.Own,
+		})
+	}
+
+	for _, t := range d.facts.Database.Tables {
+		r.Tables = append(r.Tables, Found{
+			Table:    t.Name,
+			Kind:     "table",
+			Guessed:  t.Keys,
+			Existing: "the first start publishes all (slot.snapshot: skip publishes none)",
+			Notes:    append([]string{}, t.Notes...),
+			Summary:  summaryOf(t),
+		})
+	}
+
+	for _, t := range d.skipped {
+		r.Skipped = append(r.Skipped, Skipped{Table: t.Table, Reason: t.Reason})
+	}
+	r.Skipped = append(r.Skipped, leftOut(d.facts.Database.Proposal)...)
+}
+
+// leftOut returns the tables that a pattern matches, and that are not published.
+func leftOut(p detect.Proposal) (tables []Skipped) {
+	for _, t := range p.Omitted {
+		tables = append(tables, Skipped{Table: t.Table, Reason: t.Reason, Fix: t.Fix, Matched: true})
+	}
+	return tables
+}
+
+// summaryOf returns the line of a table that a pattern has chosen, or nil for a named one.
+func summaryOf(t detect.Table) []string {
+	if !t.Matched {
+		return nil
+	}
+
+	identity := "key"
+	if t.Full {
+		identity = "FULL"
+	}
+
+	notes := t.Notes
+	if geometry := fmt.Sprint(t.Keys["geometry"]); geometry != config.NoGeometry {
+		notes = append([]string{"Geometry: " + geometry + "."}, notes...)
+	}
+
+	columns, _ := t.Keys["columns"].([]string)
+	return []string{t.Name, strings.Join(t.Key, ", "), strconv.Itoa(len(columns)), identity, strings.Join(notes, " ")}
+}
+
+// finishReport adds what follows from the complete draft.
+func (d *decision) finishReport() {
+	r := d.Report
+	r.SourceKind = cmp.Or(d.Draft.Values["source.kind"], "wal")
+	r.Notes = append([]string{}, d.Draft.Notes...)
+	if r.File != Stdout {
+		r.Next = d.next()
+	}
+
+	// Only the file gets these notes, because the report has the tables in Skipped.
+	for _, t := range r.Skipped {
+		switch {
+		case t.Fix != "":
+			d.note("Left out " + t.Table + ": " + t.Reason + ". Fix: " + sqlcaution.Append(t.Fix))
+		case t.Matched:
+			d.note("Left out " + t.Table + ": " + t.Reason + ".")
+		}
+	}
+}
