@@ -21,6 +21,10 @@ func TestOnlyANewStreamInAWholeClusterGetsThreeReplicas(t *testing.T) {
 	if replicates(s.nats.URL()) || !replicates(all) {
 		t.Fatalf("only the cluster should get replicas:\n%s", read(t, s.file))
 	}
+	one := cluster.Servers[0].URL() // the servers announce no others, as with NATS' Helm chart
+	if !replicates(one) {
+		t.Error("one address of the cluster gets no replicas")
+	}
 	s.grant()
 	if out := s.command("doctor"); strings.Contains(out, "stream-replicas") {
 		t.Errorf("doctor objects to three replicas:\n%s", out)
@@ -46,6 +50,20 @@ func TestOnlyANewStreamInAWholeClusterGetsThreeReplicas(t *testing.T) {
 	cluster.Servers[2].Stop(t)
 	if replicates(all) {
 		t.Error("init writes three replicas for two servers")
+	}
+	if file := read(t, s.file); !strings.Contains(file, "keeps one replica") {
+		t.Errorf("init does not say that it has written no replicas:\n%s", file)
+	}
+}
+
+func TestInitSaysIfItMayNotCountTheServers(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "brighter")
+	cluster := testkit.StartNATSCluster(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$SYS.>"]}}`))
+
+	out := s.command("init", "--url", s.url, "--nats-url", cluster.Servers[0].BridgeURL(), "-o", s.file)
+	if !strings.Contains(out, "keeps one replica") || strings.Contains(out, "Violation") || strings.Contains(read(t, s.file), "replicas: 3") {
+		t.Errorf("init printed:\n%s\nand wrote:\n%s", out, read(t, s.file))
 	}
 }
 

@@ -2,16 +2,14 @@ package fitness
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"net"
 	"net/url"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -20,75 +18,128 @@ const SafeReplicas = 3
 
 const visitTimeout = 2 * time.Second
 
-// CanReplicate reports whether a stream does not exist yet, and is known to fit with SafeReplicas. It changes nothing.
-func CanReplicate(ctx context.Context, conn *publish.Conn, stream config.Stream) bool {
-	if JetStreamServers(conn) < SafeReplicas {
-		return false
-	}
-	if _, err := conn.JetStream().Stream(ctx, stream.Name); !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return false
-	}
-	info, err := conn.JetStream().AccountInfo(ctx)
-	if err != nil {
-		return false
-	}
-	exceeded, _ := (&Account{Info: info}).Reserve(SafeReplicas, stream.MaxBytes)
-	return exceeded == NoLimit
-}
+// rollCallSubject asks every server for its statistics of the client's own account. It needs no system account, but a user with the least
+// permissions may not publish to it.
+const rollCallSubject = "$SYS.REQ.ACCOUNT.PING.STATZ"
 
-// JetStreamServers returns how many servers of the client's cluster were seen to run JetStream. That is a lower bound: a server may be down,
-// or hidden behind a load balancer. Behind a leaf node it is 0, because the streams are elsewhere.
-func JetStreamServers(conn *publish.Conn) int {
+// rollCallTimeout ends the wait for answers. Nothing says how many there will be.
+const rollCallTimeout = 2 * time.Second
+
+// JetStreamServers returns how many servers of the client's cluster were seen to run JetStream. That is a lower bound: a server may be down
+// or hidden, and the count may stop at SafeReplicas. Behind a leaf node it is 0, because the streams are elsewhere.
+func JetStreamServers(ctx context.Context, conn *publish.Conn) int {
 	if conn.BehindLeaf() {
 		return 0
 	}
 	if conn.StandsAlone() {
 		return 1
 	}
-	nc := conn.NATS()
-	var mu sync.Mutex
-	var visits sync.WaitGroup
-	seen := map[string]bool{}
-	for _, address := range nc.Servers() {
-		visits.Go(func() {
-			if id := jetStreamPeer(nc, address); id != "" {
-				mu.Lock()
-				defer mu.Unlock()
-				seen[id] = true
-			}
-		})
+
+	// Visits come first, because they need no permission.
+	seen := visitAll(conn.NATS())
+	if len(seen) < SafeReplicas {
+		rollCall(ctx, conn.NATS(), seen)
 	}
-	visits.Wait()
 	return len(seen)
 }
 
-// jetStreamPeer connects to a server as nc has. It returns the server's id if that runs JetStream in the same cluster, or else "".
-func jetStreamPeer(nc *nats.Conn, address string) string {
+// visitAll connects to each address that nc knows. It returns the ids of the servers that run JetStream in the cluster of nc.
+func visitAll(nc *nats.Conn) map[string]bool {
+	var mu sync.Mutex
+	var visits sync.WaitGroup
+	seen := map[string]bool{}
+
+	for _, address := range nc.Servers() {
+		visits.Go(func() {
+			other, err := visit(nc, address)
+			if err != nil {
+				return
+			}
+			defer other.Close()
+
+			runs, _ := other.ConnectedServerJetStream()
+			if runs && other.ConnectedClusterName() == nc.ConnectedClusterName() {
+				mu.Lock()
+				defer mu.Unlock()
+				seen[other.ConnectedServerId()] = true
+			}
+		})
+	}
+
+	visits.Wait()
+	return seen
+}
+
+// rollCall adds to seen the servers that answer a request to all. That finds those whose addresses are not announced, as with no_advertise.
+func rollCall(ctx context.Context, nc *nats.Conn, seen map[string]bool) {
+	ctx, cancel := context.WithTimeout(ctx, rollCallTimeout)
+	defer cancel()
+
+	// A connection of its own keeps a denial from counting as a permission that nc lacks.
+	own, err := visit(nc, nc.ConnectedUrl())
+	if err != nil {
+		return
+	}
+	defer own.Close()
+	own.SetErrorHandler(func(*nats.Conn, *nats.Subscription, error) { cancel() })
+
+	answers, err := own.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return
+	}
+	if err := own.PublishRequest(rollCallSubject, answers.Subject, []byte(`{"include_unused":true}`)); err != nil {
+		return
+	}
+
+	for len(seen) < SafeReplicas {
+		msg, err := answers.NextMsgWithContext(ctx)
+		if err != nil {
+			return
+		}
+
+		var answer struct {
+			Server struct {
+				ID        string `json:"id"`
+				Cluster   string `json:"cluster"`
+				JetStream bool   `json:"jetstream"`
+			} `json:"server"`
+		}
+		if json.Unmarshal(msg.Data, &answer) != nil {
+			continue
+		}
+		if server := answer.Server; server.JetStream && server.Cluster == nc.ConnectedClusterName() {
+			seen[server.ID] = true
+		}
+	}
+}
+
+// visit connects to a server as nc has.
+func visit(nc *nats.Conn, address string) (*nats.Conn, error) {
 	first, err := url.Parse(nc.ConnectedUrl())
-	peer, peerErr := url.Parse(address)
-	if err != nil || peerErr != nil {
-		return ""
+	if err != nil {
+		return nil, err
+	}
+	peer, err := url.Parse(address)
+	if err != nil {
+		return nil, err
+	}
+	if peer.Host == "" { // the client would take its default address
+		return nil, nats.ErrDisconnected
 	}
 	peer.User = first.User
+
 	o := nc.Opts
-	visit := nats.Options{
+	options := nats.Options{
 		Url: peer.String(), Name: o.Name, Timeout: visitTimeout, ProxyPath: o.ProxyPath,
 		User: o.User, Password: o.Password, UserInfo: o.UserInfo, Token: o.Token, TokenHandler: o.TokenHandler,
 		UserJWT: o.UserJWT, Nkey: o.Nkey, SignatureCB: o.SignatureCB,
 		Secure: o.Secure, TLSConfig: o.TLSConfig.Clone(), TLSCertCB: o.TLSCertCB, RootCAsCB: o.RootCAsCB, TLSHandshakeFirst: o.TLSHandshakeFirst,
 		IgnoreDiscoveredServers: true,
 	}
+
 	byIP := net.ParseIP(peer.Hostname()) != nil
-	if byIP && visit.TLSConfig != nil && visit.TLSConfig.ServerName == "" { // servers announce addresses that their certificates do not have
-		visit.TLSConfig.ServerName = first.Hostname()
+	if byIP && options.TLSConfig != nil && options.TLSConfig.ServerName == "" { // servers announce addresses that their certificates do not have
+		options.TLSConfig.ServerName = first.Hostname()
 	}
-	other, err := visit.Connect()
-	if err != nil {
-		return ""
-	}
-	defer other.Close()
-	if runs, _ := other.ConnectedServerJetStream(); !runs || other.ConnectedClusterName() != nc.ConnectedClusterName() {
-		return ""
-	}
-	return other.ConnectedServerId()
+	return options.Connect()
 }

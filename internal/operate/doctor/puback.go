@@ -47,7 +47,7 @@ func copies(n int) string {
 	return fmt.Sprintf("%d copies", n)
 }
 
-func checkReplicas(_ context.Context, f *Facts) []Finding {
+func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		have, want := s.info.Config.Replicas, f.config.Streams[f.streamAt(s.name)].Replicas
 		if want > 1 && f.nats.StandsAlone() && !f.nats.BehindLeaf() {
@@ -63,7 +63,7 @@ func checkReplicas(_ context.Context, f *Facts) []Finding {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s, "replicas", want))
 		}
 		if have < fitness.SafeReplicas && f.mayReplicate() {
-			return f.tooFewCopies(s)
+			return f.tooFewCopies(ctx, s)
 		}
 		var away []string
 		if c := s.info.Cluster; c != nil {
@@ -91,9 +91,9 @@ func (f *Facts) mayReplicate() bool {
 }
 
 // tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.
-func (f *Facts) tooFewCopies(s *stream) Finding {
+func (f *Facts) tooFewCopies(ctx context.Context, s *stream) Finding {
 	var fix []Step
-	if seen := fitness.JetStreamServers(f.nats); seen < fitness.SafeReplicas {
+	if seen := fitness.JetStreamServers(ctx, f.nats); seen < fitness.SafeReplicas {
 		fix = append(fix, step(Do, "first make sure that the cluster has three servers with JetStream; %d answered", seen))
 	}
 	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), fitness.SafeReplicas))

@@ -212,11 +212,26 @@ func TestSourceName(t *testing.T) {
 }
 
 func TestReplicas(t *testing.T) {
-	room := func(in *input) { in.NATS = NATS{Stream: "OUTBOX", CanReplicate: true} }
+	named := key("nats.url", "nats://nats")
+	nats := func(n NATS) change {
+		n.Stream = "OUTBOX"
+		return func(in *input) { in.NATS = n }
+	}
+	room := nats(NATS{IsMissing: true, Servers: 3, AccountHasRoom: true})
 
 	check(t, []rule{
-		{"NATS shows no room", nil, "", ""},
 		{"a new stream has room", given{room}, "3", "stream OUTBOX gets 3 replicas"},
+		{"also without a database", given{room, named, noDatabase}, "3", "stream OUTBOX gets 3 replicas"},
+
+		{"the stream exists", given{nats(NATS{Exists: true})}, "", ""},
+		{"the server is in no cluster", given{nats(NATS{IsMissing: true, StandsAlone: true})}, "", ""},
+		{"NATS is neither named nor reached", nil, "", ""},
+
+		{"NATS is named, but not reached", given{named}, "", "keeps one replica, because JetStream could not be asked"},
+		{"JetStream does not answer", given{nats(NATS{})}, "", "keeps one replica, because JetStream could not be asked"},
+		{"behind a leaf node", given{nats(NATS{IsMissing: true, AccountHasRoom: true})}, "", "could not be counted"},
+		{"too few servers answer", given{nats(NATS{IsMissing: true, Servers: 2, AccountHasRoom: true})}, "", "saw only 2 of the three"},
+		{"the account has no room", given{nats(NATS{IsMissing: true, Servers: 3})}, "", "the account's limits"},
 	}, func(r *Result) (string, []string) {
 		if len(r.Draft.Streams) == 0 {
 			return "", r.Report.Notes

@@ -2,11 +2,13 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/pflag"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
@@ -20,11 +22,19 @@ const natsTimeout = 5 * time.Second
 
 // NATS is what NATS shows about the stream that a new file gets. It is zero if NATS was not reached.
 type NATS struct {
+	// Stream is the name of the stream.
 	Stream string
+	// Exists and IsMissing are both false if NATS has not answered.
+	Exists, IsMissing bool
 	// Subjects are those that the stream takes, if it exists.
 	Subjects []string
-	// CanReplicate means that the stream is new, and is known to fit with three replicas.
-	CanReplicate bool
+
+	// StandsAlone means that JetStream runs on one server, outside a cluster.
+	StandsAlone bool
+	// Servers is how many servers were seen to run JetStream, if the stream is missing. There may be more.
+	Servers int
+	// AccountHasRoom means that the account's limits were read, and allow the missing stream with three replicas.
+	AccountHasRoom bool
 }
 
 func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
@@ -36,11 +46,25 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 		return NATS{}
 	}
 	defer conn.Close()
+	n := NATS{Stream: wanted.Name, StandsAlone: conn.StandsAlone() && !conn.BehindLeaf()}
 
-	n := NATS{Stream: wanted.Name, CanReplicate: fitness.CanReplicate(ctx, conn, wanted)}
-	if stream, err := conn.JetStream().Stream(ctx, wanted.Name); err == nil {
+	stream, err := conn.JetStream().Stream(ctx, wanted.Name)
+	if err == nil {
+		n.Exists = true
 		n.Subjects = stream.CachedInfo().Config.Subjects
+		return n
 	}
+	n.IsMissing = errors.Is(err, jetstream.ErrStreamNotFound)
+	if !n.IsMissing || n.StandsAlone {
+		return n
+	}
+
+	if info, err := conn.JetStream().AccountInfo(ctx); err == nil {
+		account := fitness.Account{Info: info}
+		exceeded, _ := account.Reserve(fitness.SafeReplicas, wanted.MaxBytes)
+		n.AccountHasRoom = exceeded == fitness.NoLimit
+	}
+	n.Servers = fitness.JetStreamServers(ctx, conn)
 	return n
 }
 

@@ -1,22 +1,48 @@
 package setup
 
 import (
+	"fmt"
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// addReplicas gives the stream three replicas if it is new, and NATS is seen to have room for them. Otherwise the default stays, and
-// doctor warns if that matters.
+// addReplicas gives a new stream three replicas if NATS is seen to have room for them. Otherwise the default stays, with a note wherever
+// NATS may be a cluster.
 func (d *decision) addReplicas() {
 	nats := d.facts.NATS
+	reached := nats.Stream != "" && d.searched()
 	namesNATS := d.options.Keys["nats.url"] != ""
-	if !d.searched() && !namesNATS || !nats.CanReplicate {
+	if !reached && !namesNATS {
+		return // the file's nats.url is yet to be set, and doctor looks there
+	}
+	if nats.Exists || nats.StandsAlone {
+		return
+	}
+
+	if why := whyNoReplicas(nats); why != "" {
+		d.note("A new stream keeps one replica, because " + why + ". " +
+			"If NATS has room for it on three JetStream servers, set streams[].replicas to 3 before the first start.")
 		return
 	}
 
 	stream := map[string]string{"name": nats.Stream, "replicas": strconv.Itoa(fitness.SafeReplicas)}
 	d.Draft.Streams = []config.DraftItem{{Values: stream}}
 	d.note("NATS is a cluster, so stream " + nats.Stream + " gets 3 replicas. Events are then stored while any one server is down.")
+}
+
+// whyNoReplicas returns what is missing from the proof that there is room for three replicas, or "".
+func whyNoReplicas(nats NATS) string {
+	switch {
+	case !nats.IsMissing:
+		return "JetStream could not be asked"
+	case nats.Servers == 0:
+		return "the JetStream servers could not be counted"
+	case nats.Servers < fitness.SafeReplicas:
+		return fmt.Sprintf("init saw only %d of the three JetStream servers that replicas need", nats.Servers)
+	case !nats.AccountHasRoom:
+		return "the account's limits show no room for three"
+	}
+	return ""
 }
