@@ -41,7 +41,7 @@ func TestInitGivesTheDefaultSubjectOnlyToANewOutbox(t *testing.T) {
 		"eventType" text NOT NULL, payload jsonb NOT NULL)`)
 	want := func(when, subject, former string, args ...string) {
 		t.Helper()
-		outboxes, output := initOver(t, former, append(args, "--url", url, "--nats-url", server.URL())...)
+		outboxes, output := initOver(t, former, append([]string{"--url", url, "--nats-url", server.URL()}, args...)...)
 		if got := outboxes[0].Subject; got != subject {
 			t.Errorf("%s: the subject is %s, want %s", when, got, subject)
 		}
@@ -51,7 +51,8 @@ func TestInitGivesTheDefaultSubjectOnlyToANewOutbox(t *testing.T) {
 	}
 	want("new", config.DefaultSubject, "")
 	want("new in the file", config.DefaultSubject, "outboxes: [{table: other}]", "--force")
-	want("a script without a file", byType, "", "--force")
+	want("new, with --force", config.DefaultSubject, "", "--force")
+	want("a script that cannot see NATS", byType, "", "--force", "--nats-url", testkit.NATS(t, testkit.NATSWithoutJetStream()).URL())
 	want("the file of 0.6.0", byType, `outboxes: [{table: public.Outbox, subject: "`+byType+`"}]`, "--force")
 	testkit.Exec(t, url, `CREATE PUBLICATION tidegate FOR TABLE "Outbox"`)
 	want("published with the default", config.DefaultSubject, "outboxes: [{table: Outbox}]", "--force")

@@ -158,7 +158,14 @@ func TestSubject(t *testing.T) {
 	const former, own = "outbox.{column:eventType...}", "outbox.{event_type}"
 	const kept = "keeps the subject that it had"
 	stream := func(subjects ...string) change {
-		return func(in *input) { in.NATS = NATS{Subjects: subjects} }
+		return func(in *input) { in.NATS = NATS{Exists: true, Subjects: subjects} }
+	}
+	noStream := func(in *input) { in.NATS = NATS{IsMissing: true} }
+	neighbour := func(subject string) change {
+		return func(in *input) {
+			other := detect.Find{Table: "public.other", Kind: "event", Keys: map[string]any{"subject": subject}}
+			in.Database.Outboxes = append(in.Database.Outboxes, other)
+		}
 	}
 
 	rules := []rule{
@@ -171,7 +178,16 @@ func TestSubject(t *testing.T) {
 		{"published", given{streamed}, former, kept},
 		{"published, and the stream shows the default", given{streamed, stream("outbox.*.*")}, "", ""},
 		{"the stream takes the former subject", given{stream("outbox.>")}, former, kept},
-		{"a script without a file", given{force}, former, kept},
+
+		{"a script, and no stream", given{force, noStream}, "", "Keep this file"},
+		{"its next start", given{force, stream("outbox.*.*")}, "", "Keep this file"},
+		{"its next start, published", given{force, streamed, stream("outbox.*.*")}, "", ""},
+		{"a script whose NATS has lost the stream", given{force, streamed, noStream}, former, kept},
+		{"a script of an earlier release", given{force, stream("outbox.>")}, former, kept},
+		{"a script that cannot see NATS", given{force}, former, "NATS does not show whether this outbox is new"},
+		{"a script with a stream of its own", given{force, stream("outbox.*", "outbox.*.*")}, former, "NATS does not show"},
+		{"a script whose next start could not tell", given{force, noStream, neighbour("outbox.{event_type...}")}, former, "another outbox"},
+		{"a neighbour with another prefix", given{force, noStream, neighbour("shop.{event_type...}")}, "", "Keep this file"},
 	}
 
 	// Only an outbox to which releases up to 0.6.0 gave another subject has a choice.
