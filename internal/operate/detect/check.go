@@ -34,8 +34,7 @@ func (g *guess) consult(ctx context.Context, conn *pgx.Conn, checks ...func(cont
 // checkEventType is for a table with both type and message_type. One names the event, and the other its category, such as command.
 func (g *guess) checkEventType() {
 	specific := g.t.named("messagetype messagename msgtype", (*column).isText)
-	isBrighter := g.headers != nil && g.headers.folded == "headerbag" // its MessageType is the category
-	if specific == nil || fold(g.eventType.name()) != "type" || g.Framework != "" || isBrighter {
+	if specific == nil || fold(g.eventType.name()) != "type" || g.Framework != "" || g.isBrighter() {
 		return
 	}
 	if len(g.sample(specific, documentRows)) >= len(g.sample(g.eventType, documentRows)) {

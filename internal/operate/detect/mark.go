@@ -10,6 +10,9 @@ import (
 // A status outranks a flag and a time, because many relays set the time at every attempt, also at one that fails.
 func (g *guess) findMark() mark {
 	at, flag := g.timeMark(), g.flag()
+	if g.onlyFilters(flag, at) { // such as paused, in an index with sent_at
+		flag = mark{}
+	}
 	state := g.statusColumn()
 	if state == nil && g.hasThirdValue(flag) { // such as processed with 0, 1 and 2
 		state, flag = g.t.column(flag.Column), mark{}
@@ -49,6 +52,12 @@ func (g *guess) plainMark(flag mark, at *column) mark {
 		return mark{Column: at.Name}
 	}
 	return mark{Column: g.epochMark().name()}
+}
+
+// onlyFilters reports whether a flag is known only from a partial index, which also has a time that is named like a mark.
+func (g *guess) onlyFilters(flag mark, at *column) bool {
+	c := g.t.column(flag.Column)
+	return g.isIndexed(c) && !c.matches(markName) && g.isIndexed(at) && at.matches(markName)
 }
 
 // ignoresStatus reports whether the old relay appears to select rows by their time of publication alone.

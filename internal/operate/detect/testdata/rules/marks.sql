@@ -99,3 +99,10 @@ CREATE TABLE no_done_outbox (LIKE event INCLUDING ALL, status text NOT NULL CHEC
 --> published: {column: status, pending: [pending]}
 --> its relay deletes
 --> note: Polling and the first start leave out rows whose status is failed. …
+
+-- A flag with an unknown name does not outrank a named time in the same index.
+CREATE TABLE paused_outbox (LIKE event INCLUDING ALL, paused boolean NOT NULL DEFAULT false, sent_at timestamptz);
+CREATE INDEX ON paused_outbox (id) WHERE sent_at IS NULL AND NOT paused;
+--> published: {column: sent_at}
+--> only: {paused: ["false"]}
+--> note: Only rows whose paused is false are published, because the index of the old relay has that condition.
