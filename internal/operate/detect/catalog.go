@@ -84,6 +84,9 @@ func (c *column) isInteger() bool {
 	return c.TypeOID == pgtype.Int8OID || c.TypeOID == pgtype.Int4OID || c.TypeOID == pgtype.Int2OID
 }
 
+// isReadable reports whether no attempt to read the rows has failed.
+func (t *relation) isReadable() bool { return t.unread == nil }
+
 func (t *relation) column(name string) *column {
 	i := slices.IndexFunc(t.columns, func(c *column) bool { return c.Name == name })
 	if i < 0 || name == "" {

@@ -25,7 +25,7 @@ func (g *guess) consult(ctx context.Context, conn *pgx.Conn, checks ...func(cont
 		return
 	}
 	for _, check := range checks {
-		if err := check(ctx, table); err != nil && g.t.unread == nil {
+		if err := check(ctx, table); err != nil && g.t.isReadable() {
 			g.t.unread = err
 		}
 	}
@@ -44,7 +44,7 @@ func (g *guess) checkEventType() {
 
 // checkID is for a table whose id is unique only together with another column, such as a tenant.
 func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
-	if g.id.Unique || g.t.unread != nil {
+	if g.id.Unique || !g.t.isReadable() {
 		return nil
 	}
 	repeats, rows, err := table.Repeats(ctx, g.id.Name)
@@ -68,7 +68,7 @@ func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
 // checkPayload is for a table of JPA, whose @Lob stores the number of a large object.
 func (g *guess) checkPayload(ctx context.Context, table *evidence.Table) (err error) {
 	refers := g.payload.Type == "oid"
-	if (g.payload.isText() || g.payload.isInteger()) && g.t.unread == nil {
+	if (g.payload.isText() || g.payload.isInteger()) && g.t.isReadable() {
 		refers, err = table.HasLargeObjects(ctx, g.payload.Name)
 	}
 	if refers {
@@ -119,7 +119,7 @@ func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 }
 
 func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column) (evidence.Numbering, error) {
-	if g.t.unread != nil {
+	if !g.t.isReadable() {
 		return evidence.Numbering{}, nil
 	}
 	return table.Numbering(ctx, c.Name, evidence.Aggregate{Type: g.aggregateType.name(), ID: g.aggregateID.name(), Created: g.created.name()})
@@ -127,7 +127,7 @@ func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column)
 
 // checkTurnover is for a table whose application deletes each row at once, as is usual with Debezium.
 func (g *guess) checkTurnover(ctx context.Context, table *evidence.Table) error {
-	if g.Polled || g.t.unread != nil { // polling may have deleted the rows itself
+	if g.Polled || !g.t.isReadable() { // polling may have deleted the rows itself
 		return nil
 	}
 	turnover, err := table.Turnover(ctx)
