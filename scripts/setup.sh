@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
-# what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
+# what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js, psycopg and Python's ORMs,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page, and
 # `setup.sh release` only what builds a release.
@@ -87,6 +87,20 @@ install_ruff() {
 	[ -x "$tools/ruff" ] || { say "ruff is missing: install it (pipx install ruff), or micromamba, and run this again" >&2; exit 1; }
 }
 
+# Debian's Django and SQLAlchemy are too old for docs/python.md. This puts those of conda-forge into bin/python, with a Python of their own.
+install_orms() {
+	local target packages=(python=3.13 django=5.2 libgdal-core psycopg sqlalchemy=2.0 alembic=1.18)
+	target=$(cd "$(dirname "$0")/.." && pwd)/bin/python
+	[ "$(cat "$target/installed" 2>/dev/null)" != "${packages[*]}" ] || return 0
+	say "installing ${packages[*]}"
+	rm -rf "$target"
+	if ! conda_install "$target" "${packages[@]}"; then
+		say "Django and SQLAlchemy are missing. They come from conda-forge, and need micromamba, mamba or conda" >&2
+		exit 1
+	fi
+	echo "${packages[*]}" >"$target/installed"
+}
+
 missing=()
 if [ "${1:-}" = page ]; then
 	need_node
@@ -124,6 +138,7 @@ fi
 if [ "${1:-}" = examples ]; then
 	need_node
 	need_python psycopg
+	install_orms
 fi
 if [ "${1:-}" = console ]; then
 	[ -n "${CHROMIUM:-}" ] || command -v chromium >/dev/null || missing+=(Chromium)

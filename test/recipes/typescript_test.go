@@ -19,10 +19,10 @@ import (
 
 const drizzleExample = "../../examples/drizzle"
 
-var codeBlock = regexp.MustCompile("(?s)```(?:sh|ts)\n(.*?)```")
+var codeBlock = regexp.MustCompile("(?s)```(?:sh|ts|python)\n(.*?)```")
 
 // namedFile matches the first line of a code block that is a file.
-var namedFile = regexp.MustCompile(`^(?://|#) ([\w.]+)\n`)
+var namedFile = regexp.MustCompile(`^(?://|#) ([\w./]+)(?:, at its end)?\n`)
 
 // commands returns the code blocks below a heading that are not files. There must be n of them.
 func (p page) commands(t *testing.T, heading string, n int) (blocks []string) {
