@@ -45,6 +45,9 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	if t.GrowthOf(column).Filler == outboxsql.ByTransactionStart {
 		c.Notes = append(c.Notes, "the application must leave "+column+" to its default; if it sets the column, drop the default and run tidegate doctor again")
 	}
+	if len(c.SQL) > 0 {
+		c.Notes = append(c.Notes, "if an ORM owns the table, first read docs/your-outbox.md#what-your-table-allows")
+	}
 	if byVersion := o.versionOrder(); byVersion != nil {
 		c.Notes = append(c.Notes, "for the exact order alone, the aggregate's version suffices: set order_by to "+yamlOf(byVersion))
 	}
