@@ -3,6 +3,7 @@ package recipes_test
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -71,6 +72,15 @@ edit.create("Tower", 13.41, 52.52)`)
 	p.run(repair)
 	p.await("SELECT count(*) = 1 FROM places_sight WHERE length(name) = 41 AND place_version = 2 AND ST_X(geom) = 13.4001")
 
+	// The view takes no removal with a wrong token, with a known id, or that is late and out of date.
+	removal := `{"action": "removed", "geometry_status": "missing", "event_version": 0, "feature_id": "` +
+		testkit.Value[string](t, p.url, "SELECT id::text FROM places_sight WHERE name = 'Tower'") + `"}`
+	known := testkit.Value[string](t, p.url, "SELECT min(msg_id) FROM places_processed")
+	p.post(removal, http.Header{"Authorization": {"Bearer wrong"}, "Nats-Msg-Id": {"a"}}, http.StatusUnauthorized)
+	p.post(removal, http.Header{"Authorization": {"Bearer secret"}, "Nats-Msg-Id": {known}}, http.StatusNoContent)
+	p.post(removal, http.Header{"Authorization": {"Bearer secret"}, "Nats-Msg-Id": {"b"}, "Tidegate-Late": {"repair"}}, http.StatusNoContent)
+	p.await("SELECT count(*) = 2 FROM places_sight")
+
 	p.want(p.page.commands(t, "Tests", 1)[0], `Ran 1 test.*\s+OK`)
 	p.run("python manage.py makemigrations --check\ntidegate doctor")
 }
@@ -98,6 +108,7 @@ type pythonProject struct {
 	*shell
 	page page // with the addresses of these servers
 	url  string
+	view string // the URL of Django's view
 	nats *testkit.NATSServer
 }
 
@@ -121,6 +132,7 @@ func newPythonProject(t *testing.T) *pythonProject {
 	}
 	defer free.Close()
 	_, port, _ := strings.Cut(free.Addr().String(), ":")
+	p.view = "http://127.0.0.1:" + port + "/events"
 	database := fmt.Sprint(testkit.Connect(t, p.url).Config().Port)
 	addresses := strings.NewReplacer("5432", database, "127.0.0.1:4222", p.nats.Address(), "8080", port)
 	for heading, text := range p.page {
@@ -204,6 +216,23 @@ func (p *pythonProject) edit(name, pattern, replacement string) {
 		p.t.Fatalf("%s has no %s:\n%s", name, pattern, text)
 	}
 	p.write(name, old.ReplaceAllLiteralString(text, replacement))
+}
+
+func (p *pythonProject) post(body string, header http.Header, status int) {
+	p.t.Helper()
+	request, err := http.NewRequestWithContext(p.t.Context(), http.MethodPost, p.view, strings.NewReader(body))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	request.Header = header
+	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != status {
+		p.t.Errorf("the view answers %v with %d, not %d", header, response.StatusCode, status)
+	}
 }
 
 func (p *pythonProject) await(query string) {
