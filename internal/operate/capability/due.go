@@ -25,7 +25,7 @@ func dueDecides(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) bool {
 		return false
 	}
 	delays, err := table.Delays(ctx, t, t.Due)
-	return err == nil && delays.AllFilled()
+	return err == nil && delays.FillsEveryRow()
 }
 
 func (o *outbox) dueDoubt() string {

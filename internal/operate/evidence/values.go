@@ -34,17 +34,24 @@ type Delays struct {
 	Rows int
 	// Filled is how many have a time, and Waiting how many have one that has not come.
 	Filled, Waiting int
+	// Prompt is how many were due within a minute of being written. Without a time of writing, it is those that are due now.
+	Prompt int
 }
 
-// AllFilled reports whether the application seems to write a time also if a row has no delay.
-func (d Delays) AllFilled() bool { return d.Filled == d.Rows && d.Waiting < d.Rows }
+// FillsEveryRow reports whether the application seems to write a time also if a row has no delay. A relay's retries fill only a few.
+func (d Delays) FillsEveryRow() bool { return d.Prompt > 0 && 2*d.Filled > d.Rows }
 
 // Delays samples a column of an outbox, which need not be its due column.
 func (t *Table) Delays(ctx context.Context, of *outboxsql.Table, column string) (d Delays, err error) {
 	delayed := *of
 	delayed.Due = column
-	sql := `SELECT count(*), count(v), count(*) FILTER (WHERE waits) FROM ` +
-		t.sample(outboxsql.Column(column)+" AS v, NOT "+delayed.IsDue()+" AS waits", sampleRows)
-	err = t.count(ctx, sql, &d.Rows, &d.Filled, &d.Waiting)
+	prompt := delayed.IsDue()
+	if of.CreatedName() != "" {
+		prompt = delayed.DueAt() + " <= " + of.CreatedAt() + " + interval '1 minute'"
+	}
+
+	values := outboxsql.Column(column) + " AS v, NOT " + delayed.IsDue() + " AS waits, " + prompt + " AS prompt"
+	sql := `SELECT count(*), count(v), count(*) FILTER (WHERE waits), count(v) FILTER (WHERE prompt) FROM ` + t.sample(values, sampleRows)
+	err = t.count(ctx, sql, &d.Rows, &d.Filled, &d.Waiting, &d.Prompt)
 	return d, err
 }
