@@ -1,6 +1,8 @@
 package detect
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -26,7 +28,8 @@ func (g *guess) asFeature(all []*relation) bool {
 			g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
 			g.setFeature(c, *features)
 			if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
-				g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " + FillPreviousPlace + ".")
+				g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " +
+					FillPreviousPlace(*features, PointOnSurface) + ". Or " + PlaceFromWAL(features.Table) + ".")
 			}
 			return true
 		}
@@ -89,7 +92,7 @@ func versionOf(t *relation, stem string) string {
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
 // by its name, else the only candidate.
 func featuresFor(t *relation, id *column, stem string, all []*relation) *config.Feature {
-	var fit []*config.Feature
+	var fit, plain []*config.Feature
 	var captured *config.Feature
 	for _, other := range all {
 		f := spatial(other, id)
@@ -103,6 +106,12 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 			captured = f
 		}
 		fit = append(fit, f)
+		if f.Version == plainVersion(other) {
+			plain = append(plain, f)
+		}
+	}
+	meant := func(other *relation) bool {
+		return other != t && lookUp(other, id).Geometry != "" && (id.RefersTo == other.Name || isPlural(other.Name, stem))
 	}
 	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return isPlural(f.Table, stem) })
 	switch {
@@ -110,8 +119,12 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 		return captured
 	case named >= 0:
 		return fit[named]
+	case slices.ContainsFunc(all, meant): // it lacks a version or a key, and no other table can stand in for it
+		return nil
 	case len(fit) == 1:
 		return fit[0]
+	case len(plain) == 1:
+		return plain[0]
 	}
 	return nil
 }
@@ -134,7 +147,7 @@ func spatial(t *relation, id *column) *config.Feature {
 
 // lookUp is spatial, but leaves empty what was not recognized.
 func lookUp(t *relation, id *column) config.Feature {
-	f := config.Feature{Table: t.Name, Version: t.first(t.capturedVersion, "version", "feature_version", "revision", "row_version")}
+	f := config.Feature{Table: t.Name, Version: cmp.Or(plainVersion(t), lockVersion(t))}
 	for _, c := range t.columns {
 		switch {
 		case c.Spatial && f.Geometry == "":
@@ -149,8 +162,75 @@ func lookUp(t *relation, id *column) config.Feature {
 	return f
 }
 
-// What is wrong with an outbox of features that has no column for the previous place, and how to fill one.
+// plainVersion returns the column of a table of features whose name says that it is the version, or "".
+func plainVersion(t *relation) string {
+	return t.first(t.capturedVersion, "version", "feature_version", "revision", "row_version")
+}
+
+// lockVersions are the usual names of the counter with which an ORM locks optimistically.
+var lockVersions = []string{
+	"version_id", "lock_version", "opt_lock", "opt_lock_version", "version_number", "version_num", "version_no", "version_counter",
+	"entity_version", "record_version", "object_version", "obj_version", "revision_number", "rev",
+}
+
+// lockVersion returns the column with such a name, or "". It must be a counter, and not the id of a row in a table of versions.
+func lockVersion(t *relation) string {
+	for _, name := range lockVersions {
+		if c := t.column(t.first(name)); c != nil && c.isInteger() && c.RefersTo == "" && !c.Unique {
+			return c.Name
+		}
+	}
+	return ""
+}
+
+// unknownTable is the placeholder for a table of features that has to be named by hand.
+const unknownTable = "SCHEMA.TABLE"
+
+// someFeatures is refersTo for a table that has the columns feature_id and feature_version, and names no table. It returns the only table
+// with a geometry, or unknownTable if there are several.
+func someFeatures(t *relation, all []*relation) (id *column, features *relation) {
+	id = t.column(t.first("feature_id"))
+	if id == nil || t.first("feature_version") == "" {
+		return nil, nil
+	}
+
+	candidates := slices.DeleteFunc(slices.Clone(all), func(other *relation) bool { return other == t || lookUp(other, id).Geometry == "" })
+	switch len(candidates) {
+	case 0:
+		return nil, nil
+	case 1:
+		return id, candidates[0]
+	}
+	return id, &relation{Name: unknownTable, columns: []*column{{Name: unknownColumn, Spatial: true}}}
+}
+
+// NoPreviousPlace says what is wrong with an outbox of features that has no column for the previous place.
+const NoPreviousPlace = "no column says where a feature was, so one that moves or is deleted sends no message to its old area"
+
+// FillPreviousPlace says how an application fills the column previous_place, with SQL that needs only PostGIS. point is PointOnSurface
+// or Centroid.
+func FillPreviousPlace(f config.Feature, point string) string {
+	// ST_CollectionExtract leaves out empty members, with which ST_PointOnSurface can crash the server.
+	const place = "SELECT ARRAY[4326, ST_X(p), ST_Y(p), ST_XMin(g), ST_YMin(g), ST_XMax(g), ST_YMax(g)] FROM (SELECT %s::geometry AS s FROM %s WHERE %s) AS f, " +
+		"ST_Transform(ST_SetSRID(s, coalesce(nullif(ST_SRID(s), 0), %d)), 4326) AS g, %s(ST_CollectionExtract(g, ST_Dimension(g) + 1)) AS p"
+
+	var key []string
+	for i, name := range f.ID {
+		key = append(key, fmt.Sprintf("%s = $%d", pgquote.Ident(name), i+1))
+	}
+	sql := fmt.Sprintf(place, pgquote.Ident(f.Geometry), pgquote.Table(f.Table), strings.Join(key, " AND "), cmp.Or(f.AssumeSRID, 4326), point)
+	return "let the application lock a feature before it moves or deletes it, and write this to the event's previous_place: (" + sql + ")"
+}
+
+// The functions of PostGIS that compute the point by which a feature is routed.
 const (
-	NoPreviousPlace   = "no column says where a feature was, so one that moves or is deleted sends no message to its old area"
-	FillPreviousPlace = "fill it with outbox.WriteFeature, with tidegate migrate capture, or with tidegate.previous_place(geometry) in your SQL: see docs/maps.md"
+	PointOnSurface = "ST_PointOnSurface"
+	Centroid       = "ST_Centroid"
 )
+
+// PlaceFromWAL says how a slot learns the previous place without any change of the application, and what that costs.
+func PlaceFromWAL(features string) string {
+	return "take the place from the WAL, which needs a slot but no code: set outboxes[].geometry: wal, run ALTER TABLE " + pgquote.Table(features) +
+		" REPLICA IDENTITY FULL (also for each partition) and the output of tidegate init --sql, and restart the bridge. " +
+		"Every update then writes the old row to the WAL too, and an event that a repair or a replay publishes has no previous place"
+}

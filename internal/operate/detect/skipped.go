@@ -65,6 +65,10 @@ func (g *guess) draftEvents(l *checklist) {
 
 // draftFeatures sets the keys that an outbox needs whose column id refers to a table of features.
 func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
+	if features.Name == unknownTable {
+		l.missing = append(l.missing, "the key to a table of features (feature.table)")
+	}
+
 	stem, _ := id.stem()
 	c := featureColumns(g.t, id.Name, stem)
 	l.known = append(l.known, id.Name, c.RoutingKey, c.SchemaVersion)
@@ -101,5 +105,5 @@ func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 			}
 		}
 	}
-	return nil, nil
+	return someFeatures(t, all)
 }

@@ -2,14 +2,22 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// checkPreviousPlace warns about an outbox of features whose events cannot say where a feature was.
+// checkPreviousPlace warns about an outbox of features whose events do not say where a feature was.
 func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
 	captures, _ := capture.List(ctx, f.sql) // checkCapture reports the error
 	for i, o := range f.bridge.Resources.Source.Outboxes {
@@ -17,20 +25,104 @@ func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
 		if o.Features == nil || t == nil || t.outbox == nil {
 			continue
 		}
-		features, b := f.tables[o.Features.Table], t.outbox.Binding
-		// Triggers also write events for a TRUNCATE, whose rows are not in the WAL.
 		captured := slices.ContainsFunc(captures, func(c capture.Installed) bool { return c.Outbox == o.Table.Name })
-		fromWAL := f.config.Outboxes[i].Geometry == "wal" && features != nil && features.identity == "f" && !captured
-		switch {
-		case fromWAL || b.Field("previous_place").Column != "" || b.Field("previous_routing_key").Column != "":
-			all = append(all, ok("its events can say where a feature was").of(o.Table.Name))
-		case t.has("previous_place"): // the configuration has unmapped it
-			all = append(all, ok("its column previous_place is not used").of(o.Table.Name))
-		default:
-			all = append(all, found(Warn, detect.NoPreviousPlace,
-				step(SQL, "ALTER TABLE %s ADD previous_place float8[]", pgquote.Table(o.Table.Name)),
-				step(Do, "%s", detect.FillPreviousPlace)).of(o.Table.Name))
-		}
+		all = append(all, f.previousPlace(ctx, i, o, captured).of(o.Table.Name))
 	}
 	return all
+}
+
+// previousPlace returns the finding for outbox i. captured is set if capture triggers write it.
+func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, captured bool) Finding {
+	t, features, c := f.tables[o.Table.Name], f.tables[o.Features.Table], f.config.Outboxes[i]
+	canSay := ok("its events can say where a feature was")
+
+	// Triggers also write events for a TRUNCATE, whose rows are not in the WAL.
+	if c.Geometry == "wal" && features != nil && features.identity == "f" && !captured {
+		return canSay
+	}
+
+	point := detect.PointOnSurface
+	if o.Features.Point == geometry.Centroid {
+		point = detect.Centroid
+	}
+	var fix []Step
+	hasPlace := t.outbox.Binding.Field("previous_place").Column != ""
+	if !hasPlace {
+		fix = append(fix, step(SQL, "ALTER TABLE %s ADD previous_place float8[]", pgquote.Table(o.Table.Name)))
+	}
+	if captured {
+		fix = append(fix, step(Do, "repeat tidegate migrate capture, so that its triggers fill the column"))
+	} else {
+		fix = append(fix, step(Do, "%s", detect.FillPreviousPlace(c.Feature, point)))
+	}
+	if !captured && !f.polls() {
+		fix = append(fix, step(Do, "or %s", detect.PlaceFromWAL(o.Features.Table)))
+	}
+
+	switch {
+	case !hasPlace && t.has("previous_place"): // the configuration has unmapped it
+		return ok("its column previous_place is not used")
+	case !hasPlace && t.outbox.Binding.Field("previous_routing_key").Column == "":
+		return found(Warn, detect.NoPreviousPlace, fix...)
+	case !t.read || !t.usage || t.rowSecurity: // the check reads reports that
+		return canSay
+	}
+
+	removals, placed, err := countRemovals(ctx, f.sql, t.outbox, isGone(o, t, features))
+	switch {
+	case err != nil:
+		return unseen("whether the events of deleted features say where they were", err)
+	case removals > 0 && placed == 0:
+		return found(Warn, fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals), fix...)
+	}
+	return canSay
+}
+
+// lastRemovals is how many deleted features are checked. One alone may have had no geometry.
+const lastRemovals = 10
+
+// countRemovals counts the last events of the features that were deleted last, and those of them that have a place. gone is the
+// condition that the feature of a row does not exist.
+func countRemovals(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, gone string) (removals, placed int, err error) {
+	column := func(key string) string { return outboxsql.Column(t.Binding.Field(key).Column) }
+	hasPlace := "(" + column("previous_place") + "::float8[])[2] IS NOT NULL OR " + column("previous_routing_key") + "::text <> '' OR " +
+		column("routing_key") + "::text <> ''"
+	isRemoval := column("event_type") + "::text = 'removed' OR " + gone
+	order, _ := t.Order() // a guess will do
+	newestFirst := strings.Join(order.Keys(), " DESC NULLS LAST, ") + " DESC NULLS LAST"
+
+	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
+		recent, err := t.NewestRows(ctx, tx)
+		if err != nil {
+			return err
+		}
+		lastEvents := "SELECT DISTINCT ON (" + column("feature_id") + ") t.*" + t.From() + " WHERE " + outboxsql.And(recent, t.Ours()) +
+			" ORDER BY " + column("feature_id") + ", " + newestFirst + ", " + column("feature_version") + " DESC"
+		query := "SELECT count(*), count(*) FILTER (WHERE placed) FROM (SELECT " + hasPlace + " AS placed FROM (" + lastEvents + ") AS t WHERE " +
+			isRemoval + " ORDER BY " + newestFirst + " LIMIT $1) AS removal"
+		return tx.QueryRow(ctx, query, lastRemovals).Scan(&removals, &placed)
+	})
+	return removals, placed, err
+}
+
+// isGone returns the condition that the feature of an outbox row does not exist. If the tables cannot be joined, the event's type decides.
+func isGone(o *source.Outbox, outbox, features *tableFacts) string {
+	binding := outbox.outbox.Binding
+	byType := outboxsql.Column(binding.Field("event_type").Column) + "::text ~* '(delete|remove|destroy)(d|ed)?$'"
+	if features == nil || !features.read || !features.usage || features.rowSecurity || len(o.Features.ID) != 1 {
+		return byType
+	}
+
+	own := event.Column{Name: binding.Field("feature_id").Column}
+	own.TypeOID = outbox.outbox.TypeOf(own.Name)
+	isKey := func(c event.Column) bool {
+		sameKind := c.TypeOID == own.TypeOID || outboxsql.IsInteger(c) && outboxsql.IsInteger(own)
+		return c.Name == o.Features.ID[0] && sameKind
+	}
+	if !slices.ContainsFunc(features.columns, isKey) {
+		return byType
+	}
+	// OFFSET makes it look up each feature, and not read the whole table.
+	return "NOT EXISTS (SELECT FROM " + pgquote.Table(o.Features.Table) + " AS f WHERE f." + pgquote.Ident(o.Features.ID[0]) + " = " +
+		outboxsql.Column(own.Name) + " OFFSET 0)"
 }
