@@ -133,15 +133,18 @@ const transient = -1
 
 func classifyTable(err error) (code int, hint string, known bool) {
 	var (
+		key       *outboxsql.KeyError
 		schema    *event.SchemaError
 		unordered *outboxsql.OrderError
 		window    *missing.WindowError
 		tempFile  *missing.TempFileError
 	)
 	switch {
+	case errors.As(err, &key):
+		return exitcode.Drift, key.Hint(), true
 	case errors.As(err, &schema):
 		return exitcode.Drift, "set outboxes[].columns to the table's columns, or revert the table if no row was written since; " +
-			"rows written before the change are published, and nothing after it is confirmed", true
+			"with a slot, rows written before the change are published, and nothing after it is confirmed", true
 	case errors.As(err, &unordered):
 		return exitcode.Usage, unordered.Hint() + "; or publish them in the order of created_at: tidegate replay and verify --repair accept --unordered", true
 	case errors.As(err, &window):
@@ -244,6 +247,9 @@ func IsConflict(err error) bool { return is[*publish.ConflictError](err) }
 
 // IsSchema reports whether a table cannot be read as configured.
 func IsSchema(err error) bool { return is[*event.SchemaError](err) }
+
+// IsUnfitKey reports whether a table has the columns of its events, but does not fit another key of its outbox.
+func IsUnfitKey(err error) bool { return is[*outboxsql.KeyError](err) }
 
 // IsMissingSlot reports whether the slot does not exist.
 func IsMissingSlot(err error) bool { return is[*slot.MissingSlotError](err) }

@@ -41,13 +41,23 @@ func (t *Table) checkZone(ctx context.Context, q Querier) error {
 	return nil
 }
 
-// now returns the present time as a value for a column. Without a zone, it is written as created_at is read.
-// The function now() would not do: a batch can read rows that were created after its transaction began.
+// markTime returns the time with which a row is marked. The function now() would not do: a batch can read rows that were created after
+// its transaction began. Nor does the time precede a created_at that is a little ahead, because of rounding or the application's clock.
+func (t *Table) markTime() string {
+	const now = "statement_timestamp()"
+	if t.CreatedName() == "" {
+		return now
+	}
+	created := t.CreatedAt()
+	return "greatest(" + now + ", CASE WHEN " + created + " < " + now + " + interval '1 minute' THEN " + created + " END)"
+}
+
+// now returns markTime as a value for a column. Without a zone, it is written as created_at is read.
 func (t *Table) now(column string) string {
 	if t.TypeOf(column) == pgtype.TimestampOID {
-		return "statement_timestamp()" + t.inZone()
+		return t.markTime() + t.inZone()
 	}
-	return "statement_timestamp()"
+	return t.markTime()
 }
 
 // CreatedName returns the name of the column that shows when a row was created, or "".

@@ -61,10 +61,14 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
 		if values := t.selected(column); len(values) > 0 {
 			if _, err := t.equal(ctx, q, "only", column, values[0], values); err != nil {
-				return err
+				return ofKey("only", err)
 			}
 		}
 	}
+	return ofKey("published", t.checkMarkValues(ctx, q))
+}
+
+func (t *Table) checkMarkValues(ctx context.Context, q Querier) error {
 	m := t.Published
 	if !m.hasValues() {
 		return t.checkMillis(ctx, q)
@@ -231,7 +235,7 @@ func (t *Table) Finish() string {
 	case t.flagged():
 		value = "true"
 	case t.inMillis():
-		value = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"
+		value = "(extract(epoch FROM " + t.markTime() + ") * 1000)::bigint"
 	}
 	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
 	if t.Published.At != "" {

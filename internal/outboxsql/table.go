@@ -57,7 +57,7 @@ type Querier interface {
 var ErrMissing = errors.New("the table does not exist")
 
 // Open describes a table from the catalog, which needs no privilege on it. If the table does not fit s, the error is an
-// *event.SchemaError.
+// *event.SchemaError, or a *KeyError that wraps one.
 func Open(ctx context.Context, q Querier, s Spec) (*Table, error) {
 	columns, err := Columns(ctx, q, s.Name)
 	if err == nil && len(columns) == 0 {
@@ -75,7 +75,7 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 		err = t.checkValues(ctx, q)
 	}
 	if err == nil {
-		err = t.checkZone(ctx, q)
+		err = ofKey("time_zone", t.checkZone(ctx, q))
 	}
 	if err == nil {
 		t.growth, err = ReadGrowth(ctx, q, t.Name)
@@ -97,13 +97,13 @@ func Describe(s Spec, columns []event.Column) (*Table, error) {
 	}
 	t := &Table{Spec: s, Binding: binding}
 	if err := t.checkDue(); err != nil {
-		return nil, err
+		return nil, ofKey("due", err)
 	}
 	if err := t.require("order_by", s.OrderBy...); err != nil {
-		return nil, err
+		return nil, ofKey("order_by", err)
 	}
 	if err := t.checkMark(); err != nil {
-		return nil, err
+		return nil, ofKey("published", err)
 	}
 	t.order = t.chooseOrder()
 	return t, nil

@@ -207,6 +207,27 @@ func TestAMarkHasTheTimeOfItsStatement(t *testing.T) {
 	}
 }
 
+// The application's clock may be ahead, and a column may round its time up.
+func TestAMarkDoesNotPrecedeTheCreationOfItsRow(t *testing.T) {
+	with := scenes(t)
+	for _, c := range []struct {
+		mark           outboxsql.PublishedColumn
+		ahead, isRight string
+	}{
+		{outboxsql.PublishedColumn{Column: "Sent"}, "50 s", `"Sent" = "At" AT TIME ZONE 'Asia/Tokyo'`},
+		{outboxsql.PublishedColumn{Column: "Flag", At: "Sent"}, "50 s", `"Sent" = "At" AT TIME ZONE 'Asia/Tokyo'`},
+		{outboxsql.PublishedColumn{Column: "Millis"}, "50 s", `"Millis" = (extract(epoch FROM "At") * 1000)::bigint`},
+		{outboxsql.PublishedColumn{Column: "Sent"}, "1 day", `"Sent" = statement_timestamp() AT TIME ZONE 'Asia/Tokyo'`},
+	} {
+		must(t, with(func(s *outboxsql.Spec) { s.Published, s.Marks, s.Columns.CreatedAt = c.mark, true, "At" }, func(s scene) {
+			s.exec("UPDATE " + s.Quoted() + ` SET "At" = statement_timestamp() + interval '` + c.ahead + "'")
+			if got := s.column(s.Finish() + " RETURNING " + c.isRight); got != "ttt" {
+				t.Errorf("%s: got %q, want true for three rows", c.isRight, got)
+			}
+		}))
+	}
+}
+
 func TestTheBacklogIsAsOldAsItsOldestPendingRow(t *testing.T) {
 	byID := func(s *outboxsql.Spec) {
 		s.Fields["aggregate_id"], s.Columns.CreatedAt = event.Field{Column: "Id"}, "At"

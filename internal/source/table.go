@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,32 +53,45 @@ func (s *Source) ReadTimeZone(ctx context.Context, sql *pgx.Conn) error {
 
 // CheckColumns binds every outbox to the columns of its table, so that a wrong mapping is found at the start and not at the first
 // row. If a table does not fit, the error is an *event.SchemaError. Missing tables are left to the check of the publication.
+// It is an *outboxsql.KeyError only if a slot can read the rows of every outbox.
 func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
+
+	var unfitKey error
 	for _, o := range s.Outboxes {
-		if err := s.CheckColumnsOf(ctx, sql, o); err != nil {
+		switch err := s.CheckColumnsOf(ctx, sql, o); {
+		case errorpolicy.IsUnfitKey(err):
+			unfitKey = cmp.Or(unfitKey, err)
+		case err != nil:
 			return err
 		}
 	}
-	return nil
+	return unfitKey
 }
 
 // CheckColumnsOf is CheckColumns for one outbox.
 func (s *Source) CheckColumnsOf(ctx context.Context, sql *pgx.Conn, o *Outbox) error {
-	t, err := outboxsql.Open(ctx, sql, o.Spec())
-	if errors.Is(err, outboxsql.ErrMissing) {
+	t, unfit := outboxsql.Open(ctx, sql, o.Spec())
+	switch {
+	case errors.Is(unfit, outboxsql.ErrMissing):
 		return nil
+	case errorpolicy.IsUnfitKey(unfit): // a slot goes on publishing, so the rest applies
+		columns, err := outboxsql.Columns(ctx, sql, o.Table.Name)
+		if err != nil {
+			return err
+		}
+		t = outboxsql.Partial(o.Spec(), columns)
+	case unfit != nil:
+		return unfit
 	}
-	if err != nil {
-		return err
-	}
+
 	if err := s.requireSent(ctx, sql, o); err != nil {
 		return err
 	}
 	t.Binding.Pin()
 	s.LogUnnamed(o, t.Binding)
-	return nil
+	return unfit
 }
 
 // RequireOrder returns an error if no column defines the order of an outbox's rows, unless allowed is set. Such rows are then

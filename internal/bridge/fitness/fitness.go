@@ -93,7 +93,7 @@ func (c *Checker) checkFirstRow(ctx context.Context, src *source.Source, conn *p
 
 // Hint returns what to do about the error of a check.
 func Hint(err error) string {
-	if errorpolicy.IsSchema(err) {
+	if errorpolicy.IsSchema(err) && !errorpolicy.IsUnfitKey(err) {
 		return "set outboxes[].columns to the table's columns"
 	}
 	return cmp.Or(exitcode.Hint(errorpolicy.ToExit(err)), "run tidegate doctor with this instance's configuration")

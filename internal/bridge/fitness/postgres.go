@@ -47,6 +47,8 @@ func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn 
 		err := src.CheckColumnsOf(ctx, sql, o)
 		switch {
 		case err == nil:
+		case errorpolicy.IsUnfitKey(err) && isUnfitForActive(ctx, conn, cp, o):
+			// Both can publish new rows, and the active bridge reports the key.
 		case errorpolicy.IsSchema(err) && isUnfitForActive(ctx, conn, cp, o):
 			shared = append(shared, err.Error())
 		default:

@@ -21,7 +21,7 @@ func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 	if len(rows) == 0 {
 		return 0, nil
 	}
-	done, err := p.finishRows(ctx, b.sql.Finish(), finishArgs(rows)...)
+	done, err := p.finishRows(ctx, b.table, b.sql.Finish(), finishArgs(rows)...)
 	if err == nil && done.RowsAffected() != int64(len(rows)) {
 		err = p.finishUpdated(ctx, b)
 	}
@@ -67,7 +67,7 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	done, err := p.finishRows(ctx, b.sql.FinishListed(), parts, ids, versions)
+	done, err := p.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)
 	if err == nil && (changed || done.RowsAffected() < int64(len(ids))) {
 		return errUpdated
 	}

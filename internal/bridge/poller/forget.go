@@ -78,7 +78,7 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 		if !safe {
 			return false, err
 		}
-		if _, err := p.finishRows(ctx, t.sql.Finish(), finishArgs(rows)...); err != nil {
+		if _, err := p.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {
 			return false, err
 		}
 	}

@@ -136,7 +136,7 @@ func (e *pollEnv) interruptCommit(fault testkit.CommitFault) {
 	e.t.Helper()
 	direct := e.role.URL
 	proxy, through := testkit.ProxyURL(e.t, direct)
-	cut := proxy.CutCommit(fault, "SET published_at = statement_timestamp()")
+	cut := proxy.CutCommit(fault, "SET published_at = greatest(")
 	e.role.URL = through
 	stop := e.start(pollConfig, refuseAfterCut{proxy, cut}).stop
 	e.role.URL = direct

@@ -8,7 +8,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
@@ -43,8 +45,8 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
 // because the application may be waiting for those.
-func (p *Poller) finishRows(ctx context.Context, statement string, args ...any) (pgconn.CommandTag, error) {
-	done, err := p.sql.Exec(ctx, "SAVEPOINT finish")
+func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error) {
+	done, err := p.sql.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred one would fail the commit
 	for err == nil {
 		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
@@ -53,5 +55,23 @@ func (p *Poller) finishRows(ctx context.Context, statement string, args ...any) 
 			err = retry.Sleep(ctx, tick)
 		}
 	}
+
+	if outboxsql.IsRefusal(err) {
+		return done, p.adviseOnRefusal(ctx, t, err)
+	}
 	return done, err
+}
+
+// adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion.
+func (p *Poller) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
+	if _, err := p.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
+		return errors.Join(refusal, err)
+	}
+
+	advice := t.described.AdviseOnRefusal(ctx, p.sql, refusal)
+	err := fmt.Errorf("%s published rows: %w", finishes(t.described.Marks), refusal)
+	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: advice}
 }

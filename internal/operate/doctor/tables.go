@@ -80,7 +80,14 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
 	}
 	var schema *event.SchemaError
+	var key *outboxsql.KeyError
 	switch {
+	case errors.As(err, &key):
+		finding := found(Fail, oneLine(err), step(Do, "%s", key.Hint()))
+		if !f.polls() {
+			finding.Why = "an existing slot goes on publishing, but a first start, verification, repairs, replays and maintain cannot read the table"
+		}
+		return finding
 	case errors.As(err, &schema):
 		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(schema), schema.Column, t))
 	case err != nil:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
@@ -50,7 +51,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		var kept []int64
 		began := time.Now()
 		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last, &reasons, &kept); err != nil {
-			return fmt.Errorf("delete rows of %s: %w", from, err)
+			return m.adviseOnRefusal(ctx, t, fmt.Errorf("delete rows of %s: %w", from, err))
 		}
 		t.Deleted += deleted
 		t.keep(reasons, kept)
@@ -63,6 +64,14 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 			return err
 		}
 	}
+}
+
+// adviseOnRefusal adds a hint if a constraint or a trigger of the application has refused a deletion.
+func (m *Maintainer) adviseOnRefusal(ctx context.Context, t *outbox, err error) error {
+	if !outboxsql.IsRefusal(err) {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: t.sql.AdviseOnRefusal(ctx, m.change, err)}
 }
 
 // orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else

@@ -32,6 +32,7 @@ var titles = map[string]string{
 	health.ProblemContested:  "Another environment has tried to publish this source",
 	health.ProblemRollback:   "Events may be missing since PostgreSQL was restored",
 	health.ProblemMapping:    "An outbox is not published as configured",
+	health.ProblemKey:        "An outbox cannot be verified or repaired, because its table does not fit the configuration",
 	health.ProblemLock:       "An outbox is locked, so its rows wait",
 	health.ProblemForeign:    "An outbox is stopped, because a foreign table of it reads partitions",
 	health.ProblemRecord:     "A record in NATS is damaged",

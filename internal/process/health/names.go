@@ -24,6 +24,7 @@ const (
 	ProblemContested  = "contested"
 	ProblemRollback   = "restore"
 	ProblemMapping    = "mapping"
+	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
 	ProblemForeign    = "foreign"
 	ProblemRecord     = "record"

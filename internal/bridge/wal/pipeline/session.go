@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -347,10 +348,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	s.toPass = &startingPoint{lsn: max(s.saved.Confirmable, s.confirmed), position: s.saved.Position, at: time.Now()}
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
-	if s.o.Unreadable != nil {
-		s.Log.Error("outbox cannot be read as configured; its rows will be parked", "error", s.o.Unreadable)
-		b.Health.Degrade(health.ProblemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())
-	}
+	s.showUnreadable()
 	if s.snapshot != nil {
 		left := s.saved // a copy, because the loop changes s.saved
 		start(func(ctx context.Context) error { return s.copySnapshot(ctx, left) })
@@ -384,6 +382,19 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	return err
 }
 
+// showUnreadable reports an outbox that does not fit its configuration, and what that affects.
+func (s *Session) showUnreadable() {
+	switch key, onlyKey := errors.AsType[*outboxsql.KeyError](s.o.Unreadable); {
+	case onlyKey:
+		const effect = "the slot goes on publishing, but verification, repairs, replays and maintain cannot read the table"
+		s.Log.Warn("outbox does not fit a key; "+effect, "error", key, "hint", key.Hint())
+		s.health().Degrade(health.ProblemKey, effect+": "+key.Error()+"; "+key.Hint())
+	case s.o.Unreadable != nil:
+		s.Log.Error("outbox cannot be read as configured; its rows will be parked", "error", s.o.Unreadable)
+		s.health().Degrade(health.ProblemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())
+	}
+}
+
 // clearStatus resets what was reported about the session. Its problems last until a later session makes progress.
 func (s *Session) clearStatus() {
 	m, h := s.Resources.Metrics, s.health()
@@ -395,6 +406,7 @@ func (s *Session) clearStatus() {
 	m.BytesInFlight.Set(0)
 	h.Carry(health.ProblemNATS, health.ProblemPublish, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemDrift, health.ProblemParking, health.ProblemConsumers)
 	h.Degrade(health.ProblemMapping, "")
+	h.Degrade(health.ProblemKey, "")
 	h.Degrade(health.ProblemGap, "")
 	h.Degrade(health.ProblemTables, "")
 	h.Degrade(health.ProblemTableCheck, "")
