@@ -147,6 +147,7 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 		g.due = g.findDue()
 		g.mark = g.findMark()
 	case g.asEvent(requested):
+		g.suggestFeatures(all)
 		g.checkColumns(ctx, conn) // after asEvent, so that an event store stays one without its version
 		g.message()
 	default:

@@ -19,22 +19,38 @@ func (g *guess) asFeature(all []*relation) bool {
 		if !ok || id.Unique {
 			continue
 		}
-		c := featureColumns(t, id.Name, stem)
+		c := g.featureColumns(id.Name, stem)
 		named := event.Table{Name: t.Name, Kind: event.KindFeature, Columns: c}
 		if _, err := named.BindColumns(t.bindable()); err != nil || c.EventType == "" {
 			continue
 		}
-		if features := featuresFor(t, id, stem, all); features != nil {
-			g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
-			g.setFeature(c, *features)
-			if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
-				g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " +
-					FillPreviousPlace(*features, PointOnSurface) + ". Or " + PlaceFromWAL(features.Table) + ".")
-			}
-			return true
+
+		features := featuresFor(t, id, stem, all)
+		if features == nil {
+			continue
 		}
+		// An ORM locks all its models, so that is too weak a sign to leave a payload unpublished.
+		if g.payload != nil && isAmong(features.Version, lockVersionNames) {
+			continue
+		}
+
+		g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
+		g.setFeature(c, *features)
+		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
+			g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " +
+				FillPreviousPlace(*features, PointOnSurface) + ". Or " + PlaceFromWAL(features.Table) + ".")
+		}
+		return true
 	}
 	return false
+}
+
+// suggestFeatures is for a table without a payload that was taken on request, and that refers to a table with a geometry.
+func (g *guess) suggestFeatures(all []*relation) {
+	isWholeRow := g.payload.Name == ""
+	if id, _ := refersTo(g.t, all); id != nil && isWholeRow {
+		g.note("To publish the geometry that " + id.Name + " refers to, it needs kind: feature. Without --outbox, init drafts that entry and names what it lacks.")
+	}
 }
 
 // stem returns what a column such as parcel_id or parcelId identifies, and whether it has such a name.
@@ -65,9 +81,10 @@ func (f *Find) setFeature(c event.Columns, features config.Feature) {
 
 // featureColumns guesses the columns of an outbox that refers to features by the column id. Optional ones keep their default names,
 // which a table may lack.
-func featureColumns(t *relation, id, stem string) event.Columns {
+func (g *guess) featureColumns(id, stem string) event.Columns {
+	t := g.t
 	c := event.DefaultColumns(event.KindFeature)
-	c.ID, c.FeatureID, c.FeatureVersion = t.first("id", "event_id", "seq"), id, versionOf(t, stem)
+	c.ID, c.FeatureID, c.FeatureVersion = t.first("id", "event_id", "seq"), id, g.featureVersion(stem)
 	c.EventType = t.first("event_type", "type", "action", "operation")
 	c.RoutingKey = t.first("routing_key", "h3", "h3_cell", "cell")
 	c.SchemaVersion = t.first("schema_version")
@@ -80,13 +97,15 @@ func (t *relation) holdsEvents() bool {
 	return t.isNamedOutbox() || strings.Contains(fold(t.Name), "event")
 }
 
-// versionOf returns the column with the feature's version. A column that is only called version may be that of the row itself,
-// unless the table holds events.
-func versionOf(t *relation, stem string) string {
-	if t.holdsEvents() {
-		return t.first(stem+"_version", "version")
+// featureVersion returns the column with the feature's version, or "".
+func (g *guess) featureVersion(stem string) string {
+	switch {
+	case !g.t.holdsEvents(): // a column that is only called version may be that of the row itself
+		return g.t.first(stem + "_version")
+	case g.payload != nil: // a revision may be that of the payload
+		return g.t.first(stem+"_version", "version")
 	}
-	return t.first(stem + "_version")
+	return g.t.first(stem+"_version", "version", stem+"_revision", "revision")
 }
 
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
@@ -110,10 +129,9 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 			plain = append(plain, f)
 		}
 	}
-	meant := func(other *relation) bool {
-		return other != t && lookUp(other, id).Geometry != "" && (id.RefersTo == other.Name || isPlural(other.Name, stem))
-	}
-	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return isPlural(f.Table, stem) })
+
+	meant := func(other *relation) bool { return t.means(other, id, stem) }
+	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return t.calls(f.Table, stem) })
 	switch {
 	case captured != nil:
 		return captured
@@ -127,6 +145,18 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 		return plain[0]
 	}
 	return nil
+}
+
+// means reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.
+func (t *relation) means(other *relation, id *column, stem string) bool {
+	refers := id.RefersTo == other.Name || t.calls(other.Name, stem)
+	return other != t && refers && lookUp(other, id).Geometry != ""
+}
+
+// calls reports whether stem is what the table would call a row of another. Django puts the name of the app before those of its tables.
+func (t *relation) calls(other, stem string) bool {
+	app, _, hasApp := strings.Cut(t.bareName(), "_")
+	return isPlural(other, stem) || hasApp && isPlural(other, app+stem)
 }
 
 // isPlural reports whether a table is named after one of its rows, such as parcels after parcel.
@@ -167,20 +197,13 @@ func plainVersion(t *relation) string {
 	return t.first(t.capturedVersion, "version", "feature_version", "revision", "row_version")
 }
 
-// lockVersions are the usual names of the counter with which an ORM locks optimistically.
-var lockVersions = []string{
-	"version_id", "lock_version", "opt_lock", "opt_lock_version", "version_number", "version_num", "version_no", "version_counter",
-	"entity_version", "record_version", "object_version", "obj_version", "revision_number", "rev",
-}
+// lockVersionNames are the usual names of the counter with which an ORM locks optimistically, folded.
+const lockVersionNames = "versionid lockversion optlock optlockversion versionnumber versionnum versionno versioncounter " +
+	"entityversion recordversion objectversion objversion revisionnumber rev"
 
 // lockVersion returns the column with such a name, or "". It must be a counter, and not the id of a row in a table of versions.
 func lockVersion(t *relation) string {
-	for _, name := range lockVersions {
-		if c := t.column(t.first(name)); c != nil && c.isInteger() && c.RefersTo == "" && !c.Unique {
-			return c.Name
-		}
-	}
-	return ""
+	return t.named(lockVersionNames, func(c *column) bool { return c.isInteger() && c.RefersTo == "" && !c.Unique }).name()
 }
 
 // unknownTable is the placeholder for a table of features that has to be named by hand.

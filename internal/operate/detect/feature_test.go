@@ -39,3 +39,20 @@ func TestVersionOfFeaturesIsFoundOrAskedFor(t *testing.T) {
 		})
 	}
 }
+
+func TestTablesOfADjangoAppAreRecognized(t *testing.T) {
+	conn := testkit.Connect(t, testkit.SharedPostgres(t).Database(t))
+	got := describe(search(t, conn, `CREATE EXTENSION IF NOT EXISTS postgis;
+		CREATE TABLE city_parcel (id uuid PRIMARY KEY, outline geometry, revision int);
+		CREATE TABLE city_parcelcopy (LIKE city_parcel INCLUDING ALL);
+		CREATE TABLE city_parcelevent (id bigserial PRIMARY KEY, parcel_id uuid, revision int, event_type text, created_at timestamptz);
+		CREATE TABLE city_shop (id int PRIMARY KEY, place geometry, lock_version int);
+		CREATE TABLE city_outbox (id bigserial PRIMARY KEY, shop_id int, version int, event_type text, payload jsonb, created_at timestamptz)`))
+
+	if text := got["public.city_parcelevent"] + "\n"; !strings.Contains(text, "feature.table: public.city_parcel\n") {
+		t.Errorf("an outbox of features is missed:\n%s", text)
+	}
+	if text := got["public.city_outbox"]; text == "" || strings.Contains(text, "feature") {
+		t.Errorf("an outbox with a payload is taken for one of features:\n%s", text)
+	}
+}

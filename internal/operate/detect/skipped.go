@@ -70,7 +70,7 @@ func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
 	}
 
 	stem, _ := id.stem()
-	c := featureColumns(g.t, id.Name, stem)
+	c := g.featureColumns(id.Name, stem)
 	l.known = append(l.known, id.Name, c.RoutingKey, c.SchemaVersion)
 	c.ID = l.need(c.ID, "columns.id")
 	c.EventType = l.need(c.EventType, "columns.event_type")
@@ -99,8 +99,7 @@ func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 			continue
 		}
 		for _, other := range all {
-			refers := id.RefersTo == other.Name || isPlural(other.Name, stem)
-			if other != t && refers && lookUp(other, id).Geometry != "" {
+			if t.means(other, id, stem) {
 				return id, other
 			}
 		}
