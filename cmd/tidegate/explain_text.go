@@ -74,6 +74,9 @@ func addMessage(facts *screen.Facts, x *explain.Explanation, shown int) {
 			facts.AddValue("header", h.Name+": "+h.Value)
 		}
 		facts.AddValue("body", bodyText(x.Message.Body, shown))
+		if x.LookedUp && len(x.Copies) > 0 {
+			facts.Add("note", "this shows the feature as it is now; the stored message may have an earlier geometry and earlier properties")
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ type Explanation struct {
 	// Message is what would be published for the row now. It lacks what only the replication stream provides: position, commit
 	// time, and the feature's previous geometry. It is nil if the row is not in its table, or no message can be made of it.
 	Message *event.Message
+	// LookedUp means that Message has the feature as it is now. A stored message has it as it was.
+	LookedUp bool
 	// Left is the subject of the feature's previous place, to which a message is published first. "" if there is no such message.
 	Left string
 	// Refused is why the row cannot be published as it is, or "".
@@ -239,6 +241,7 @@ func (x *explaining) openStream(ctx context.Context) (err error) {
 
 // lookUp looks up where the row's feature is and was.
 func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) error {
+	x.out.LookedUp = true
 	places := *x.outbox.Places // a copy, because the console explains several rows at once
 	places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.maxPayload())
 	for _, r := range rows {

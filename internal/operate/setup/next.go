@@ -17,7 +17,7 @@ func (d *decision) next() string {
 	url, _ := config.WithoutPasswords(d.url)
 	if len(r.Outboxes)+len(r.Tables) == 0 {
 		return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; " +
-			"or add --outbox NAME or --table NAME to it"
+			"or repeat it with --force and --outbox NAME or --table NAME"
 	}
 
 	edits := ""
