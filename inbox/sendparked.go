@@ -8,7 +8,7 @@ import (
 )
 
 // A parked event's id is recorded already, so only its row shows that it is not delivered. That row is deleted after it was accepted.
-const (
+var (
 	nextParkedSQL = `SELECT id, msg_id FROM tidegate_inbox.parked AS p WHERE ` + releasableSQL
 
 	// markSQL returns the parked event $4 if it is still the next one, and makes Discard wait.
