@@ -1,0 +1,52 @@
+# The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
+
+.PHONY: bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+
+# 0.3.0 and 0.4.0 take turns with today's build.
+RIVALS := bin/released/$(V0_3)/tidegate bin/released/$(V0_4)/tidegate
+BESIDE := -released bin/released/$(V0_3) -also $(V0_4)=bin/released/$(V0_4)/tidegate -rows 100000 -rounds $(or $(ROUNDS),7)
+
+bench: bench-durable ## compare the speed with two releases, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=7)
+	bench/run $(BESIDE) -shapes S,B,G -polling=false
+
+bench-durable: setup build $(RIVALS) ## measure with fsync and sync_interval: always, on one nats-server and on three
+	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,$(V0_3),$(V0_4)
+	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate,$(V0_3),$(V0_4),tidegate polling,$(V0_3) polling,$(V0_4) polling'
+	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,$(V0_3),$(V0_4)
+
+bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a millisecond apart
+	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,$(V0_3),$(V0_4),raw publish'
+
+bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
+	bench/run -cost -rows 200000 -duration 30s -released bin/released/$(V0_4)
+	bench/run -cost -sources 20 -duration 30s -released bin/released/$(V0_4)
+
+bench-spill: setup build ## measure the pause of events and the spill files beside a large transaction
+	ROWS=$(or $(ROWS),3000000) bench/run -spill
+
+bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
+	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
+		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
+
+bench-tables: setup build $(RIVALS) ## measure published tables: their changes, the cost to a writer, and a copy
+	bench/run -changes -rows 100000
+	bench/run $(BESIDE) -copy
+	bench/run $(BESIDE) -copy -distance 2ms
+
+bench-stages: setup build bin/released/$(V0_3)/tidegate bin/released/$(V0_3)/bench-consumer ## measure slot, polling and inbox beside 0.3.0 (ONLY='inbox effect')
+	go build -o bin/drain ./bench/drain
+	go build -o bin/bench-consumer ./bench/consumer
+	bench/stages bin/released/$(V0_3) $(ONLY)
+
+bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the CPU time of nats-server for an inbox with two subjects, in turn with the last release
+	go build -o bin/bench-consumer ./bench/consumer
+	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/bin/released/$(LAST_RELEASE)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
+
+bench-recover: setup bin/released/$(V0_7)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.7.0 (ONLY=AGap)
+	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
+
+bench-deliver: programs bin/released/$(V0_7)/http ## measure tidegate deliver in turn with the example of 0.7.0, and its memory (ONLY=Memory)
+	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -tags upgrade -run '^$$' -bench '$(or $(ONLY),.)' -benchtime 1x ./test/deliver $(FLAGS)
+
+bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
+	test/upgrade/build.sh $* ./bench/consumer $@
