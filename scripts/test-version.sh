@@ -62,7 +62,7 @@ test_postgres() {
 	run internal/pg/pgcatalog
 	run internal/pg/pgsession -test.run TestBalancer
 	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
-	run internal/bridge/unsent
+	run internal/accounting/unsent
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults

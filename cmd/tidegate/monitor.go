@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
@@ -14,9 +13,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -62,7 +61,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, s.out, o, *asJSON)
 		}
-		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor(ctx, cfg, o, *listen) })
+		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor.Serve(ctx, cfg, o, *listen) })
 	}
 	return cmd
 }
@@ -196,60 +195,4 @@ func slotState(r *slotmonitor.Report) string {
 		return "about to lose WAL"
 	}
 	return r.WALStatus
-}
-
-// monitor watches the slots and serves the results over HTTP until ctx ends.
-func monitor(ctx context.Context, cfg *config.Config, o slotmonitor.Options, listen string) error {
-	registry := health.NewRegistry()
-	registry.MustRegister(health.ConnectionFaults(cfg.ConnectionFaults))
-	metrics := slotmonitor.NewMetrics(registry, len(o.Outboxes) > 0)
-	state := health.NewHealth(3 * o.Interval)
-	var last reportsBox
-	o.Seen = func(reports []slotmonitor.Report, err error) {
-		metrics.Show(reports, err)
-		last.set(reports, err)
-		if err != nil {
-			state.Report("postgres", err.Error())
-			return
-		}
-		state.SetRole(health.RoleActive, "")
-		state.Prove()
-		state.Clear("postgres")
-	}
-	srv, err := health.Listen(listen, health.Routes(registry, state, last.get))
-	if err != nil {
-		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with --monitor-listen"}
-	}
-	o.Log.Info("monitoring replication slots", "address", srv.Addr(), "interval", o.Interval.String())
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var watching sync.WaitGroup
-	watching.Go(func() { slotmonitor.Watch(ctx, o) })
-	err = srv.Serve(ctx)
-	cancel()
-	watching.Wait()
-	return err
-}
-
-// reportsBox holds the latest reports for /status.
-type reportsBox struct {
-	mu      sync.Mutex
-	reports []slotmonitor.Report
-	err     error
-}
-
-func (b *reportsBox) set(reports []slotmonitor.Report, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.reports, b.err = reports, err
-}
-
-func (b *reportsBox) get() any {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	answer := map[string]any{"slots": b.reports}
-	if b.err != nil {
-		answer["slots_unknown"] = b.err.Error()
-	}
-	return answer
 }

@@ -3,18 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/operate/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -85,83 +81,26 @@ func tableToCopy(cfg *config.Config, name string) (string, error) {
 		"add it under tables, and restart the bridge; for an outbox, use tidegate replay --redeliver")
 }
 
-func (q *snapshotRequest) failed(why, hint string) error {
-	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("copy table %s: %s", q.table, why), Hint: hint}
-}
-
 func (q *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked) error {
+	request := &snapshot.Request{Conn: p.conn, Source: p.source, Table: q.table, Box: q.box, Timeout: q.timeout, Progress: q.showProgress}
 	end := q.settings.working("waiting for the bridge")
-	var run changes.Run
-	id, err := q.ask(ctx, p)
-	if err == nil {
-		run, err = q.follow(ctx, p, id)
-	}
-	switch end(); {
-	case err != nil:
-	case run.Incomplete != "":
-		err = q.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
-	case *q.json:
-		err = printJSON(cmd.OutOrStdout(), map[string]any{"table": q.table, "run": id, "bbox": q.box, "rows": run.Rows})
-	default:
-		q.settings.out.Verdict(screen.Good, "", "Copied "+rows(run.Rows)+" of "+q.table+" to its stream.")
-	}
-	return err
-}
-
-// ask returns the id of the run that the bridge has begun.
-func (q *snapshotRequest) ask(ctx context.Context, p *parked) (string, error) {
-	const hint = "start the bridge with tidegate run, or read its log; then run the command again"
-	if cp, err := p.conn.ReadCheckpoint(ctx, p.source); err == nil && cp == nil {
-		return "", q.failed("no bridge has run for source "+p.source, hint)
-	}
-	asked, err := parking.AskCopy(ctx, p.conn, p.source, q.table, q.box)
+	run, err := request.Copy(ctx)
+	end()
 	if err != nil {
-		return "", natsError(err)
+		return err
 	}
-	patience := min(q.timeout, 15*time.Second)
-	bounded, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	switch err := asked.Wait(bounded, nil); {
-	case errors.Is(err, context.DeadlineExceeded):
-		return "", errors.Join(q.failed("no answer from a bridge within "+patience.String(), hint), asked.Withdraw(ctx))
-	case err != nil:
-		return "", natsError(err)
-	case asked.Refused[0] != "":
-		return "", q.failed(asked.Refused[0], "tidegate status shows the state of each table")
+
+	if *q.json {
+		return printJSON(cmd.OutOrStdout(), map[string]any{"table": q.table, "run": run.ID, "bbox": q.box, "rows": run.Rows})
 	}
-	return asked.Run, nil
+	q.settings.out.Verdict(screen.Good, "", "Copied "+rows(run.Rows)+" of "+q.table+" to its stream.")
+	return nil
 }
 
-const followEvery = 100 * time.Millisecond
-
-// follow reads the checkpoint until the run has ended.
-func (q *snapshotRequest) follow(ctx context.Context, p *parked, id string) (run changes.Run, err error) {
-	for advanced := time.Now(); err == nil; err = retry.Sleep(ctx, followEvery) {
-		var ledger changes.Ledger
-		cp, err := p.conn.ReadCheckpoint(ctx, p.source)
-		if err == nil && cp != nil {
-			ledger, err = changes.DecodeLedger(cp.Tables)
-		}
-		now := ledger.Tables[q.table].Copy
-		switch {
-		case err != nil:
-			return run, natsError(err)
-		case now.Last.ID == id:
-			return now.Last, nil
-		case now.Run.ID != id:
-			return run, q.failed("the copy was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
-		case !slices.Equal(now.Run.After, run.After):
-			advanced = time.Now()
-		case time.Since(advanced) > q.timeout:
-			return run, q.failed("the copy "+cmp.Or(now.Run.Problem, "has not advanced for "+q.timeout.String()),
-				"the running or the next bridge continues it; tidegate status shows how far it is")
-		}
-		run = now.Run
-		var of int64
-		if run.IsFull() {
-			of = run.Estimate
-		}
-		q.settings.progress.Set(strings.TrimSpace("copying "+q.table+" "+run.Problem), run.Rows, of)
+func (q *snapshotRequest) showProgress(run changes.Run) {
+	var total int64
+	if run.IsFull() {
+		total = run.Estimate
 	}
-	return run, err
+	q.settings.progress.Set(strings.TrimSpace("copying "+q.table+" "+run.Problem), run.Rows, total)
 }

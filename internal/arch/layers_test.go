@@ -53,3 +53,22 @@ func TestNoImportRunsUpward(t *testing.T) {
 		}
 	}
 }
+
+// TestEachFolderLiesOnOneFloor requires that no other package stands between those of a folder. So no import between folders runs upward either.
+func TestEachFolderLiesOnOneFloor(t *testing.T) {
+	var folders []string
+	for _, pkg := range treeOrder(t) {
+		if inside, isInternal := strings.CutPrefix(pkg, "internal/"); isInternal {
+			name, _, _ := strings.Cut(inside, "/")
+			pkg = "internal/" + name
+		}
+		folders = append(folders, pkg)
+	}
+
+	floors := slices.Compact(folders)
+	for i, folder := range floors {
+		if slices.Index(floors, folder) < i {
+			t.Errorf("the tree in internal/README.md has %s in two places", folder)
+		}
+	}
+}

@@ -14,10 +14,10 @@ type Boundary struct {
 	Selection Selection `json:"selection"`
 	// Withheld holds the rows that were not pending when the outbox joined the source. A slot does not see the UPDATE that makes one pending.
 	Withheld RowSet `json:"withheld,omitzero"`
-	// Joined holds the rows that were pending when the outbox was added to a running source.
-	Joined RowSet `json:"joined,omitzero"`
-	// Unknown holds rows that no record covers, as after an upgrade. Most of them are published.
-	Unknown RowSet `json:"unknown,omitzero"`
+	// AddedOutbox holds the rows that were pending when the outbox was added to a running source.
+	AddedOutbox RowSet `json:"joined,omitzero"`
+	// Unproven holds rows that no record covers, as after an upgrade. Most of them are published.
+	Unproven RowSet `json:"unknown,omitzero"`
 	// Parts holds the attached partitions that were examined, by OID.
 	Parts   map[uint32]Attached `json:"parts,omitempty"`
 	Skipped Skipped             `json:"skipped,omitzero"`
@@ -94,7 +94,7 @@ const oidOfName = "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c
 
 // Applies reports whether a stored boundary describes the table and the settings of now, a result of NewBoundary.
 func (t *Table) Applies(stored, now Boundary) bool {
-	hasBounds := t.HasBound(stored.Withheld) && t.HasBound(stored.Joined) && t.HasBound(stored.Unknown)
+	hasBounds := t.HasBound(stored.Withheld) && t.HasBound(stored.AddedOutbox) && t.HasBound(stored.Unproven)
 	return stored.Of == now.Of && now.Selection.Within(stored.Selection) && hasBounds
 }
 
@@ -107,7 +107,7 @@ func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Bou
 	if err == nil && t.Applies(stored, b) {
 		return t.withRewrite(ctx, q, stored)
 	}
-	b.Unknown.All = true
+	b.Unproven.All = true
 	b.Missing = stored.Missing
 	return b, err
 }
@@ -141,7 +141,7 @@ func (t *Table) Unproven(b Boundary) string {
 	if b.RewrittenBefore > 0 {
 		rewritten = fmt.Sprint(t.changedSince(b.Withheld, b.Withheld.XID), " AND ", RowXID, " < ", b.RewrittenBefore)
 	}
-	return t.pendingIf(Or(t.In(b.Unknown), rewritten))
+	return t.pendingIf(Or(t.In(b.Unproven), rewritten))
 }
 
 // PendingIn returns the condition for the pending rows of a set.
@@ -159,5 +159,5 @@ func (t *Table) Unfinished() string { return And(t.Ours(), "("+t.KnownDone()+") 
 
 // Undecided returns the condition for rows from before the boundary whose status is neither pending nor known to mean done.
 func (t *Table) Undecided(b Boundary) string {
-	return And(t.Neither(), Or(t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)))
+	return And(t.Neither(), Or(t.In(b.Withheld), t.In(b.AddedOutbox), t.In(b.Unproven)))
 }

@@ -15,13 +15,13 @@ type Settlement struct {
 	Examined Boundary
 	// Unsent accounts for the rows that the slot has not sent. Without it, nothing is settled.
 	Unsent bool
-	// Unknown accounts for the rows of Table.Unproven.
-	Unknown bool
+	// Unproven accounts for the rows of Table.Unproven.
+	Unproven bool
 	// Skipped accounts for the rows that a first start has left out.
 	Skipped bool
 
-	// unknown holds the rows that stay unproven, unless Unknown is set.
-	unknown RowSet
+	// stillUnproven holds the rows that stay unproven, unless Unproven is set.
+	stillUnproven RowSet
 	// withheld holds the rows from before the boundary that were not pending when they were examined.
 	withheld RowSet
 	// horizon is a transaction id below which every transaction had ended then.
@@ -33,7 +33,7 @@ type Settlement struct {
 // Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
 func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
 	b := s.Examined
-	old := []string{t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)}
+	old := []string{t.In(b.Withheld), t.In(b.AddedOutbox), t.In(b.Unproven)}
 	for oid, part := range b.Parts {
 		if part.Unsent {
 			old = append(old, fmt.Sprint("t.tableoid = ", oid))
@@ -47,7 +47,7 @@ func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int)
 	if err == nil && t.Withholds() && Or(old...) != "false" {
 		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
 	}
-	s.unknown = b.Unknown
+	s.stillUnproven = b.Unproven
 	if err == nil && b.RewrittenBefore > 0 { // the new withheld rows no longer show them
 		err = s.Narrow(ctx, tx, t, t.Unproven(b), most)
 	}
@@ -59,10 +59,10 @@ func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int)
 
 // Narrow lets only the rows that meet a condition stay unproven, because the others were found in the stream. It is called after Prepare.
 func (s *Settlement) Narrow(ctx context.Context, tx pgx.Tx, t *Table, lacking string, most int) (err error) {
-	if s.Examined.Unknown.All {
+	if s.Examined.Unproven.All {
 		return nil
 	}
-	if s.unknown, err = t.ReadNarrowSet(ctx, tx, lacking, most); err != nil {
+	if s.stillUnproven, err = t.ReadNarrowSet(ctx, tx, lacking, most); err != nil {
 		return err
 	}
 	return t.RequireCurrent(ctx, tx)
@@ -81,21 +81,21 @@ func (b Boundary) WithRequeued(ids []string, most int) Boundary {
 // Apply returns b without the rows that are accounted for. What was recorded after they were examined stays.
 func (s Settlement) Apply(b Boundary) Boundary {
 	was := s.Examined
-	if was.Unknown.All && b.Of != was.Of { // there was no boundary
+	if was.Unproven.All && b.Of != was.Of { // there was no boundary
 		b = was
 	}
 	if was.Withheld.XID != 0 { // WithRequeued adds only rows within the bound
 		was.Withheld.IDs = b.Withheld.IDs
 	}
-	unchanged := b.Of == was.Of && reflect.DeepEqual(b.Withheld, was.Withheld) && reflect.DeepEqual(b.Joined, was.Joined)
+	unchanged := b.Of == was.Of && reflect.DeepEqual(b.Withheld, was.Withheld) && reflect.DeepEqual(b.AddedOutbox, was.AddedOutbox)
 	if !unchanged || !s.Unsent {
 		return b
 	}
-	switch sameUnknown := reflect.DeepEqual(b.Unknown, was.Unknown); {
-	case sameUnknown && s.Unknown:
-		b.Unknown = RowSet{}
-	case sameUnknown:
-		b.Unknown = s.unknown
+	switch sameUnproven := reflect.DeepEqual(b.Unproven, was.Unproven); {
+	case sameUnproven && s.Unproven:
+		b.Unproven = RowSet{}
+	case sameUnproven:
+		b.Unproven = s.stillUnproven
 	case was.RewrittenBefore > 0:
 		return b
 	}
@@ -103,8 +103,8 @@ func (s Settlement) Apply(b Boundary) Boundary {
 		b.Skipped = Skipped{}
 	}
 	b.Withheld = s.withheld
-	if s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
-		b.Joined = RowSet{}
+	if s.horizon >= b.AddedOutbox.XID { // otherwise more of its rows may yet be committed
+		b.AddedOutbox = RowSet{}
 	}
 	parts := map[uint32]Attached{}
 	for oid, part := range b.Parts {

@@ -13,16 +13,16 @@ import (
 
 func TestASettlementDropsOnlyWhatWasExamined(t *testing.T) {
 	examined := outboxsql.Boundary{
-		Of: outboxsql.Identity{Table: 1}, Joined: outboxsql.RowSet{IDs: []string{"joined"}}, Unknown: outboxsql.RowSet{IDs: []string{"unproven"}},
+		Of: outboxsql.Identity{Table: 1}, AddedOutbox: outboxsql.RowSet{IDs: []string{"joined"}}, Unproven: outboxsql.RowSet{IDs: []string{"unproven"}},
 		Missing: outboxsql.MissingRows{IDs: []string{"missing"}},
 	}
-	s := outboxsql.Settlement{Examined: examined, Unsent: true, Unknown: true}
-	if b := s.Apply(examined); !b.Joined.IsZero() || !b.Unknown.IsZero() || s.NoLongerMissing().IsZero() {
+	s := outboxsql.Settlement{Examined: examined, Unsent: true, Unproven: true}
+	if b := s.Apply(examined); !b.AddedOutbox.IsZero() || !b.Unproven.IsZero() || s.NoLongerMissing().IsZero() {
 		t.Errorf("examined rows stay: %+v", b)
 	}
 	for name, change := range map[string]func(*outboxsql.Boundary){
 		"the table was replaced":      func(b *outboxsql.Boundary) { b.Of.Table++ },
-		"the outbox was listed again": func(b *outboxsql.Boundary) { b.Joined.IDs = []string{"other"} },
+		"the outbox was listed again": func(b *outboxsql.Boundary) { b.AddedOutbox.IDs = []string{"other"} },
 		"other rows are withheld":     func(b *outboxsql.Boundary) { b.Withheld.XID++ },
 	} {
 		since := examined
@@ -46,9 +46,9 @@ func TestJoinedRowsStayWhileATransactionMayCommitMoreOfThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := testkit.Value[uint64](t, url, "SELECT pg_current_xact_id()::text::bigint")
-	s := outboxsql.Settlement{Examined: outboxsql.Boundary{Joined: outboxsql.RowSet{XID: next}}, Unsent: true}
+	s := outboxsql.Settlement{Examined: outboxsql.Boundary{AddedOutbox: outboxsql.RowSet{XID: next}}, Unsent: true}
 	err := outboxsql.Reading(t.Context(), testkit.Connect(t, url), func(tx pgx.Tx) error { return s.Prepare(t.Context(), tx, table, 10) })
-	if err != nil || s.Apply(s.Examined).Joined.IsZero() {
+	if err != nil || s.Apply(s.Examined).AddedOutbox.IsZero() {
 		t.Errorf("the rows are settled; error %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )

@@ -53,7 +53,7 @@ func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 func (r Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
 	err := r.boundary(o.Table.Name).Change(ctx, r.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
-		if next.Unknown.All {
+		if next.Unproven.All {
 			return was // that is what a missing boundary means
 		}
 		return next

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 var (
@@ -38,11 +38,11 @@ func TestBoundaryHasTheRowsThatVerificationHasFoundMissing(t *testing.T) {
 	}
 }
 
-// Unknown.All is not stored, so such a boundary would vouch for every row when it is read again.
+// Unproven.All is not stored, so such a boundary would vouch for every row when it is read again.
 func TestBoundaryThatKnowsNoRowIsNotStored(t *testing.T) {
 	s := newScene(t, withSlot)
 	s.must(s.ChangeBoundary(t.Context(), s.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
-		b.Of.Table, b.Unknown.All = 2, true
+		b.Of.Table, b.Unproven.All = 2, true
 		return b
 	}))
 	if s.stored(boundaryKey) != "absent" {
@@ -80,7 +80,7 @@ func TestStepForADamagedBoundaryProvesNoRow(t *testing.T) {
 	if stored.Of == (outboxsql.Identity{}) {
 		t.Error("the boundary counts as absent, so it would be derived as after an upgrade")
 	}
-	if b, err := table.Applicable(t.Context(), s.sql, stored); !b.Unknown.All || err != nil {
+	if b, err := table.Applicable(t.Context(), s.sql, stored); !b.Unproven.All || err != nil {
 		t.Errorf("the boundary applies as %+v: %v", b, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 )
 
 // verdict is what a pass has shown about the rows that it has not found.

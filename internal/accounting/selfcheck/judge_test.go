@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // LimitRows lets tests take several passes with few rows.

@@ -3,8 +3,8 @@ package selfcheck
 import (
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 )
 
 const doctorHint = "tidegate doctor checks the table, and prints a fix"

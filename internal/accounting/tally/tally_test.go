@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/tally"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 )
 
 const table = "public.outbox"

@@ -35,7 +35,7 @@ func (c *Counter) chooseAccess(ctx context.Context, sql *pgx.Conn, t *outboxsql.
 	switch {
 	case bytes <= outboxsql.SmallTable:
 		return direct, nil
-	case b.Joined.XID != 0 || hasUnsentPart(b):
+	case b.AddedOutbox.XID != 0 || hasUnsentPart(b):
 		return scan, nil
 	case b.Withheld.XID == 0:
 		return direct, nil

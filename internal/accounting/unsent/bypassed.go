@@ -10,10 +10,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -29,7 +29,7 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 // applicable is Boundary for a record that was read already.
 func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (outboxsql.Boundary, error) {
 	b, err := t.Applicable(ctx, sql, stored)
-	if err != nil || b.Unknown.All {
+	if err != nil || b.Unproven.All {
 		return b, err
 	}
 	attached, err := t.Attachments(ctx, sql)
@@ -46,7 +46,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	if err == nil {
 		b, err = c.applicable(ctx, sql, conn, o, t, b)
 	}
-	if err != nil || b.Unknown.All {
+	if err != nil || b.Unproven.All {
 		return err
 	}
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
@@ -119,7 +119,7 @@ func (x *examination) recount(ctx context.Context, last *counted, activity outbo
 	if err == nil {
 		err = x.noteLost(ctx, Losses{Source: x.Source, SQL: x.sql, NATS: x.conn, Outbox: x.outbox}, verified, lacking, last)
 	}
-	listsUnsent := read > 0 || !b.Joined.IsZero() || hasUnsentPart(b)
+	listsUnsent := read > 0 || !b.AddedOutbox.IsZero() || hasUnsentPart(b)
 	outdated := listsUnsent || b.RewrittenBefore > 0
 	switch {
 	case err != nil || !x.MayRecord:

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
@@ -59,11 +59,11 @@ func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 	}
 	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
-			b.Unknown = sets[0]
+			b.Unproven = sets[0]
 			b.Skipped = outboxsql.Skipped{}
 			// After a restore, transaction ids are used again.
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
-			b.Joined.XID = min(b.Joined.XID, now.XID)
+			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)
 			if s.Replaced {
 				b.Parts = reattached(b.Parts, attached)
 			}

@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -125,7 +125,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 	switch ids := lacking.IDs(rowstate.Unproven); {
 	case !proves || lacking.Incomplete[rowstate.Unproven]:
 	case len(ids) == 0:
-		s.Unknown = true
+		s.Unproven = true
 	default:
 		if err := x.read(ctx, x.sql, func(tx pgx.Tx) error { return s.Narrow(ctx, tx, t, t.HasID(ids), most) }); err != nil {
 			return err

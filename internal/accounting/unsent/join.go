@@ -1,6 +1,3 @@
-// Package unsent keeps track of outbox rows that nothing will publish by itself. A slot sends only inserts that are made after their table
-// has joined it, so each outbox has an outboxsql.Boundary in NATS that describes the other rows. Polling passes over rows whose status it does
-// not know.
 package unsent
 
 import (
@@ -13,11 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -86,7 +83,7 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 		unsent = "false"
 	}
 	b, joined, err := s.read(ctx, t, unsent, false)
-	b.Joined = joined
+	b.AddedOutbox = joined
 	if err == nil && unsent != "false" {
 		err = s.addOpenTransactions(ctx, &b)
 	}
@@ -124,7 +121,7 @@ func (s *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none o
 	return outboxsql.Skipped{Rows: min(rows, most), More: rows > most, At: time.Now().UTC()}, nil
 }
 
-// addOpenTransactions widens b.Joined if a transaction is still open that may have inserted a row before the table was in the publication.
+// addOpenTransactions widens b.AddedOutbox if a transaction is still open that may have inserted a row before the table was in the publication.
 func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
 	const query = `SELECT ` + outboxsql.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
@@ -133,8 +130,8 @@ func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	}
-	all.IDs = b.Joined.IDs
-	b.Joined = all
+	all.IDs = b.AddedOutbox.IDs
+	b.AddedOutbox = all
 	return err
 }
 
@@ -185,12 +182,12 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 		unproven = outboxsql.Or(unproven, attached)
 	}
 	b, unknown, err := s.read(ctx, t, unproven, !examined)
-	b.Unknown = unknown
+	b.Unproven = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
 	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
 		b.Parts = stored.Parts
-		if t.HasBound(stored.Joined) {
-			b.Joined = stored.Joined
+		if t.HasBound(stored.AddedOutbox) {
+			b.AddedOutbox = stored.AddedOutbox
 		}
 	}
 	return b, err

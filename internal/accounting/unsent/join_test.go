@@ -19,9 +19,9 @@ func TestAnOpenTransactionAddsABoundToTheListedRows(t *testing.T) {
 	}
 	testkit.Exec(t, url, "CREATE TABLE outbox (); CREATE PUBLICATION p FOR TABLE outbox")
 	recorder := &Recorder{Source: &source.Source{Slot: slot.Config{Publication: "p"}}, SQL: testkit.Connect(t, url)}
-	b := outboxsql.Boundary{Joined: outboxsql.RowSet{IDs: []string{"ahead"}}}
+	b := outboxsql.Boundary{AddedOutbox: outboxsql.RowSet{IDs: []string{"ahead"}}}
 	b.Of.Table = testkit.Value[uint32](t, url, "SELECT 'outbox'::regclass::oid")
-	if err := recorder.addOpenTransactions(t.Context(), &b); err != nil || b.Joined.XID == 0 || !slices.Equal(b.Joined.IDs, []string{"ahead"}) {
-		t.Errorf("the rows are %+v; error %v", b.Joined, err)
+	if err := recorder.addOpenTransactions(t.Context(), &b); err != nil || b.AddedOutbox.XID == 0 || !slices.Equal(b.AddedOutbox.IDs, []string{"ahead"}) {
+		t.Errorf("the rows are %+v; error %v", b.AddedOutbox, err)
 	}
 }

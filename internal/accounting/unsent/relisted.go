@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -47,8 +47,8 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	}
 	var facts earlier.Facts
 	switch {
-	case !stored.Joined.IsZero(): // the rows of an earlier absence are still unsent
-		left = stored.Joined.After
+	case !stored.AddedOutbox.IsZero(): // the rows of an earlier absence are still unsent
+		left = stored.AddedOutbox.After
 		facts.Records = !left.At.IsZero()
 	case !left.At.IsZero():
 		facts.Records = true
@@ -56,11 +56,11 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 		left.At, err = earlier.In(s.Source, s.NATS).LastSent(ctx, o)
 		facts.Events = !left.At.IsZero()
 	}
-	if err != nil || b.Joined.IsZero() || !earlier.Judge(facts).IsProven() {
+	if err != nil || b.AddedOutbox.IsZero() || !earlier.Judge(facts).IsProven() {
 		return err
 	}
-	b.Unknown = b.Joined
-	b.Joined.After = left
+	b.Unproven = b.AddedOutbox
+	b.AddedOutbox.After = left
 	if stored.Of == b.Of {
 		b.Parts = stored.Parts
 	}

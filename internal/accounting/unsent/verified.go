@@ -1,9 +1,9 @@
 package unsent
 
 import (
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // verification returns what the record of continuous verification shows about an outbox. err is the error of reading it.

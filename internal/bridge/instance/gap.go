@@ -3,9 +3,9 @@ package instance
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published.

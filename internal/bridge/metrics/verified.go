@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 )
 
 // Verified holds what continuous verification has shown, and exports it. It is safe for concurrent use.

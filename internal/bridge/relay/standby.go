@@ -35,7 +35,7 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 		startChecks()
 		if last != 0 { // the server may have been restarted
 			if sql, err := b.source.ConnectSQL(ctx, "setup"); err == nil {
-				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
+				_ = b.findServer(ctx, sql) // otherwise its turn may have to wait
 				source.CloseSQL(ctx, sql)
 			}
 		}

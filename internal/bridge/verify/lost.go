@@ -3,9 +3,9 @@ package verify
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // Lost returns the rows that were deleted before they were published, by table. With save, it records those that no bridge has yet.

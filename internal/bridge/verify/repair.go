@@ -7,11 +7,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // RepairOptions select what to repair, and how.
@@ -109,7 +109,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 	}
 	for i, s := range r.settlements {
 		after := &r.After.Tables[i]
-		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
+		s.Unsent, s.Unproven = unsent || after.Unsent == 0, unproven || after.Unproven == 0
 		s.Skipped = unproven
 		if err := records.Of(v.Source, v.conn).Settle(ctx, v.Source.Kept()[i], s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())

@@ -47,7 +47,7 @@ func TestRowsThatTheServerCountsChangeNoResult(t *testing.T) {
 						c.Sides[0].Table.Only = map[string][]string{"event_type": {"e"}}
 						c.Sides[0].Boundary = proven
 						if seed%2 == 1 && w.IsUnrestricted() { // as after a failover
-							c.Sides[0].Boundary.Unknown = outboxsql.RowSet{XID: 1, Column: "id", UpTo: "280"}
+							c.Sides[0].Boundary.Unproven = outboxsql.RowSet{XID: 1, Column: "id", UpTo: "280"}
 						}
 						c.Parked = func(_, key string) bool { return slices.Contains(parked, event.KeyID(key)) }
 						c.ParkedIDs = map[string][]string{"public.outbox": parkedIDs}
@@ -92,7 +92,7 @@ func (s *setup) describe(change func(*missing.Comparison)) (text string, unread 
 		s.t.Fatal(err)
 	}
 	settlements[0].Unsent = true
-	return fmt.Sprintf("%+v %q %v", found.Tables[0], findings, settlements[0].Apply(c.Sides[0].Boundary).Unknown), found.Unread()
+	return fmt.Sprintf("%+v %q %v", found.Tables[0], findings, settlements[0].Apply(c.Sides[0].Boundary).Unproven), found.Unread()
 }
 
 func TestAnAggregateMayHaveASlashInItsTypeOrItsID(t *testing.T) {

@@ -110,7 +110,7 @@ func Of(t *outboxsql.Table, r Records) Rules {
 	}
 	requeued, indexed := t.Requeued(b)
 	add(NotSent, Requeued, requeued, "set to pending again, and a slot sees only inserts", publishes).Indexed = indexed
-	add(NotSent, Added, t.PendingIn(b.Joined), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
+	add(NotSent, Added, t.PendingIn(b.AddedOutbox), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
 	add(NotSent, InGap, r.InGap, "written during an incident whose gap is still open", publishes)
 	missing, indexed := t.Missing(b.Missing)
 	add(NotSent, Missing, missing, "passed over by the slot or deleted from the stream, as a comparison has shown", publishes).Indexed = indexed

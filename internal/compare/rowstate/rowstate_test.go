@@ -21,7 +21,7 @@ func TestWhichRulesTheRecordsYield(t *testing.T) {
 		return Records{Boundary: boundary{Parts: map[uint32]outboxsql.Attached{1: part}}}
 	}
 	rewritten := boundary{Withheld: outboxsql.RowSet{XID: 5, Column: "id", UpTo: "7"}, RewrittenBefore: 9}
-	several := Records{Parked: "parked", InGap: "certain", Doubtful: "near", Boundary: boundary{Joined: some, Unknown: some}}
+	several := Records{Parked: "parked", InGap: "certain", Doubtful: "near", Boundary: boundary{AddedOutbox: some, Unproven: some}}
 	columns := []event.Column{{Name: "id", TypeOID: pgtype.Int8OID}, {Name: "published_at", TypeOID: pgtype.TimestamptzOID}}
 	for _, c := range []struct {
 		name    string
@@ -36,9 +36,9 @@ func TestWhichRulesTheRecordsYield(t *testing.T) {
 		{"nor is one that the walsender ignores", false, attached(outboxsql.Attached{Unsent: true, PassedOver: true}), []rule{{NotSent, PassedOver}}},
 		{"a withheld row that is pending was requeued", false, Records{Boundary: boundary{Withheld: some}}, []rule{{NotSent, Requeued}}},
 		{"a rewrite may hide a requeue", false, Records{Boundary: rewritten}, []rule{{NotSent, Requeued}, {Unknown, Unproven}}},
-		{"the old rows of an added outbox were not sent", false, Records{Boundary: boundary{Joined: some}}, []rule{{NotSent, Added}}},
+		{"the old rows of an added outbox were not sent", false, Records{Boundary: boundary{AddedOutbox: some}}, []rule{{NotSent, Added}}},
 		{"a row that verification has not found was not sent", false, Records{Boundary: boundary{Missing: outboxsql.MissingRows{IDs: some.IDs}}}, []rule{{NotSent, Missing}}},
-		{"a row that no record covers is unproven", false, Records{Boundary: boundary{Unknown: some}}, []rule{{Unknown, Unproven}}},
+		{"a row that no record covers is unproven", false, Records{Boundary: boundary{Unproven: some}}, []rule{{Unknown, Unproven}}},
 		{"knowledge comes before doubt", false, several, []rule{{NeedsDecision, Parked}, {NotSent, Added}, {NotSent, InGap}, {Unknown, Doubtful}, {Unknown, Unproven}}},
 	} {
 		spec := outboxsql.Spec{Table: &event.Table{Name: "public.outbox"}, Marks: c.polls}

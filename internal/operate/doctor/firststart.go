@@ -4,10 +4,10 @@ import (
 	"context"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // checkFirstStart repeats the plan that init has shown, until the first start.

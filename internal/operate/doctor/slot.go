@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"

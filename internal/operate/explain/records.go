@@ -5,11 +5,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // judge corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
@@ -40,7 +40,7 @@ func (x *explaining) judge(ctx context.Context) error {
 			}
 		}
 		if x.out.State == StateWaiting { // the slot may yet send it
-			recorded.Boundary.Unknown = outboxsql.RowSet{}
+			recorded.Boundary.Unproven = outboxsql.RowSet{}
 		}
 		rules := rowstate.Of(t, recorded).Only(rowstate.NotSent, rowstate.Unknown)
 		query := "SELECT min(" + rules.First("NULL") + ")" + t.From() + " WHERE " + outboxsql.And(t.ID()+" = "+outboxsql.Literal(string(x.event.ID)), t.Ours())

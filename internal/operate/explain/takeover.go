@@ -3,8 +3,8 @@ package explain
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.

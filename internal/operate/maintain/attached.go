@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -21,7 +21,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	a, publish := t.attached[i], rowstate.Publish
 	part, listed := t.boundary.Parts[a.OID]
 	var err error
-	if early := part.Early && part.Token == a.Token || !listed && t.boundary.Unknown.All; early && !a.Released {
+	if early := part.Early && part.Token == a.Token || !listed && t.boundary.Unproven.All; early && !a.Released {
 		a.Updated, publish = false, "tidegate verify --repair --all" // another relay may have updated its rows, before the first start
 		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
 	} else {

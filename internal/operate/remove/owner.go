@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // readOwner reads whose the source is. Only the start time of the running server tells a database from its copies.

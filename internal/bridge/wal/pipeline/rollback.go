@@ -6,11 +6,11 @@ import (
 
 	"github.com/nats-io/nuid"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 

@@ -1,0 +1,125 @@
+// Package snapshot asks the running bridge to copy a published table, and waits until it has.
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// answerWithin is the longest wait for a bridge to take the request.
+	answerWithin = 15 * time.Second
+	followEvery  = 100 * time.Millisecond
+)
+
+// Request is for the copy of one table.
+type Request struct {
+	Conn          *publish.Conn
+	Source, Table string
+	// Box is west, south, east and north. It is nil for all rows.
+	Box []float64
+	// Timeout is how long to wait while the copy does not advance.
+	Timeout time.Duration
+	// Progress is called each time the state of the copy is read.
+	Progress func(changes.Run)
+}
+
+// Copy returns the run when it is complete. A run that has begun continues if ctx ends.
+func (q *Request) Copy(ctx context.Context) (changes.Run, error) {
+	id, err := q.ask(ctx)
+	if err != nil {
+		return changes.Run{}, err
+	}
+
+	run, err := q.follow(ctx, id)
+	if err == nil && run.Incomplete != "" {
+		err = q.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
+	}
+	return run, err
+}
+
+// ask returns the id of the run that the bridge has begun.
+func (q *Request) ask(ctx context.Context) (string, error) {
+	const hint = "start the bridge with tidegate run, or read its log; then run the command again"
+	if cp, err := q.Conn.ReadCheckpoint(ctx, q.Source); err == nil && cp == nil {
+		return "", q.failed("no bridge has run for source "+q.Source, hint)
+	}
+	asked, err := parking.AskCopy(ctx, q.Conn, q.Source, q.Table, q.Box)
+	if err != nil {
+		return "", natsError(err)
+	}
+
+	patience := min(q.Timeout, answerWithin)
+	bounded, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	switch err := asked.Wait(bounded, nil); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "", errors.Join(q.failed("no answer from a bridge within "+patience.String(), hint), asked.Withdraw(ctx))
+	case err != nil:
+		return "", natsError(err)
+	case asked.Refused[0] != "":
+		return "", q.failed(asked.Refused[0], "tidegate status shows the state of each table")
+	}
+	return asked.Run, nil
+}
+
+// follow reads the checkpoint until the run has ended.
+func (q *Request) follow(ctx context.Context, id string) (changes.Run, error) {
+	var seen changes.Run
+	advancedAt := time.Now()
+	for {
+		ledger, err := q.readLedger(ctx)
+		if err != nil {
+			return seen, natsError(err)
+		}
+
+		now := ledger.Tables[q.Table].Copy
+		switch {
+		case now.Last.ID == id:
+			return now.Last, nil
+		case now.Run.ID != id:
+			return seen, q.failed("the copy was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
+		case !slices.Equal(now.Run.After, seen.After):
+			advancedAt = time.Now()
+		case time.Since(advancedAt) > q.Timeout:
+			why := cmp.Or(now.Run.Problem, "has not advanced for "+q.Timeout.String())
+			return seen, q.failed("the copy "+why, "the running or the next bridge continues it; tidegate status shows how far it is")
+		}
+
+		seen = now.Run
+		q.Progress(seen)
+		if err := retry.Sleep(ctx, followEvery); err != nil {
+			return seen, err
+		}
+	}
+}
+
+// readLedger returns the state of the published tables. It is empty if there is no checkpoint.
+func (q *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
+	cp, err := q.Conn.ReadCheckpoint(ctx, q.Source)
+	if err != nil || cp == nil {
+		return changes.Ledger{}, err
+	}
+	return changes.DecodeLedger(cp.Tables)
+}
+
+func (q *Request) failed(why, hint string) error {
+	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("copy table %s: %s", q.Table, why), Hint: hint}
+}
+
+func natsError(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: publish.Explain(err)}
+}
