@@ -6,6 +6,9 @@ import "time"
 //
 // A purge that removes it usually removes the fingerprint's message too. But a new stream has no such message, and in a
 // quiet one it has expired. The mark is no substitute, because its message may have been stored after the purge.
+//
+// Only the running process knows this message. If it is killed, or loses NATS, between a purge and its next check, the purged
+// messages may be taken for expired.
 type recentMessage struct {
 	Mark
 	sent time.Time

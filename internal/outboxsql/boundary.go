@@ -135,7 +135,16 @@ func (t *Table) changedSince(s RowSet, xid uint64) string {
 	return fmt.Sprint(t.bounded(s), " AND ", RowXID, " >= ", xid)
 }
 
-// Unproven returns the condition for pending rows that no record covers, or whose requeue a rewrite may hide.
+// Unproven returns the condition for pending rows that no record covers, or whose requeue a rewrite may hide. Polling has none.
+//
+// No record covers the rows from before one of these events:
+//
+//   - a restore, or a failover without the slot;
+//   - the loss of tidegate's buckets;
+//   - a new name for the column of the id, the mark or the order;
+//   - a change that makes only or pending select more rows.
+//
+// A rewrite, as by ALTER TABLE … TYPE or pg_repack, concerns only the rows from before the first start.
 func (t *Table) Unproven(b Boundary) string {
 	rewritten := "false"
 	if b.RewrittenBefore > 0 {

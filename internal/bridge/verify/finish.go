@@ -78,6 +78,7 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 }
 
 // FinishReplay makes that comparison while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
+// The rows are marked Tidegate-Late. If it is interrupted, the gap stays open, and a bridge with slot.on_lost: replay begins it again.
 // Errors are *exitcode.Error.
 func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Finished, err error) {
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {

@@ -17,7 +17,8 @@ import (
 //   - Its time. That may be the start of a long transaction, or come from another time zone.
 //   - Its transaction id. An update makes an old row look new.
 //
-// So a row counts as newer than the table's first message only if two of them agree.
+// So a row counts as newer than the table's first message only if two of them agree. An expired row can still be taken for a lost one
+// if it was updated, and its time or its order values mislead too.
 
 // zoneStep is the unit of the offsets between time zones.
 const zoneStep = 15 * time.Minute

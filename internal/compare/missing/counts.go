@@ -2,7 +2,8 @@ package missing
 
 import "cmp"
 
-// Counts is the result for one table.
+// Counts is the result for one table. It covers only the rows that the window selects, and their messages. A message without a row has
+// no place among ids, so Window.FromID and Window.ToID do not leave it out.
 type Counts struct {
 	Table  string `json:"table"`
 	Stream string `json:"stream"`

@@ -11,9 +11,12 @@ import (
 // The rows of a gap are new, so the end of a stream usually shows whether they are stored. But an update makes an old row look new, and its
 // message may be anywhere. So a row counts as missing only if its counter, its transaction and its date all put it after a Cut. Every other
 // row of the gap must have a message near the end, or be parked.
+//
+// One case defeats this proof. If an update during the outage gives a published row both a new counter and a new created_at, the row
+// counts as new, and can be published again.
 
 // Cut is how far continuous verification had come. A row that was inserted later can have a message only after the stream sequence Seq.
-// The zero value proves nothing.
+// The zero value proves nothing. There is no Cut if verification was not running, or found its rows by a partial index.
 type Cut struct {
 	Seq uint64
 	// Such a row has a value above After in Column, whose type is Type.

@@ -99,6 +99,17 @@ func (g *Gap) Rows(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, stream st
 }
 
 // openGap sets the conditions for the rows of a gap. With doubtful, all of them count as certain.
+//
+// The rows are found by their transaction ids, which works even if the stream's messages have expired. Without a usable id, they are
+// estimated from created_at, beginning LookBack before the gap. The rows of a Loss are estimated in the same way, unless it is Whole.
+//
+// Such a row is certain if it is dated after the gap began. Otherwise it is doubtful: it may be a new row that the application has
+// backdated, or an old row that was updated.
+//
+// A certain row is stored twice in two cases, if its first message has expired:
+//
+//   - The bridge was killed after it stored the row, and before it saved its checkpoint.
+//   - The row is dated in the future, and it was updated or there is no usable transaction id.
 func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) error {
 	var next uint64
 	if err := tx.QueryRow(ctx, "SELECT "+outboxsql.NextXID).Scan(&next); err != nil {

@@ -11,6 +11,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// A comparison keeps its rows and messages in temporary files. Rows whose messages have expired usually need no room, because PostgreSQL
+// only counts them. Memory hardly grows with the tables. It does grow with each finding that is listed, and with each aggregate if the
+// stream has max_msgs_per_subject.
+
 // TempFileError means that a temporary file cannot be created or written.
 type TempFileError struct {
 	Err error

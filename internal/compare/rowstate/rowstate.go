@@ -12,6 +12,9 @@ import (
 )
 
 // Class says what the lack of a message means. A row that no rule concerns was sent: its message has expired, or is lost.
+//
+// maintain keeps the rows of every class. status warns of those that are NotSent or need a decision, and of an open gap.
+// verify fails for rows that are NotSent. It counts a Doubtful row as left out, and an Unproven one as older.
 type Class int
 
 // The classes.

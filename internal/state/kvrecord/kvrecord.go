@@ -27,6 +27,7 @@ type Record[T any] struct {
 	// Table is set if polling of that outbox depends on the record, and polling of the others does not.
 	Table string
 	// ZeroIsEmpty is set if the zero value is stored as no bytes. Otherwise an empty value is damaged.
+	// With it, a value that was emptied by hand cannot be told from the zero value.
 	ZeroIsEmpty bool
 	// MayBeBlank is set if a release may write an object without any field.
 	MayBeBlank bool

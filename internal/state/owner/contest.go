@@ -18,6 +18,7 @@ type Contest struct {
 	At    time.Time `json:"at"`
 }
 
+// contestRecord describes the record of a Contest. After its step, a copy of the database that was refused before is not recognized.
 func (g *Guard) contestRecord() kvrecord.Record[Contest] {
 	key := parking.ContestKey(g.Source)
 	return kvrecord.Record[Contest]{
