@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
+// consumers describes the record of late consumers. After damage it begins anew, so their earlier losses may be forgotten.
 func consumers[T any](r Store) kvrecord.Record[T] {
 	return kvrecord.Record[T]{
 		Key: parking.ConsumersKey(r.sourceName()), Holds: "the record of late consumers and their losses",

@@ -139,6 +139,7 @@ func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 }
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
+// From then on, verify and recover expect no older row before the stream's first message, until a stream loses messages.
 func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
 		return r.putGap(ctx, &OpenGap{Dismissed: at, version: examined.version})

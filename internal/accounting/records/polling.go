@@ -16,6 +16,7 @@ func (r Store) PolledWith(ctx context.Context, table string) (outboxsql.Publishe
 }
 
 // MappingRecord describes the record of the mapping with which a source polls a table. Package poller declares its type.
+// After its step, a change of outboxes[].published at the same time is not noticed.
 func MappingRecord[T any](name, table string) kvrecord.Record[T] {
 	key := parking.MappingKey(name, table)
 	return kvrecord.Record[T]{
@@ -25,6 +26,7 @@ func MappingRecord[T any](name, table string) kvrecord.Record[T] {
 }
 
 // StreamRecord describes the record of what a stream has acknowledged to a polling source. Package poller declares its type.
+// After its step, the bridge may not notice an earlier loss in the stream.
 func StreamRecord[T any](name, stream string) kvrecord.Record[T] {
 	key := parking.StreamRecordKey(name, stream)
 	return kvrecord.Record[T]{

@@ -16,6 +16,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// takeover describes the record of a takeover. If the key is deleted instead, recover does not publish the marked rows from before the
+// stream's first message by itself.
 func (r Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 	return kvrecord.Record[outboxsql.Takeover]{
 		Key: parking.TakeoverKey(r.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",

@@ -23,6 +23,7 @@ import (
 )
 
 // Losses finds the rows of an outbox that were deleted before they were published. The source must have a slot.
+// That includes rows that were truncated, or dropped with their partition.
 type Losses struct {
 	Source *source.Source
 	SQL    *pgx.Conn
@@ -75,6 +76,7 @@ func (l Losses) record(ctx context.Context, gone []string, change func(records.V
 }
 
 // findGone returns those of some ids that have no row, no message and no parked row. listedAs is the form in which they were listed, or zero.
+// A deleted row is not noticed if a new row has taken its id.
 func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) ([]string, error) {
 	if len(ids) == 0 {
 		return nil, nil
