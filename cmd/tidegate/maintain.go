@@ -111,7 +111,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, dryRun, com
 		out.Facts(heading, facts)
 	}
 	if dryRun && complete && total > 0 {
-		out.Next("this command without --dry-run deletes them")
+		out.Next("this command without --dry-run deletes " + them(total))
 	}
 }
 

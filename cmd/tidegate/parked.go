@@ -21,7 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -225,5 +224,5 @@ func aggregateName(r *parking.Row) string {
 
 // reasonText returns a reason without the name of the row, which is printed next to it.
 func reasonText(r *parking.Row, reason string) string {
-	return screen.Printable(strings.Replace(r.Short(reason), pinned.CheckMessage+pinned.WholeMessage+pinned.HasSize, "the message has ", 1))
+	return screen.Printable(parking.Readable(r.Short(reason)))
 }

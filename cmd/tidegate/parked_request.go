@@ -113,11 +113,12 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 
 // preview prints the rows that --yes would discard or forget.
 func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
-	effect := "it discards these rows: they are never published, and the rows that wait behind them are"
-	err := usage("discard parked rows: nothing was done without --yes", "this command with --yes discards them; tidegate parked show prints what is in a row")
+	listed, pronoun := rows(len(chosen)), them(len(chosen))
+	effect := "it discards " + listed + ". A discarded row is never published, and the rows that wait behind it are"
+	err := usage("discard parked rows: nothing was done without --yes", "this command with --yes discards "+pronoun+"; tidegate parked show prints what is in a row")
 	if q.action == parking.Forget {
-		effect = "it forgets these rows: tidegate verify then reports them as missing, and a repair or a replay may publish them"
-		err = usage("forget discarded rows: nothing was done without --yes", "this command with --yes forgets them")
+		effect = "it forgets " + listed + ": tidegate verify then reports " + pronoun + " as missing, and a repair or a replay may publish " + pronoun
+		err = usage("forget discarded rows: nothing was done without --yes", "this command with --yes forgets "+pronoun)
 	}
 	if *q.json {
 		return errors.Join(printParkedJSON(cmd.OutOrStdout(), chosen, 0), err)

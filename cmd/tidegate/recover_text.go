@@ -170,7 +170,7 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
 	late := ""
 	if done.Published > 0 && r.Has(incident.Repair) {
-		late = "; consumers may get them after newer events"
+		late = "; consumers may get " + them(done.Published) + " after newer events"
 	}
 	out.Done("Published %s from the outboxes%s", rows(done.Published), late)
 	for i := range done.Verified {

@@ -154,10 +154,10 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	}
 
 	if replay.Parked > 0 {
-		out.Say("Parked %s: tidegate parked lists them.", rows(replay.Parked))
+		out.Say("Parked %s: tidegate parked lists %s.", rows(replay.Parked), them(replay.Parked))
 	}
 	if window.Bounded() && replay.Missing > replay.Parked {
-		out.Say("Consumers may get them after newer events.")
+		out.Say("Consumers may get %s after newer events.", them(replay.Missing-replay.Parked))
 	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
@@ -222,7 +222,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		out.Verdict(screen.Plain, "", rows(n)+" would be published again. Nothing was changed.")
 		f.printParked(parked)
 		f.printLeftOut()
-		out.Next("this command without --dry-run publishes them")
+		out.Next("this command without --dry-run publishes " + them(n))
 		return nil
 	}
 	run := time.Now().UTC().Format("20060102T150405.000Z")

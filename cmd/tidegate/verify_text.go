@@ -91,10 +91,12 @@ func (f *verifyFlags) printClean(all *missing.Counts) {
 		out.Verdict(screen.Doubtful, "", "No row was compared.")
 	}
 	if all.Republished > 0 {
-		out.Say("A repair or a replay has published %s late, so consumers may get them after newer events.", count(all.Republished, "message", "messages"))
+		out.Say("A repair or a replay has published %s late, so consumers may get %s after newer events.",
+			count(all.Republished, "message", "messages"), them(all.Republished))
 	}
 	if all.Parked > 0 {
-		out.Say("But %s not published. The bridge has parked them, and does not retry them by itself; or you have discarded them.", count(all.Parked, "row is", "rows are"))
+		out.Say("But %s not published. The bridge has parked %[2]s, and does not retry %[2]s by itself; or you have discarded %[2]s.",
+			count(all.Parked, "row is", "rows are"), them(all.Parked))
 	}
 }
 

@@ -215,7 +215,7 @@ func (s *Server) parked(r *http.Request) (any, error) {
 		if count[row.State]++; !row.State.Unresolved() {
 			continue
 		}
-		text := strings.Join([]string{row.Table + ":" + row.ID, row.AggregateType + "/" + row.AggregateID, row.EventType, row.Reason, string(row.State), fmt.Sprint(row.Queue)}, "\n")
+		text := strings.Join([]string{row.Table + ":" + row.ID, row.AggregateType + "/" + row.AggregateID, row.EventType, parking.Readable(row.Reason), string(row.State), fmt.Sprint(row.Queue)}, "\n")
 		if strings.Contains(strings.ToLower(text), search) {
 			found = append(found, row)
 		}
@@ -223,7 +223,7 @@ func (s *Server) parked(r *http.Request) (any, error) {
 	found, total := found[:min(len(found), maxRows)], len(found)
 	shown := render.Rows(found)
 	for i, row := range found {
-		shown[i].Reason = row.Short(row.Reason)
+		shown[i].Reason = parking.Readable(row.Short(row.Reason))
 	}
 	return map[string]any{
 		"rows": shown, "total": total, "parked": count[parking.Parked], "waiting": count[parking.Waiting],

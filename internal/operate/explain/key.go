@@ -50,7 +50,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	}
 	switch {
 	case out.Parked != nil:
-		out.State, out.Detail = string(out.Parked.State), strings.TrimSuffix("a change of this key is "+string(out.Parked.State)+": "+out.Parked.Reason, ": ")
+		out.State, out.Detail = string(out.Parked.State), strings.TrimSuffix("a change of this key is "+string(out.Parked.State)+": "+parking.Readable(out.Parked.Reason), ": ")
 	case newest != nil:
 		out.State, out.MsgID = StatePublished, newest.MsgID()
 		out.Detail = fmt.Sprintf("the newest message about this key is %q, at sequence %d of stream %s; later changes may still be on their way",

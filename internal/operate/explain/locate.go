@@ -122,7 +122,7 @@ func (x *Explanation) concludeFromFinds() bool {
 		x.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
 	case x.Parked != nil:
 		x.State = string(x.Parked.State)
-		x.Detail = x.Parked.Reason
+		x.Detail = parking.Readable(x.Parked.Reason)
 		if x.Parked.State == parking.Waiting {
 			x.Detail = "it waits behind a parked row of its aggregate"
 		}

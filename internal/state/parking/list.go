@@ -169,3 +169,8 @@ func Blocker(rows []*Row, r *Row) uint64 {
 func (r *Row) Short(reason string) string {
 	return strings.TrimPrefix(reason, pinned.OfRow(r.ID, r.Table))
 }
+
+// Readable returns a stored reason in the words for people.
+func Readable(reason string) string {
+	return strings.Replace(reason, pinned.CheckMessage+pinned.WholeMessage+pinned.HasSize, "the message has ", 1)
+}
