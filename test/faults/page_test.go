@@ -118,15 +118,7 @@ In ´make chaos´, two bridges are killed, frozen and disconnected, and PostgreS
 and ´tidegate maintain´ and an inbox run. Every other row must reach the stream and the consumer's table, once and in order. NATS is not killed
 while a stream's settings change: it can lose the stream then.
 
-Each variant runs with a slot and with polling:
-
-- ´own´: tidegate's table.
-- ´hosted´: no superuser, TLS, changing passwords, PgBouncer, and a [limited NATS account](providers.md#hosted-nats) behind a leaf node.
-- ´shared´: three inbox processes share partitions, with a batch handler that sometimes fails. They are stopped, killed, frozen and disconnected.
-- ´mapped´: text ids, a status column, JSON paths, dotted topics, rows outside ´only´, and invalid JSON. Where polling orders by time, rows of the
-  same time may change places.
-
-´tables´ edits published tables during copies and a lost slot. Consumers must end with exactly their rows.
+[Its variants](../test/README.md#chaos) cover a slot, polling, hosted services and published tables.
 `
 
 // text returns the whole page.

@@ -1,7 +1,9 @@
 // Package kvrecord reads and writes the JSON records in the bucket of parked rows. It applies two rules to all of them:
 //
 //   - A value that cannot be decoded is damaged. It is never taken for an absent one, and is replaced only on purpose.
-//   - A write keeps the fields that this program does not know, so that a newer release can add some.
+//   - A write keeps the fields that this program does not know, so that a newer release can add some. Such a field must stay true
+//     while an older program rewrites the others. Fields within arrays are not kept. Nor are those of the checkpoint, which package
+//     publish writes: they would describe an older position.
 package kvrecord
 
 import (
