@@ -49,28 +49,40 @@ func (f *Finding) Next() string {
 // ByUrgency returns the findings that a person should read, the worst first. Those that only follow from another are left out.
 func ByUrgency(f *Facts) []Finding {
 	all := Judge(f)
-	has := func(kinds ...Kind) bool {
-		return slices.ContainsFunc(all, func(found Finding) bool { return slices.Contains(kinds, found.Kind) })
-	}
-	withoutNATS, notStarted := has(BridgeWithoutNATS), has(NotStarted)
-	all = slices.DeleteFunc(all, func(found Finding) bool {
-		return found.Kind == NotStored && withoutNATS || found.Kind == NoBridge && notStarted
-	})
-	all = slices.CompactFunc(all, func(a, b Finding) bool {
-		return a.full && b.full || a.Kind == NoJetStream && b.Kind == NoJetStream
-	})
-	rank := func(found Finding) int {
-		rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
-		if found.Kind == GapOpen || found.Kind == NoBridge || found.namesServer { // these explain others
-			rank++
-		}
-		return rank
-	}
-	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(rank(b), rank(a)) })
+	all = dropEffect(all, BridgeWithoutNATS, NotStored)
+	all = dropEffect(all, NotStarted, NoBridge)
+	all = slices.CompactFunc(all, saysTheSame)
+	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(urgency(b), urgency(a)) })
+
 	for i := range all {
 		all[i].Why = screen.Cause(all[i].Why)
 	}
 	return all
+}
+
+// dropEffect removes the findings of kind effect, if there is one of kind cause.
+func dropEffect(all []Finding, cause, effect Kind) []Finding {
+	if !slices.ContainsFunc(all, func(found Finding) bool { return found.Kind == cause }) {
+		return all
+	}
+	return slices.DeleteFunc(all, func(found Finding) bool { return found.Kind == effect })
+}
+
+// saysTheSame reports whether two findings name the same fault of NATS.
+func saysTheSame(a, b Finding) bool {
+	bothFull := a.full && b.full
+	bothNoJetStream := a.Kind == NoJetStream && b.Kind == NoJetStream
+	return bothFull || bothNoJetStream
+}
+
+// urgency ranks a finding by its level. Within a level, one that explains others ranks higher.
+func urgency(found Finding) int {
+	rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
+	explainsOthers := found.Kind == GapOpen || found.Kind == NoBridge || found.namesServer
+	if explainsOthers {
+		rank++
+	}
+	return rank
 }
 
 // Healthy says what the bridge does if there is no finding.
@@ -83,8 +95,11 @@ func Healthy(f *Facts) string {
 
 // TableState returns the state of a table for a person. The state that a bridge has saved holds only while one reads the slot.
 func (f *Facts) TableState(t changes.Status) string {
+	if t.State == changes.Suspended || t.State == changes.Adding { // the table is not published in any case
+		return t.State
+	}
+
 	switch r := f.Slot; {
-	case t.State == changes.Suspended || t.State == changes.Adding:
 	case r != nil && r.Level == slotmonitor.Lost:
 		return "stopped, because the slot is lost"
 	case r != nil && !r.Active:
@@ -154,9 +169,13 @@ type Summary struct {
 
 // summarize judges the facts.
 func (s *Summary) summarize() {
-	s.Level, s.Unsent, s.ParkedUnknown = slotmonitor.OK, s.Facts.Unsent, s.Facts.ParkedUnknown
+	s.Unsent = s.Facts.Unsent
+	s.ParkedUnknown = s.Facts.ParkedUnknown
+
+	levels := slotmonitor.Levels()
+	s.Level = slotmonitor.OK
 	for _, f := range Judge(&s.Facts) {
-		if all := slotmonitor.Levels(); slices.Index(all, f.Level) > slices.Index(all, s.Level) {
+		if slices.Index(levels, f.Level) > slices.Index(levels, s.Level) {
 			s.Level = f.Level
 		}
 		s.Reasons = append(s.Reasons, f.Reasons...)

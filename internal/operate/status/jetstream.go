@@ -34,7 +34,10 @@ func (f *Facts) checkJetStream(ctx context.Context, cfg *config.Config, b *slotm
 		_, err := conn.JetStream().AccountInfo(ctx)
 		return enabled, err
 	})
-	if errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount) || errors.Is(err, jetstream.ErrJetStreamNotEnabled) && !onServer {
+
+	offForAccount := errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount)
+	offOnServer := errors.Is(err, jetstream.ErrJetStreamNotEnabled) && !onServer
+	if offForAccount || offOnServer {
 		f.NoJetStream = err
 	}
 }

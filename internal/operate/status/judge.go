@@ -83,6 +83,7 @@ func (f *Facts) servers() (all []Finding) {
 		down.Hint = publish.Explain(f.NATSErr)
 		all = append(all, down)
 	}
+
 	if pgsession.IsLockTimeout(f.PostgresErr) {
 		return append(all, f.locked())
 	}
@@ -129,49 +130,86 @@ func (f *Facts) decoding() []Finding {
 }
 
 // slot judges a slot that is lost, missing, retains too much WAL, or whose publication leaves rows out.
-func (f *Facts) slot() (all []Finding) {
+func (f *Facts) slot() []Finding {
 	r := f.Slot
 	if r == nil {
 		return nil
 	}
-	var causes []string
+
+	drifts, otherCauses := splitCauses(r)
+	if r.Level == slotmonitor.Lost {
+		return slices.Insert(drifts, 0, lostSlot(r))
+	}
+	if !r.Exists && r.Level != slotmonitor.OK {
+		return slices.Insert(drifts, 0, f.missingSlot())
+	}
+
+	if len(drifts) > 0 { // the advice is the same for all
+		drifts[0].Reasons = []string{incident.PublicationAltered.Advice()}
+	}
+	if len(r.Reasons) == 0 {
+		return drifts
+	}
+
+	retains := Finding{
+		Kind: SlotRetains, Level: r.Level, Reasons: slices.Clone(r.Reasons),
+		Title: sentence(r.Reasons[0]),
+		Why:   strings.Join(slices.Concat(r.Reasons[1:], otherCauses), "; "),
+	}
+	return slices.Insert(drifts, 0, retains)
+}
+
+// splitCauses returns a finding for each drift of the publication, and the texts of the report's other causes.
+func splitCauses(r *slotmonitor.Report) (drifts []Finding, others []string) {
 	for _, c := range r.Causes {
 		if c.Kind != slotmonitor.CauseDrift {
-			causes = append(causes, c.Text)
+			others = append(others, c.Text)
 			continue
 		}
-		all = append(all, Finding{Kind: Drift, Level: r.Level, Title: "The publication leaves rows out", Why: c.Text, Hint: incident.PublicationAltered.Advice(), Command: incident.Command})
+		drifts = append(drifts, Finding{
+			Kind: Drift, Level: r.Level, Title: "The publication leaves rows out", Why: c.Text,
+			Hint: incident.PublicationAltered.Advice(), Command: incident.Command,
+		})
 	}
-	state := Finding{Level: r.Level, Reasons: slices.Clone(r.Reasons), Why: strings.Join(slices.Concat(r.Reasons, causes), "; "), Command: incident.Command}
+	return drifts, others
+}
+
+func lostSlot(r *slotmonitor.Report) Finding {
+	return Finding{
+		Kind:    SlotLost,
+		Level:   r.Level,
+		Reasons: append(slices.Clone(r.Reasons), incident.SlotLost.Advice()),
+		Title:   "The slot is lost",
+		Why:     invalidation.Cause(r.Invalid) + ". Nothing is published until the slot is created again",
+		Hint:    "So that it does not happen again, " + invalidation.Advice(r.Invalid, nil),
+		Command: incident.Command,
+	}
+}
+
+// missingSlot tells by the checkpoint whether the slot was dropped or never created. If NATS was not read, it names both.
+func (f *Facts) missingSlot() Finding {
+	found := Finding{
+		Kind:    SlotMissing,
+		Level:   f.Slot.Level,
+		Reasons: append(slices.Clone(f.Slot.Reasons), "unless this is before the first start, "+incident.SlotMissing.Advice()),
+		Title:   "The slot does not exist",
+		Why:     "That is normal before the first start. Later it means that the slot was dropped, and events may be missing",
+		Hint:    (&slot.MissingSlotError{}).Hint(),
+		Command: incident.Command,
+	}
+
 	switch {
-	case r.Level == slotmonitor.Lost:
-		state.Kind, state.Title, state.Hint = SlotLost, "The slot is lost", "So that it does not happen again, "+invalidation.Advice(r.Invalid, nil)
-		state.Why = invalidation.Cause(r.Invalid) + ". Nothing is published until the slot is created again"
-		state.Reasons = append(state.Reasons, incident.SlotLost.Advice())
-	case !r.Exists && r.Level != slotmonitor.OK:
-		state.Kind, state.Title, state.Hint = SlotMissing, "The slot does not exist", (&slot.MissingSlotError{}).Hint()
-		state.Why = "That is normal before the first start. Later it means that the slot was dropped, and events may be missing"
-		switch {
-		case f.HasCheckpoint:
-			state.Title, state.Why = "The slot does not exist any more, so events may be missing", "It was dropped, or this is another server"
-		case f.NoCheckpoint && f.Bridge == nil:
-			state.Kind, state.Title, state.Hint, state.Command = NotStarted, "The bridge has not been started yet", "", "tidegate run"
-			state.Why = "Neither PostgreSQL nor NATS has a record of it. If it has run before, both have lost their data: see " + incident.Command
-		}
-		state.Reasons = append(state.Reasons, "unless this is before the first start, "+incident.SlotMissing.Advice())
-	default:
-		if len(all) > 0 {
-			all[0].Reasons = []string{incident.PublicationAltered.Advice()}
-		}
-		if len(r.Reasons) == 0 {
-			return all
-		}
-		state.Kind = SlotRetains
-		state.Title = sentence(r.Reasons[0])
-		state.Why = strings.Join(slices.Concat(r.Reasons[1:], causes), "; ")
-		state.Command = ""
+	case f.HasCheckpoint:
+		found.Title = "The slot does not exist any more, so events may be missing"
+		found.Why = "It was dropped, or this is another server"
+	case f.NoCheckpoint && f.Bridge == nil:
+		found.Kind = NotStarted
+		found.Title = "The bridge has not been started yet"
+		found.Why = "Neither PostgreSQL nor NATS has a record of it. If it has run before, both have lost their data: see " + incident.Command
+		found.Hint = ""
+		found.Command = "tidegate run"
 	}
-	return slices.Insert(all, 0, state)
+	return found
 }
 
 // backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
@@ -180,8 +218,10 @@ func (f *Facts) backlog() []Finding {
 	if b == nil || !b.Age.Known() {
 		return nil
 	}
+
 	older := func(limit time.Duration) bool { return limit > 0 && b.Age.Duration() >= limit }
 	mayBeParked := f.Bridge != nil && f.Bridge.Parked != 0
+
 	var level slotmonitor.Level
 	switch {
 	case older(f.Config.Monitor.Critical.Age) && !mayBeParked:
@@ -201,15 +241,22 @@ func (f *Facts) noBridge() Finding {
 		Title: "No bridge answers", Why: "Rows wait until one runs", Command: "tidegate run",
 		Hint: "start the bridge with tidegate run; if it runs on another machine, give its address with --bridge",
 	}
-	switch {
-	case f.Slot == nil:
-	case f.Slot.Active:
-		found.Kind, found.Title, found.Why = BridgeUnreachable, "A bridge is running, but its status cannot be read", f.BridgeUnknown
-		found.Hint, found.Command = "give the address of its HTTP server (http.listen there) with --bridge HOST:9464", ""
-	default:
-		found.Title, found.Why = "No bridge is running", ""
-		found.Hint = "start the bridge with tidegate run; if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why"
+	if f.Slot == nil { // only a slot shows whether a bridge runs elsewhere
+		return found
 	}
+
+	if f.Slot.Active {
+		found.Kind = BridgeUnreachable
+		found.Title = "A bridge is running, but its status cannot be read"
+		found.Why = f.BridgeUnknown
+		found.Hint = "give the address of its HTTP server (http.listen there) with --bridge HOST:9464"
+		found.Command = ""
+		return found
+	}
+
+	found.Title = "No bridge is running"
+	found.Why = ""
+	found.Hint = "start the bridge with tidegate run; if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why"
 	return found
 }
 
@@ -219,33 +266,26 @@ func (f *Facts) bridge() (all []Finding) {
 	if b == nil {
 		return []Finding{f.noBridge()}
 	}
+
 	for _, err := range f.StreamErrs {
 		unreadable := finding(StreamUnreadable, slotmonitor.Critical, "a stream cannot be read", err.Error(), runDoctor)
 		unreadable.Hint = publish.Explain(err)
 		all = append(all, unreadable)
 	}
+
 	for _, p := range b.Problems {
 		all = append(all, f.explained(p))
 	}
-	switch {
-	case len(b.Problems) > 0:
-	case !b.Ready:
-		all = append(all, finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, ""))
-	case b.NATSDown != "":
-		down := finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, "")
-		down.Hint = restartNATS
-		all = append(all, down)
-	case f.ParkedUnknown != "":
-		unknown := finding(Restriction, slotmonitor.Warn, "it is not known whether rows are parked or missing", f.ParkedUnknown, "")
-		unknown.Hint = askActive
-		all = append(all, unknown)
+	if len(b.Problems) == 0 {
+		all = append(all, f.readiness()...)
 	}
+
 	for _, p := range b.Degraded {
-		hasOwnFinding := p.What == health.ProblemTables || p.What == health.ProblemUnsent || p.What == health.ProblemParked && b.Parked > 0
-		if !hasOwnFinding {
+		if !hasOwnFinding(b, p) {
 			all = append(all, restriction(p))
 		}
 	}
+
 	if b.Parked > 0 {
 		text := slotmonitor.ParkedText(b.Parked, b.Waiting)
 		all = append(all, Finding{
@@ -254,6 +294,35 @@ func (f *Facts) bridge() (all []Finding) {
 		})
 	}
 	return all
+}
+
+// readiness judges a bridge that reports no problem.
+func (f *Facts) readiness() []Finding {
+	b := f.Bridge
+	switch {
+	case !b.Ready:
+		return []Finding{finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, "")}
+	case b.NATSDown != "":
+		down := finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, "")
+		down.Hint = restartNATS
+		return []Finding{down}
+	case f.ParkedUnknown != "":
+		unknown := finding(Restriction, slotmonitor.Warn, "it is not known whether rows are parked or missing", f.ParkedUnknown, "")
+		unknown.Hint = askActive
+		return []Finding{unknown}
+	}
+	return nil
+}
+
+// hasOwnFinding reports whether a restriction of the bridge is judged from more exact facts.
+func hasOwnFinding(b *slotmonitor.Bridge, p health.Problem) bool {
+	switch p.What {
+	case health.ProblemTables, health.ProblemUnsent:
+		return true
+	case health.ProblemParked:
+		return b.Parked > 0
+	}
+	return false
 }
 
 // explained returns the finding for a problem of the bridge. It names the server that is the cause, if that is known.

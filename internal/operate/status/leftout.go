@@ -41,6 +41,7 @@ func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 	if err != nil || s.Facts.PostgresErr != nil {
 		return
 	}
+
 	for _, o := range src.Outboxes {
 		if len(o.Table.Only) == 0 {
 			continue
@@ -57,15 +58,18 @@ func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 func readLeftOut(ctx context.Context, src *source.Source, o *source.Outbox) (count outboxsql.LeftOut, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leftOutTimeout)
 	defer cancel()
+
 	db, err := src.ConnectSQL(ctx, "status")
 	if err != nil {
 		return count, err
 	}
 	defer source.CloseSQL(ctx, db)
+
 	t, err := outboxsql.Open(ctx, db, o.Spec())
 	if err != nil {
 		return count, err
 	}
+
 	err = outboxsql.Reading(ctx, db, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, outboxsql.SetLocal("statement_timeout = '2s'", "row_security = off")); err != nil {
 			return err

@@ -71,16 +71,21 @@ func problem(p health.Problem) Finding {
 	found := reported(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p)
 	switch p.What {
 	case health.ProblemNATS:
-		found.Kind, found.Hint, found.Command = BridgeWithoutNATS, restartNATS, ""
+		found.Kind = BridgeWithoutNATS
+		found.Hint = restartNATS
+		found.Command = ""
 	case health.ProblemPublish:
 		found.Kind = NotStored
 	case health.ProblemParking:
 		found.Command = "tidegate parked"
 	}
+
 	if instance.IsFull(p) {
 		found.full = true
 		found.namesServer = true
-		found.Title, found.Hint, found.Command = "The bridge cannot publish, because a stream or the storage of NATS is full", errorpolicy.MakeRoom, ""
+		found.Title = "The bridge cannot publish, because a stream or the storage of NATS is full"
+		found.Hint = errorpolicy.MakeRoom
+		found.Command = ""
 	}
 	return found
 }
@@ -124,6 +129,7 @@ const restartNATS = "check that NATS is running, and that the bridge can reach i
 // restriction returns the finding for what needs attention although the bridge publishes.
 func restriction(p health.Problem) Finding {
 	found := reported(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p)
+
 	name, _, _ := strings.Cut(p.What, " ")
 	switch name {
 	case health.ProblemLock, health.ProblemForeign, health.ProblemMapping:
@@ -131,14 +137,21 @@ func restriction(p health.Problem) Finding {
 	case health.ProblemParked:
 		found.Command = "tidegate parked"
 	case health.ProblemGap:
-		found.Kind, found.Title, found.Command = GapOpen, gapTitle, incident.Command
-		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+records.GapHint), time.Time{}
+		found.Kind = GapOpen
+		found.Title = gapTitle
+		found.Why = strings.TrimSuffix(p.Why, "; "+records.GapHint)
+		found.Since = time.Time{}
+		found.Command = incident.Command
 	case health.ProblemActive:
 		found.Kind = RowsWait
-		found.Level, found.Since, found.Hint, found.Command = slotmonitor.Critical, time.Time{}, askActive, ""
+		found.Level = slotmonitor.Critical
 		found.Reasons = []string{"the active bridge makes no progress: " + p.Why}
+		found.Since = time.Time{}
+		found.Hint = askActive
+		found.Command = ""
 	case health.ProblemRollback:
-		found.Kind, found.Command = GapOpen, incident.Command
+		found.Kind = GapOpen
+		found.Command = incident.Command
 	}
 	return found
 }

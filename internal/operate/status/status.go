@@ -39,43 +39,73 @@ const BetweenReads = time.Second
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
-	defer func() {
-		if st.copying {
-			st.Slot = st.Slot.WhileCopying()
-		}
-		f := &st.Facts
-		f.Config, f.Bridge, f.Slot, f.PostgresErr = cfg, st.Bridge, st.Slot, st.Err
-		f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
-		if f.isSlotUnread() {
-			f.Undecodable = source.Undecodable(ctx, cfg, decodeFor)
-		}
-		st.summarize()
-	}()
-	defer st.readTables(ctx, cfg)
 	st.addCaptures(ctx, cfg)
+
+	answer := st.askBridge(ctx, cfg, listen)
+	st.BridgeUnknown = st.Facts.BridgeUnknown
+	if answer != nil {
+		st.Bridge = &answer.Bridge
+		st.Tables = answer.Tables
+		st.Slot = recentSlot(answer, cfg.Monitor.Interval)
+	}
+
+	if st.Slot == nil {
+		st.inspectSlot(ctx, cfg)
+	}
+	st.readTables(ctx, cfg)
+	if st.copying {
+		st.Slot = st.Slot.WhileCopying()
+	}
+
+	f := &st.Facts
+	f.Config = cfg
+	f.Bridge = st.Bridge
+	f.Slot, f.PostgresErr = st.Slot, st.Err
+	f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
+	if f.isSlotUnread() {
+		f.Undecodable = source.Undecodable(ctx, cfg, decodeFor)
+	}
+
+	st.summarize()
+	return st
+}
+
+// askBridge returns the answer of the configured bridge, or nil. It reads from the servers what no bridge reports.
+func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *relay.Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
-		st.BridgeUnknown = err.Error()
-		st.Facts.setUnanswered(err)
-		st.addProgress(ctx, cfg)
-		st.countUnsent(ctx, cfg)
-	} else {
-		st.complete(ctx, cfg, answer)
-		st.Bridge, st.Tables = &answer.Bridge, answer.Tables
-		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
-			st.Slot = r
-			return st
-		}
+		s.Facts.setUnanswered(err)
+		s.addProgress(ctx, cfg)
+		s.countUnsent(ctx, cfg)
+		return nil
 	}
+
+	s.complete(ctx, cfg, answer)
+	return answer
+}
+
+// recentSlot returns the report of a bridge that inspects its slot at an interval, or nil if it has no recent one.
+func recentSlot(answer *relay.Status, interval time.Duration) *slotmonitor.Report {
+	if answer.Slot == nil || answer.SlotUnknown != "" {
+		return nil
+	}
+	if time.Since(answer.Slot.At).Abs() >= 3*interval+time.Minute {
+		return nil
+	}
+	return answer.Slot
+}
+
+// inspectSlot reads the state of the slot from PostgreSQL.
+func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
 	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
+
 	reports, err := slotmonitor.Once(ctx, o, BetweenReads)
 	if err != nil {
 		st.SlotUnknown, st.Err = err.Error(), err
-		return st
+		return
 	}
 	st.Slot = &reports[0]
-	return st
 }
 
 // decodeFor is how long PostgreSQL may take to show that it cannot decode the slot.
@@ -83,14 +113,18 @@ const decodeFor = 2 * time.Second
 
 // isSlotUnread reports whether a slot exists that no bridge reads, or whose bridge keeps failing although it has NATS.
 func (f *Facts) isSlotUnread() bool {
-	switch {
-	case f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost:
+	if f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost {
 		return false
-	case f.Bridge == nil:
+	}
+	if f.Bridge == nil {
 		return !f.Slot.Active
 	}
-	fails := slices.ContainsFunc(f.Bridge.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
-	return fails && f.Bridge.NATSDown == ""
+	return sessionFails(f.Bridge) && f.Bridge.NATSDown == ""
+}
+
+// sessionFails reports whether the session of a bridge fails, so that it keeps starting new ones.
+func sessionFails(b *slotmonitor.Bridge) bool {
+	return slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
 }
 
 // Ask returns what the bridge at an address reports. If it is not the configured bridge, Ask returns an error.
@@ -99,10 +133,14 @@ func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status,
 	if err != nil {
 		return nil, err
 	}
+
 	b := st.Bridge
-	if (b.Slot == cfg.Slot.Name || cfg.Polls() && b.Slot == "") && b.Source == cfg.Source.Name {
+	bothPoll := cfg.Polls() && b.Slot == ""
+	sameSlot := b.Slot == cfg.Slot.Name
+	if b.Source == cfg.Source.Name && (sameSlot || bothPoll) {
 		return st, nil
 	}
+
 	text := fmt.Sprintf("%s serves the bridge of source %s", listen, b.Source)
 	if !cfg.Polls() {
 		text += ", slot " + b.Slot
@@ -134,33 +172,41 @@ type Polled struct {
 // ReadPolled returns the status of a source without a slot.
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
 	st := &Polled{}
-	defer func() {
-		f := &st.Facts
-		f.Config, f.Bridge, f.Backlog, f.PostgresErr = src.Config, st.Bridge, st.Backlog, st.Err
-		st.summarize()
-	}()
 	st.addCaptures(ctx, src.Config)
-	answer, err := Ask(ctx, src.Config, listen)
-	if err != nil {
-		st.BridgeUnknown = err.Error()
-		st.Facts.setUnanswered(err)
-		st.addProgress(ctx, src.Config)
-		st.countUnsent(ctx, src.Config)
-	} else {
-		st.complete(ctx, src.Config, answer)
+
+	var reported *slotmonitor.Backlog
+	answer := st.askBridge(ctx, src.Config, listen)
+	st.BridgeUnknown = st.Facts.BridgeUnknown
+	if answer != nil {
 		st.Bridge = &answer.Bridge
+		reported = answer.Backlog
 	}
+
+	st.readBacklog(ctx, src, reported)
+
+	f := &st.Facts
+	f.Config = src.Config
+	f.Bridge = st.Bridge
+	f.Backlog, f.PostgresErr = st.Backlog, st.Err
+
+	st.summarize()
+	return st
+}
+
+// readBacklog reads the backlog from PostgreSQL. What that leaves open is taken from the one that a bridge has reported, if any,
+// because the bridge has watched for longer.
+func (st *Polled) readBacklog(ctx context.Context, src *source.Source, reported *slotmonitor.Backlog) {
 	backlog, err := poller.Unpublished(ctx, src)
 	if err != nil {
 		st.BacklogUnknown, st.Err = err.Error(), err
-		return st
+		return
 	}
-	if answer != nil && answer.Backlog != nil { // the bridge has watched for longer
-		backlog.SlowedBy = cmp.Or(backlog.SlowedBy, answer.Backlog.SlowedBy)
+
+	if reported != nil {
+		backlog.SlowedBy = cmp.Or(backlog.SlowedBy, reported.SlowedBy)
 		if !backlog.Rows.Known() {
-			backlog.Age = answer.Backlog.Age
+			backlog.Age = reported.Age
 		}
 	}
 	st.Backlog = &backlog
-	return st
 }

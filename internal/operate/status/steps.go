@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -39,8 +40,11 @@ func (f *Facts) adviseOnSymptoms(all []Finding) {
 	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NoJetStream, NotStored, Problem)
 	for i := range all {
 		found := &all[i]
+		if found.Kind != SlotRetains && found.Kind != Backlog {
+			continue
+		}
+
 		switch {
-		case found.Kind != SlotRetains && found.Kind != Backlog:
 		case stopped != "":
 			found.Hint = stopped
 		case found.Kind == SlotRetains:
@@ -70,11 +74,11 @@ func retainedStep(r *slotmonitor.Report, all []Finding) string {
 			return step
 		}
 	}
-	step := stepOf(all, BridgeUnreachable, RowsWait)
-	switch {
-	case step != "":
+
+	if step := stepOf(all, BridgeUnreachable, RowsWait); step != "" {
 		return step
-	case r.LimitFrom == "":
+	}
+	if r.LimitFrom == "" {
 		return catchUp
 	}
 	return "let the bridge catch up; if the retained WAL does not fall within a minute, raise " + r.LimitFrom + " as far as the disk has room"
@@ -82,11 +86,7 @@ func retainedStep(r *slotmonitor.Report, all []Finding) string {
 
 // backlogStep returns the step for old rows in a polled outbox, although the bridge runs.
 func backlogStep(all []Finding) string {
-	step := stepOf(all, RowsWait, Parked)
-	if step == "" {
-		return catchUp
-	}
-	return step
+	return cmp.Or(stepOf(all, RowsWait, Parked), catchUp)
 }
 
 // isFailedWrite reports whether a problem is a record that could not be written to NATS.

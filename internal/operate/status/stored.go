@@ -3,7 +3,6 @@ package status
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
@@ -25,12 +24,14 @@ const storedTimeout = 3 * time.Second
 func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
 	defer cancel()
+
 	own := *cfg
 	own.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
 	src, err := source.New(&own, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return none, err
 	}
+
 	conn, err := src.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return none, err
@@ -44,11 +45,13 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	gap, err := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
-			s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
+			s.Facts.HasCheckpoint = cp != nil
+			s.Facts.NoCheckpoint = cp == nil && err == nil
 			s.copying = cp != nil && cp.Phase != ""
 		}
 		return records.Of(src, conn).ReadGap(ctx)
 	})
+
 	if gap != nil {
 		s.Facts.Gap = gap.String()
 	} else if kvrecord.Damage(err) != nil { // it may have been open
@@ -58,16 +61,20 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 
 // complete adds to the answer of a bridge what it knows only while it publishes.
 func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
-	b := &answer.Bridge
-	s.Facts.Unsent, s.Skipped = answer.Unsent, answer.Skipped
+	s.Facts.Unsent = answer.Unsent
+	s.Skipped = answer.Skipped
 	s.Uncounted = answer.Uncounted
 	s.Verified = answer.Verified
 	s.Consumers = answer.Consumers
+
+	b := &answer.Bridge
 	s.Facts.checkJetStream(ctx, cfg, b)
-	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
-	if b.Role == string(health.RoleActive) && !failing && !b.ParkedUnknown {
+
+	publishes := b.Role == string(health.RoleActive) && !sessionFails(b)
+	if publishes && !b.ParkedUnknown {
 		return
 	}
+
 	rows, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) ([]*parking.Row, error) {
 		return parking.List(ctx, conn, cfg.Source.Name)
 	})
@@ -75,9 +82,20 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 		s.Facts.ParkedUnknown = err.Error()
 		return
 	}
+	countParked(b, rows)
+
+	if b.Role == string(health.RoleStandby) {
+		s.addProgress(ctx, cfg)
+		s.countUnsent(ctx, cfg)
+	}
+}
+
+// countParked replaces the bridge's numbers of parked rows with those of the stored rows.
+func countParked(b *slotmonitor.Bridge, rows []*parking.Row) {
 	b.Parked, b.Waiting = 0, 0
 	b.ParkedAge = 0
 	b.ParkedUnknown = false
+
 	for _, r := range rows {
 		if r.State.Unresolved() {
 			b.Parked++
@@ -86,9 +104,5 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 		if r.State == parking.Waiting {
 			b.Waiting++
 		}
-	}
-	if b.Role == string(health.RoleStandby) {
-		s.addProgress(ctx, cfg)
-		s.countUnsent(ctx, cfg)
 	}
 }

@@ -25,6 +25,7 @@ func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 		}
 		st.TablesSaved = true
 	}
+
 	for _, t := range cfg.Tables {
 		if !slices.ContainsFunc(st.Tables, func(s changes.Status) bool { return s.Table == t.Table }) {
 			st.Tables = append(st.Tables, ledger.Status(t.Table))

@@ -19,6 +19,7 @@ func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 			return nil, err
 		}
 		defer source.CloseSQL(ctx, sql)
+
 		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3}
 		found, err := counter.Count(ctx, sql, conn)
 		s.Skipped = counter.Skipped
