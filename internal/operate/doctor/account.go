@@ -28,7 +28,8 @@ func (f *Facts) readAccount(ctx context.Context) {
 		f.account, err = f.nats.JetStream().AccountInfo(ctx)
 		return err
 	})
-	replicas := 1
+
+	replicas := 1 // a bucket should have as many as any stream
 	for _, s := range f.streams {
 		if s.err != nil || s.info == nil {
 			continue
@@ -37,21 +38,17 @@ func (f *Facts) readAccount(ctx context.Context) {
 		if s.review.Exists {
 			st.info = s.info
 		}
-		f.stores, replicas = append(f.stores, st), max(replicas, st.replicas)
+		f.stores = append(f.stores, st)
+		replicas = max(replicas, st.replicas)
 	}
+
 	if !f.polls() && f.checkpointErr == nil {
 		f.stores = append(f.stores, store{"KV_" + publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, replicas, f.bucket})
 	}
-	parked := store{publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, replicas, nil}
-	err := f.refusals.ask(ctx, func(ctx context.Context) error {
-		handle, err := f.nats.JetStream().Stream(ctx, parked.name)
-		if err == nil {
-			parked.info = handle.CachedInfo()
-		}
-		return err
-	})
+
+	parked, err := f.streamInfo(ctx, publish.ParkedStream)
 	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
-		f.stores = append(f.stores, parked)
+		f.stores = append(f.stores, store{publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, replicas, parked})
 	}
 }
 
@@ -61,6 +58,7 @@ func checkAccount(ctx context.Context, f *Facts) []Finding {
 	if f.accountErr != nil {
 		return append(all, unseen("the account's limits", f.accountErr))
 	}
+
 	account := &fitness.Account{Info: f.account}
 	for _, s := range f.stores {
 		if s.info != nil {
@@ -90,14 +88,16 @@ func (s store) fits(account *fitness.Account) Finding {
 }
 
 func (s store) room() Finding {
-	c, used, named := s.info.Config, int64(s.info.State.Bytes), &stream{name: s.name}
+	c := s.info.Config
+	used := int64(s.info.State.Bytes)
+
 	switch {
 	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardOld && s.name == publish.ParkedStream:
-		return found(Fail, "it deletes parked rows when it is full", edit(named, "discard", "new"))
+		return found(Fail, "it deletes parked rows when it is full", edit(s.name, "discard", "new"))
 	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardNew && used > c.MaxBytes/4*3:
-		return found(Warn, fmt.Sprintf("%s of %s are used: publishing pauses when there is no room", units.Size(used), units.Size(c.MaxBytes)), edit(named, "max-bytes", 2*c.MaxBytes))
+		return found(Warn, fmt.Sprintf("%s of %s are used: publishing pauses when there is no room", units.Size(used), units.Size(c.MaxBytes)), edit(s.name, "max-bytes", 2*c.MaxBytes))
 	case c.Replicas < s.replicas:
-		return found(Warn, fmt.Sprintf("%s beside a stream with %d: publishing stops without the bucket", copies(c.Replicas), s.replicas), edit(named, "replicas", s.replicas))
+		return found(Warn, fmt.Sprintf("%s beside a stream with %d: publishing stops without the bucket", copies(c.Replicas), s.replicas), edit(s.name, "replicas", s.replicas))
 	case c.MaxBytes > 0:
 		return ok("%s of %s are used", units.Size(used), units.Size(c.MaxBytes))
 	}
@@ -122,12 +122,15 @@ func (f *Facts) reads(ctx context.Context, s store) Finding {
 	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)
 	crowded := limit > 0 && s.info.State.Consumers >= limit
 	direct := f.directGetFix(s)
+
 	if direct != nil && (crowded || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
 		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", direct...)
 	}
+
 	if err := f.refusals.ask(ctx, func(ctx context.Context) error { return readEnd(ctx, f.nats, s.info) }); err != nil {
 		return found(Fail, oneLine(err), step(Do, "check the user's permissions (tidegate init --nats) and the account's limits (nats account info)"))
 	}
+
 	switch {
 	case direct != nil:
 		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", direct...)
@@ -147,9 +150,13 @@ func (f *Facts) reads(ctx context.Context, s store) Finding {
 // directGetFix returns what is missing for direct gets, where large events need them.
 func (f *Facts) directGetFix(s store) (fix []Step) {
 	c := s.info.Config
-	if !f.nats.BehindLeaf() || s.name == publish.ParkedStream || c.MaxMsgSize > 0 && int(c.MaxMsgSize) <= f.nats.MaxEntry() {
+	if !f.nats.BehindLeaf() || s.name == publish.ParkedStream {
 		return nil
 	}
+	if c.MaxMsgSize > 0 && int(c.MaxMsgSize) <= f.nats.MaxEntry() { // the stream takes no large event
+		return nil
+	}
+
 	if !c.AllowDirect {
 		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", shquote.Word(s.name)))
 	}

@@ -38,6 +38,7 @@ func checkAnonymous(ctx context.Context, f *Facts) []Finding {
 	for _, o := range f.outboxes {
 		outboxes = append(outboxes, o.Table.Name)
 	}
+
 	rows, err := f.sql.Query(ctx, exposedSQL, outboxes)
 	if err == nil {
 		_, err = pgx.ForEachRow(rows, []any{&name, &relations, &roles}, func() error {
@@ -53,6 +54,7 @@ func checkAnonymous(ctx context.Context, f *Facts) []Finding {
 			return nil
 		})
 	}
+
 	switch {
 	case err != nil:
 		return one(unseen("who has privileges on the outboxes", err))

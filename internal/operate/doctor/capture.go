@@ -10,26 +10,32 @@ import (
 // checkCapture returns the captures that have ended, write to the wrong outbox, or are outdated.
 func checkCapture(ctx context.Context, f *Facts) []Finding {
 	installed, err := capture.List(ctx, f.sql)
-	var faults []capture.Fault
-	if err == nil {
-		faults, err = capture.Broken(ctx, f.sql, installed, source.Layers(f.config))
-	}
 	if err != nil {
 		return one(unseen("capture triggers", err))
 	}
+	faults, err := capture.Broken(ctx, f.sql, installed, source.Layers(f.config))
+	if err != nil {
+		return one(unseen("capture triggers", err))
+	}
+
 	all := olderPlace(ctx, f)
 	for _, fault := range faults {
 		all = append(all, found(Fail, fault.Why, step(Do, "%s", fault.Fix)).of(fault.Table))
 	}
+
 	for _, c := range installed {
-		if c.Table != "" && !c.Current {
+		if c.Table == "" {
+			continue
+		}
+		if !c.Current {
 			all = append(all, found(Warn, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
-		} else if c.Table != "" && c.OldPlace {
+		} else if c.OldPlace {
 			all = append(all, found(Warn, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
 				step(Do, "once no bridge of 0.3.0 or earlier runs, %s", capture.Again(c.Table))).of(c.Table))
 		}
 	}
+
 	if len(all) == 0 && len(installed) > 0 {
 		return one(ok("no capture into the configured outboxes has ended"))
 	}

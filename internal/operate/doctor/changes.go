@@ -29,33 +29,54 @@ func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
+// changes judges the i-th table: whether run accepts it, whether its changes are published, and what its messages lack.
 func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
-	var refused *slot.RefusedError
-	switch {
-	case errors.As(o.Refused, &refused):
+	if refused, is := errors.AsType[*slot.RefusedError](o.Refused); is {
 		return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(o.Refused))...)
-	case o.Shape == nil:
+	}
+	if o.Shape == nil {
 		return unseen("the table", f.tablesErr)
 	}
+
 	published := f.changesPublished(ctx, o)
 	r, err := catalog.ReadRelation(ctx, f.sql, o.Changes.Table)
-	switch {
-	case published.Level != OK:
-	case err != nil:
+	if published.Level != OK {
+		return published
+	}
+	if err != nil {
 		return unseen("the table", err)
-	case !o.Shape.Full && r.PrefersKey && o.Places == nil && !r.Parts[0].Full:
-		published.Seen += "; messages have no previous, which needs REPLICA IDENTITY FULL"
-	case !o.Shape.Full && r.NotFull == "":
-		finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
-		finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
-		if o.Places != nil || o.Shape.NeedsOldRow() && len(r.Parts) > 1 {
-			finding.Seen, finding.Why = "an empty partition lacks REPLICA IDENTITY FULL", "its first row will suspend the table"
+	}
+
+	hasGeometry := o.Places != nil
+	if !o.Shape.Full {
+		keySuffices := r.PrefersKey && !hasGeometry
+		if keySuffices && !r.Parts[0].Full {
+			published.Seen += "; messages have no previous, which needs REPLICA IDENTITY FULL"
+			return published
 		}
-		return finding
-	case o.Places != nil && r.Column(o.Places.Geom).NoSRID:
+		if r.NotFull == "" { // nothing speaks against FULL
+			return lacksFullIdentity(o, r)
+		}
+	}
+
+	if hasGeometry && r.Column(o.Places.Geom).NoSRID {
 		published.Seen += fmt.Sprintf("; geometries without an SRID are read as %d (tables[%d].assume_srid)", o.Changes.AssumeSRID, i)
 	}
 	return published
+}
+
+// lacksFullIdentity returns the finding for a table that should have REPLICA IDENTITY FULL. If run has accepted a table that
+// needs it, only a partition without rows can lack it.
+func lacksFullIdentity(o *source.Outbox, r *catalog.Relation) Finding {
+	finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
+	finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
+
+	partitionsNeedIt := o.Shape.NeedsOldRow() && len(r.Parts) > 1
+	if o.Places != nil || partitionsNeedIt {
+		finding.Seen = "an empty partition lacks REPLICA IDENTITY FULL"
+		finding.Why = "its first row will suspend the table"
+	}
+	return finding
 }
 
 // breaksOn18 warns of a generated column in the replica identity of a table or its partitions. An upgrade leaves the publication
@@ -64,6 +85,7 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 	if f.server.Version >= 180000 {
 		return nil
 	}
+
 	var column string
 	query := `SELECT coalesce(min(` + pgcatalog.Unidentified("t.id", "'n'") + `), '') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
 		LATERAL (` + pgcatalog.Parts("c.oid") + `) t WHERE n.nspname = $1 AND c.relname = $2`
@@ -74,6 +96,7 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 	if column == "" {
 		return nil
 	}
+
 	finding := found(Warn, "after an upgrade to PostgreSQL 18, the application's UPDATE and DELETE will fail because of generated column "+column,
 		step(Do, "nothing now. Right after the upgrade, before the application writes, run the SQL of tidegate init --sql, "+
 			"which gives publication %s publish_generated_columns = stored; see docs/incidents/major-upgrade.md", publication))
@@ -84,19 +107,26 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 // changesPublished checks that the tables' publication sends every change of a table, or that run can add it.
 func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding {
 	in, err := catalog.ReadMembership(ctx, f.sql, o.Shape, f.config.Slot.TablesPublication, f.slot.Publication, f.slot.Features)
-	switch why := f.mayNotPublish([]string{o.Changes.Table}); {
-	case err != nil:
+	if err != nil {
 		return unseen("whether the publication includes the table", err)
-	case in.Seen == "":
-		return ok("every change is published")
-	case in.Absent && why == "":
-		return ok("%s: the next start of tidegate run adds it", in.Seen)
-	case in.Absent:
-		in.Seen += ", and " + why
-	case in.Overwrites:
-		return found(Fail, in.Seen, f.unlessShared("slot.tables_publication", stepsOf(in.Fix, in.Remedy != catalog.Advice))...)
 	}
-	return found(Fail, in.Seen, stepsOf(in.Fix, in.Remedy != catalog.Advice)...)
+	if in.Seen == "" {
+		return ok("every change is published")
+	}
+
+	fix := stepsOf(in.Fix, in.Remedy != catalog.Advice)
+	if in.Absent {
+		why := f.mayNotPublish([]string{o.Changes.Table})
+		if why == "" {
+			return ok("%s: the next start of tidegate run adds it", in.Seen)
+		}
+		return found(Fail, in.Seen+", and "+why, fix...)
+	}
+
+	if in.Overwrites {
+		fix = f.unlessShared("slot.tables_publication", fix)
+	}
+	return found(Fail, in.Seen, fix...)
 }
 
 // stepsOf returns the steps of a fix that is either advice, or SQL with an optional comment.

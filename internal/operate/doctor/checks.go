@@ -1,8 +1,10 @@
 package doctor
 
+import "slices"
+
 // checks returns all checks, in the order in which they run and are printed.
 func checks() []check {
-	return append(append(append(serverChecks(), slotChecks()...), tableChecks()...), natsChecks()...)
+	return slices.Concat(serverChecks(), slotChecks(), tableChecks(), natsChecks())
 }
 
 func serverChecks() []check {

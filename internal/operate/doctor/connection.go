@@ -37,10 +37,12 @@ func checkReplication(_ context.Context, f *Facts) []Finding {
 	if f.replicationErr == nil {
 		return one(ok("connected to system %s, timeline %d", f.walsender.Identity.SystemID, f.walsender.Timeline))
 	}
+
 	key, url := "postgres.url", f.config.Postgres.Replication()
 	if f.config.Postgres.ReplicationURL != "" {
 		key = "postgres.replication_url"
 	}
+
 	fix := f.fixConnection(f.replicationErr, url, key)
 	if f.isPooler(f.replicationErr) {
 		fix = []Step{step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")}
@@ -56,8 +58,11 @@ const iamForReplication = "rds.iam_auth_for_replication"
 // refusesToken reports whether RDS has refused a login for replication, and takes no IAM tokens for that.
 func (f *Facts) refusesToken() bool {
 	pg, refused := errors.AsType[*pgconn.PgError](f.replicationErr)
+	loginRefused := refused && strings.HasPrefix(pg.Code, "28")
+	onRDS := f.provider == "rds" || f.provider == "aurora"
 	value := f.database.settings[iamForReplication]
-	return refused && strings.HasPrefix(pg.Code, "28") && (f.provider == "rds" || f.provider == "aurora") && value != "on" && value != "1"
+	takesTokens := value == "on" || value == "1"
+	return loginRefused && onRDS && !takesTokens
 }
 
 // isPooler reports whether the refusal of replication may come from a pooler in front of the server.
@@ -66,8 +71,11 @@ func (f *Facts) isPooler(err error) bool {
 	if !errors.As(err, &pg) {
 		return false
 	}
-	return pg.Code == "08P01" || strings.Contains(pg.Message, "startup parameter") ||
-		pg.Code == "55000" && strings.Contains(pg.Message, "database connection")
+
+	violatesProtocol := pg.Code == "08P01"
+	refusesParameter := strings.Contains(pg.Message, "startup parameter")
+	lacksDatabase := pg.Code == "55000" && strings.Contains(pg.Message, "database connection")
+	return violatesProtocol || refusesParameter || lacksDatabase
 }
 
 // checkSame checks that both URLs lead to the same server and database.
@@ -92,25 +100,25 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 	if err := f.findBalancer(ctx); err != nil {
 		return one(found(Fail, cause(err), step(Do, "%s", slot.Explain(err))))
 	}
+
 	claimed := int(f.sql.PgConn().PID())
 	if claimed == f.database.backend {
 		return one(ok("no pooler between the bridge and the server"))
 	}
-	p := f.config.Postgres
+
 	seen := fmt.Sprintf("postgres.url leads through a pooler or proxy: it reports process %d, the server's is %d", claimed, f.database.backend)
-	var fix []Step
-	if p.ReplicationURL == "" && !f.polls() {
-		fix = append(fix, step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>"))
-	}
-	switch {
-	case len(fix) == 0 && f.polls():
+	if f.polls() {
 		return one(ok("%s; polling works through it", seen))
-	case len(fix) == 0:
-		return one(ok("%s; replication bypasses it", seen))
-	case f.replicationErr != nil:
-		return one(found(Fail, seen, fix...))
 	}
-	return one(found(Warn, seen, fix...))
+	if f.config.Postgres.ReplicationURL != "" {
+		return one(ok("%s; replication bypasses it", seen))
+	}
+
+	level := Warn
+	if f.replicationErr != nil {
+		level = Fail
+	}
+	return one(found(level, seen, step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")))
 }
 
 // findBalancer returns the refusal of a further connection whose reads go to a standby. Pgpool-II draws a server for each session, so
@@ -119,8 +127,10 @@ func (f *Facts) findBalancer(ctx context.Context) error {
 	if !pgsession.Proxied(f.sql.PgConn()) || len(f.database.standbys) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+
 	const sessions = 12
 	for range sessions {
 		conn, err := slot.ConnectSQL(ctx, f.slot, "doctor")
@@ -160,6 +170,7 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 		}
 		return []Step{step(Do, "start PostgreSQL, or correct host and port in %s", key)}
 	}
+
 	switch {
 	case pg.Code == "28000" && strings.Contains(pg.Message, "no pg_hba.conf entry"):
 		return []Step{step(HBA, "%s", hbaLine(pg.Message, at)), reload()}
@@ -195,17 +206,24 @@ func (f *Facts) letReplicate(role string) []Step {
 
 // hbaLine returns a pg_hba.conf line that admits the role from the address in the server's message.
 func hbaLine(message string, at *pgx.ConnConfig) string {
-	kind, host := "host", "0.0.0.0/0"
-	if _, rest, ok := strings.Cut(message, `host "`); ok {
-		address, _, _ := strings.Cut(rest, `"`)
-		if ip := net.ParseIP(address); ip != nil && ip.To4() != nil {
-			host = address + "/32"
-		} else if ip != nil {
-			host = address + "/128"
-		}
-	}
+	kind := "host"
 	if at.TLSConfig != nil {
 		kind = "hostssl"
 	}
-	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, pgquote.Ident(at.Database), pgquote.Ident(at.User), host)
+	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, pgquote.Ident(at.Database), pgquote.Ident(at.User), refusedNetwork(message))
+}
+
+// refusedNetwork returns the address in the server's message in CIDR notation. Without one, it returns all IPv4 addresses.
+func refusedNetwork(message string) string {
+	_, rest, _ := strings.Cut(message, `host "`)
+	address, _, _ := strings.Cut(rest, `"`)
+
+	ip := net.ParseIP(address)
+	switch {
+	case ip == nil:
+		return "0.0.0.0/0"
+	case ip.To4() != nil:
+		return address + "/32"
+	}
+	return address + "/128"
 }

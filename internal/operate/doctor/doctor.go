@@ -121,34 +121,43 @@ func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) 
 // made runs the check. If a precondition is not met, it returns a finding that names it.
 func (c check) made(ctx context.Context, f *Facts) []Finding {
 	for _, n := range c.needs {
-		if !n.met(f) {
-			if n.what == "" {
-				return nil
-			}
-			finding := notChecked(n.what)
-			finding.Check = c.name
-			return one(finding)
+		if n.met(f) {
+			continue
 		}
+		if n.what == "" {
+			return nil
+		}
+		finding := notChecked(n.what)
+		finding.Check = c.name
+		return one(finding)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	found := c.run(ctx, f)
-	if isTimeout(ctx.Err()) && TimedOut(found)+Failed(found) == 0 { // the check has passed over the error
-		found = append(found, unseen("all of it", ctx.Err()))
+	all := c.run(ctx, f)
+	if isTimeout(ctx.Err()) && TimedOut(all)+Failed(all) == 0 { // the check has passed over the error
+		all = append(all, unseen("all of it", ctx.Err()))
 	}
-	for i := range found {
-		found[i].Check = c.name
-		var fix strings.Builder
-		for j := range found[i].Fix {
-			fix.WriteString(found[i].Fix[j].Text + ";\n")
-			f.escape(&found[i].Fix[j])
-		}
-		found[i].Caution = sqlcaution.Of(fix.String())
-		if found[i].Why == "" && found[i].Level != OK {
-			found[i].Why = c.why
-		}
+
+	for i := range all {
+		c.complete(f, &all[i])
 	}
-	return found
+	return all
+}
+
+// complete fills in what no check writes itself, and escapes the SQL of the fix.
+func (c check) complete(f *Facts, finding *Finding) {
+	finding.Check = c.name
+	if finding.Why == "" && finding.Level != OK {
+		finding.Why = c.why
+	}
+
+	var unescaped strings.Builder
+	for i := range finding.Fix {
+		unescaped.WriteString(finding.Fix[i].Text + ";\n")
+		f.escape(&finding.Fix[i])
+	}
+	finding.Caution = sqlcaution.Of(unescaped.String())
 }
 
 const checkTimeout = 8 * time.Second

@@ -15,11 +15,13 @@ func (f *Facts) drops(ctx context.Context, s *stream) (Finding, bool) {
 	if s.info.Config.Retention != jetstream.InterestPolicy {
 		return Finding{}, false
 	}
+
 	var in publish.Interest
 	st, err := f.nats.OpenStream(ctx, s.name, s.subjects)
 	if err == nil {
 		in, err = st.ReadInterest(ctx)
 	}
+
 	fix := step(Do, "give %s a consumer for every subject, or publish to a stream with retention limits", s.name)
 	switch {
 	case err != nil:
@@ -29,6 +31,7 @@ func (f *Facts) drops(ctx context.Context, s *stream) (Finding, bool) {
 	case in.Unknown != "":
 		return found(Warn, "Interest: events that match no consumer's filter are dropped unnoticed, because "+in.Unknown, fix), true
 	}
+
 	for _, subject := range s.subjects {
 		if !st.Keeps(subject) {
 			return found(Warn, fmt.Sprintf("Interest, with consumers only for %s: other events of %s wait", strings.Join(in.Filters, ", "), subject), fix), true
@@ -44,6 +47,7 @@ func (f *Facts) inLocalDomain(ctx context.Context, s *stream) (other string) {
 	if js.Options().Domain == "" || f.grants == nil || !f.grants.Publish.Allows("$JS.API.INFO") {
 		return ""
 	}
+
 	_ = f.refusals.ask(ctx, func(ctx context.Context) error { // a leaf node may have no JetStream
 		local, err := jetstream.New(js.Conn())
 		if err != nil {
@@ -52,6 +56,7 @@ func (f *Facts) inLocalDomain(ctx context.Context, s *stream) (other string) {
 		if account, err := local.AccountInfo(ctx); err != nil || account.Domain == js.Options().Domain {
 			return err
 		}
+
 		for _, subject := range s.subjects {
 			for info := range local.ListStreams(ctx, jetstream.WithStreamListSubject(subject)).Info() {
 				if !info.Config.NoAck {

@@ -26,7 +26,9 @@ func checkDue(ctx context.Context, f *Facts) (all []Finding) {
 // unusedDue judges a column that is named like a delay. If every row has a time there, the key due would put events out of order. So it
 // is advised only if a row is seen to wait, or if the rows cannot be read.
 func (f *Facts) unusedDue(ctx context.Context, outbox int, t *outboxsql.Table, column string) Finding {
-	if d, err := f.delays(ctx, t, column); err == nil && d.Waiting == 0 && (d.FillsEveryRow() || t.GrowthOf(column).AlwaysFilled()) {
+	d, err := f.delays(ctx, t, column)
+	noneWaits := err == nil && d.Waiting == 0
+	if noneWaits && (d.FillsEveryRow() || t.GrowthOf(column).AlwaysFilled()) {
 		assumed := ok("every row is published at once, whatever its %s; none of %d sampled rows is due later, and none must ever be", column, d.Rows)
 		assumed.notable = true
 		return assumed

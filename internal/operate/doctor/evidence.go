@@ -27,7 +27,7 @@ type hearing struct {
 func checkEvidence(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
+		if !t.readable() || t.outbox == nil {
 			continue // other checks report these
 		}
 		h := &hearing{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
@@ -43,6 +43,7 @@ func (h *hearing) findings(ctx context.Context) (all []Finding) {
 	if !hasTime(ctx) {
 		return unknown(context.DeadlineExceeded)
 	}
+
 	var err error
 	if h.evidence, err = evidence.Open(ctx, h.sql, h.table.Name); err != nil {
 		return unknown(err)
@@ -97,10 +98,14 @@ func (h *hearing) payload(ctx context.Context) ([]Finding, error) {
 
 // numbering samples a column, if it is an integer and the aggregate has columns of its own.
 func (h *hearing) numbering(ctx context.Context, column string) (evidence.Numbering, error) {
+	isInteger := slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, h.table.TypeOf(column))
+	if h.table.Kind != event.KindEvent || !isInteger {
+		return evidence.Numbering{}, nil
+	}
+
 	a := evidence.Aggregate{Type: h.column("aggregate_type"), ID: h.column("aggregate_id"), Created: h.table.CreatedName()}
 	typeIsInside := a.Type == "" && h.table.Has(h.table.Binding.Field("aggregate_type").Column)
-	isInteger := slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, h.table.TypeOf(column))
-	if h.table.Kind != event.KindEvent || !isInteger || a.ID == "" || typeIsInside {
+	if a.ID == "" || typeIsInside {
 		return evidence.Numbering{}, nil
 	}
 	return h.evidence.Numbering(ctx, column, a)
@@ -150,9 +155,13 @@ func (h *hearing) referrers(ctx context.Context) ([]Finding, error) {
 }
 
 func (h *hearing) turnover(ctx context.Context) ([]Finding, error) {
-	if !h.polls() || h.table.Deletes && h.mayHavePublished(ctx) { // polling then leaves the same statistics
+	if !h.polls() {
 		return nil, nil
 	}
+	if h.table.Deletes && h.mayHavePublished(ctx) { // polling then leaves the same statistics
+		return nil, nil
+	}
+
 	turnover, err := h.evidence.Turnover(ctx)
 	if err != nil || turnover.Hint() == "" {
 		return nil, err

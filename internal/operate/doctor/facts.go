@@ -78,6 +78,7 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 	if err != nil {
 		return nil, err
 	}
+
 	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Resources.Source.Outboxes, slot: b.Resources.Source.Slot, provider: o.Provider}
 	f.readPostgresFacts(ctx)
 	f.awaitPatroni(ctx)
@@ -93,6 +94,9 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 
 // polls reports whether rows are read from their tables and not from a slot.
 func (f *Facts) polls() bool { return f.config.Polls() }
+
+// lacksCheckpoint reports whether the source is known to have no checkpoint.
+func (f *Facts) lacksCheckpoint() bool { return f.checkpoint == nil && f.checkpointErr == nil }
 
 func (f *Facts) close() {
 	if f.sql != nil {
@@ -110,6 +114,7 @@ func (f *Facts) readReplication(ctx context.Context) {
 		f.replicationErr = errNotAsked
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	stream, err := slot.Connect(ctx, f.slot)
@@ -118,8 +123,13 @@ func (f *Facts) readReplication(ctx context.Context) {
 		return
 	}
 	defer func() { _ = stream.Close() }()
+
 	f.walsender, f.replicationErr = history.ServerOf(ctx, stream, f.server, f.slot.Slot)
-	if f.replicationErr == nil && f.server.Slot != nil && f.checkpoint == nil && f.checkpointErr == nil {
+	if f.replicationErr != nil {
+		return
+	}
+
+	if f.server.Slot != nil && f.lacksCheckpoint() { // it may be stored under another source name
 		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
 			return earlier.In(f.bridge.Resources.Source, f.nats).CheckName(ctx, f.walsender.Identity)
 		})

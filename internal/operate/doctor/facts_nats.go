@@ -44,6 +44,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 	defer cancel()
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
+
 	r.mu.Lock()
 	r.asking = refuse
 	r.mu.Unlock()
@@ -52,6 +53,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 		defer r.mu.Unlock()
 		r.asking = nil
 	}()
+
 	err := question(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
@@ -67,17 +69,20 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
 	}
+
 	f.grantsErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})
 	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return records.Of(f.bridge.Resources.Source, f.nats).CheckKind(ctx) })
+
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
 	if f.checkpoint != nil && f.tablesErr == nil {
 		f.tablesErr = f.bridge.Resources.Source.DescribeTablesOf(ctx, f.sql, f.checkpoint)
 	}
+
 	for _, o := range f.bridge.Resources.Source.All() {
 		for _, filter := range o.Filters() {
 			for _, subject := range f.config.SubjectsWithin(o.StreamName, filter) {
@@ -91,6 +96,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 			s.subjects = event.IntersectSubjects(s.subjects, r.Subjects)
 		}
 	}
+
 	f.readAccount(ctx)
 }
 
@@ -99,13 +105,20 @@ func (f *Facts) readCheckpoint(ctx context.Context) {
 		f.checkpoint, err = f.nats.ReadCheckpoint(ctx, f.config.Source.Name)
 		return err
 	})
-	_ = f.refusals.ask(ctx, func(ctx context.Context) error { // the bucket may not exist yet
-		handle, err := f.nats.JetStream().Stream(ctx, "KV_"+publish.Bucket)
-		if err == nil {
-			f.bucket = handle.CachedInfo()
+	f.bucket, _ = f.streamInfo(ctx, "KV_"+publish.Bucket) // the bucket may not exist yet
+}
+
+// streamInfo reads the configuration and the state of a stream.
+func (f *Facts) streamInfo(ctx context.Context, name string) (info *jetstream.StreamInfo, err error) {
+	err = f.refusals.ask(ctx, func(ctx context.Context) error {
+		handle, err := f.nats.JetStream().Stream(ctx, name)
+		if err != nil {
+			return err
 		}
-		return err
+		info = handle.CachedInfo()
+		return nil
 	})
+	return info, err
 }
 
 func (f *Facts) addStream(name, subject string) {
@@ -127,20 +140,16 @@ func (f *Facts) readStream(ctx context.Context, s *stream) {
 	if s.err != nil {
 		return
 	}
+
 	if !s.review.Exists {
 		if s.review.Refused == nil {
 			s.info = &jetstream.StreamInfo{Config: s.review.Config}
 		}
 		return
 	}
+
 	if !s.review.Now.IsZero() {
 		s.skew = clockOf(before, s.review.Now, time.Now())
 	}
-	s.err = f.refusals.ask(ctx, func(ctx context.Context) error {
-		handle, err := f.nats.JetStream().Stream(ctx, s.name)
-		if err == nil {
-			s.info = handle.CachedInfo()
-		}
-		return err
-	})
+	s.info, s.err = f.streamInfo(ctx, s.name)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,24 +54,35 @@ func (d *database) slot(name string) *slotRow {
 	return nil
 }
 
-// otherReaders returns the names of the slots that may read through the bridge's publications, except one that is provably the bridge's.
-func (f *Facts) otherReaders() (names []string) {
+// pluginSlots returns the names of the database's slots that read through a publication.
+func (f *Facts) pluginSlots() (names []string) {
 	for _, s := range f.database.slots {
-		if s.Plugin == slot.Plugin && s.Database == f.server.Database && (s.Name != f.slot.Slot || !f.ownsSlot()) {
+		if s.Plugin == slot.Plugin && s.Database == f.server.Database {
 			names = append(names, s.Name)
 		}
 	}
 	return names
 }
 
+// otherReaders returns the names of the slots that may read through the bridge's publications, except one that is provably the bridge's.
+func (f *Facts) otherReaders() []string {
+	return slices.DeleteFunc(f.pluginSlots(), func(name string) bool { return name == f.slot.Slot && f.ownsSlot() })
+}
+
 func (f *Facts) readPostgresFacts(ctx context.Context) {
 	f.config.AwaitPassword(ctx)
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
-	if f.sql, f.sqlErr = slot.ConnectSQL(ctx, f.slot, "doctor"); f.sqlErr != nil {
-		f.databaseErr, f.serverErr, f.pubErr, f.tablesErr = f.sqlErr, f.sqlErr, f.sqlErr, f.sqlErr
+
+	f.sql, f.sqlErr = slot.ConnectSQL(ctx, f.slot, "doctor")
+	if f.sqlErr != nil {
+		f.databaseErr = f.sqlErr
+		f.serverErr = f.sqlErr
+		f.pubErr = f.sqlErr
+		f.tablesErr = f.sqlErr
 		return
 	}
+
 	f.server, f.serverErr = f.readServer(ctx)
 	f.databaseErr = f.readDatabase(ctx)
 	f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication)
@@ -138,6 +150,7 @@ func (f *Facts) readSlots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// Only roles that may monitor see the state of other sessions' walsenders.
 	const senders = `SELECT count(*)::int, coalesce(array_agg(DISTINCT coalesce(application_name, '')::text) FILTER (WHERE pid NOT IN
 		(SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active_pid IS NOT NULL)
@@ -172,12 +185,14 @@ func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publica
 	if err != nil {
 		return p, err
 	}
-	if _, err := pgx.ForEachRow(rows, []any{&p.all, &p.update, &p.delete, &p.truncate}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&p.all, &p.update, &p.delete, &p.truncate}, func() error {
 		p.exists = true
 		return nil
-	}); err != nil || !p.exists {
+	})
+	if err != nil || !p.exists {
 		return p, err
 	}
+
 	rows, err = sql.Query(ctx, `SELECT schemaname || '.' || tablename, coalesce(to_jsonb(t) ->> 'attnames', '[]')
 		FROM pg_publication_tables t WHERE pubname = $1`, name)
 	if err != nil {
@@ -187,8 +202,9 @@ func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publica
 	var member, columns string
 	_, err = pgx.ForEachRow(rows, []any{&member, &columns}, func() error {
 		var list []string
-		defer func() { p.tables[member] = list }()
-		return json.Unmarshal([]byte(columns), &list)
+		err := json.Unmarshal([]byte(columns), &list)
+		p.tables[member] = list
+		return err
 	})
 	return p, err
 }
@@ -209,13 +225,21 @@ type tableFacts struct {
 	outboxErr error
 }
 
+// readable reports whether the role may read every row of the table. t may be nil.
+func (t *tableFacts) readable() bool {
+	return t != nil && t.granted() && !t.rowSecurity
+}
+
+// granted reports whether the role has the privileges to select from the table.
+func (t *tableFacts) granted() bool { return t.read && t.usage }
+
+// lacksIdentity reports whether the table's replica identity is NOTHING, or DEFAULT without a primary key.
+func (t *tableFacts) lacksIdentity() bool {
+	return t.identity == "n" || (t.identity == "d" && !t.primaryKey)
+}
+
 func (t *tableFacts) has(column string) bool {
-	for _, c := range t.columns {
-		if c.Name == column {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.columns, func(c event.Column) bool { return c.Name == column })
 }
 
 func (f *Facts) readTables(ctx context.Context) error {
@@ -233,10 +257,12 @@ func (f *Facts) readTables(ctx context.Context) error {
 			f.tables[name] = t
 		}
 	}
+
 	for _, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
 		t.outbox, t.outboxErr = outboxsql.Open(ctx, f.sql, o.Spec())
 	}
+
 	for _, c := range f.config.Tables {
 		t, err := readTable(ctx, f.sql, c.Table)
 		if err != nil {
@@ -256,18 +282,21 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, er
 		      WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')`
 	schema, relation, _ := strings.Cut(name, ".")
-	t := &tableFacts{}
 	rows, err := sql.Query(ctx, query, schema, relation)
 	if err != nil {
 		return nil, err
 	}
+
+	t := &tableFacts{}
 	into := []any{&t.partitioned, &t.identity, &t.primaryKey, &t.rowSecurity, &t.read, &t.usage, &t.owner, &t.ownerName, &t.rows, &t.leading}
-	if _, err := pgx.ForEachRow(rows, into, func() error {
+	_, err = pgx.ForEachRow(rows, into, func() error {
 		t.exists = true
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
+
 	t.columns, err = outboxsql.Columns(ctx, sql, name)
 	return t, err
 }

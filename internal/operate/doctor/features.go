@@ -33,9 +33,11 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	if t == nil {
 		t = &tableFacts{}
 	}
+
 	trial, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	away, err := source.TryLookup(trial, f.config, o.Features)
+
 	switch {
 	case err == nil && away != "":
 		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
@@ -50,7 +52,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	case t.rowSecurity:
 		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
 			seeEverything(f.database.role))
-	case t.exists && (!t.read || !t.usage):
+	case t.exists && !t.granted():
 		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), f.letRead(name, t)...)
 	case errkind.NoPostGIS.Is(err):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))

@@ -16,7 +16,8 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 		return nil
 	}
 	for i, o := range f.bridge.Resources.Source.Outboxes {
-		if p, err := f.plan(ctx, o.Table.Name); err != nil {
+		p, err := f.plan(ctx, o.Table.Name)
+		if err != nil {
 			all = append(all, uncounted("what the first start does with its rows", err).of(o.Table.Name))
 		} else if p != nil {
 			own, _ := outboxsql.MadeByMigrate(ctx, f.sql, o.Table.Name) // if that is unknown, the finding says more
@@ -37,6 +38,7 @@ func planFinding(p *firststart.Plan, outbox int, own bool) Finding {
 	if len(p.Unused) > 0 {
 		text += "; columns that are not published: " + strings.Join(p.Unused, ", ")
 	}
+
 	if doubts := p.Doubts(); len(doubts) > 0 {
 		return found(Warn, text+"; "+strings.Join(doubts, "; "),
 			step(Do, "compare outboxes[%d].published, only and due with the query of the old relay", outbox))
@@ -51,24 +53,26 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	if !f.polls() {
 		return f.checkpoint == nil && f.server.Slot == nil
 	}
-	never := true
-	if f.nats != nil {
-		_ = f.refusals.ask(ctx, func(ctx context.Context) error { // other checks report what NATS refuses
-			isNew, err := records.Of(f.bridge.Resources.Source, f.nats).NeverPolled(ctx)
-			never = isNew || err != nil
-			return err
-		})
+	if f.nats == nil {
+		return true
 	}
-	return never
+
+	var never bool
+	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
+		never, err = records.Of(f.bridge.Resources.Source, f.nats).NeverPolled(ctx)
+		return err
+	})
+	return never || err != nil // other checks report what NATS refuses
 }
 
 // plan counts the rows of an outbox. It returns nil for one that cannot be read, which other checks report.
 func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error) {
 	t := f.tables[name]
-	if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
+	if !t.readable() || t.outbox == nil {
 		return nil, nil
 	}
-	return firststart.Read(ctx, f.sql, t.outbox, !f.polls() && f.config.Slot.Snapshot == "skip")
+	skipsRows := !f.polls() && f.config.Slot.Snapshot == "skip"
+	return firststart.Read(ctx, f.sql, t.outbox, skipsRows)
 }
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.
@@ -78,11 +82,13 @@ func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
 		if t == nil || t.outbox == nil {
 			continue
 		}
+
 		times := detect.Times{Table: o.Table.Name, Due: t.outbox.Due, Created: t.outbox.CreatedName(), Zone: t.outbox.TimeZone}
 		switch d, err := times.Doubt(ctx, f.sql); {
 		case err != nil:
 			all = append(all, unseen("the zone of its times", err).of(o.Table.Name))
 		case d == nil:
+			continue
 		case d.Zone != "":
 			all = append(all, found(Warn, d.Seen, step(Config, "outboxes[%d].time_zone: %s", i, d.Zone)).of(o.Table.Name))
 		default:

@@ -26,6 +26,7 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	if name == "" {
 		return one(ok("no outbox has geometry: wal"))
 	}
+
 	_, err := slot.EnsureFeatures(ctx, f.sql, f.slot, false)
 	var (
 		drift   *slot.DriftError
@@ -39,8 +40,11 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	case !errors.As(err, &drift):
 		return one(unseen("publication "+name, err))
 	}
+
 	p, err := readPublication(ctx, f.sql, name)
-	if err == nil && !p.exists && f.server.Slot == nil && f.mayNotPublish(f.slot.FeatureTables) == "" {
+	absent := err == nil && !p.exists
+	runMayCreate := f.server.Slot == nil && f.mayNotPublish(f.slot.FeatureTables) == ""
+	if absent && runMayCreate {
 		return one(ok("publication %s does not exist yet: tidegate run creates it, before the slot", name))
 	}
 	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), f.driftFix("slot.features_publication", drift)...))

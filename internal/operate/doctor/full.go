@@ -15,25 +15,19 @@ import (
 // fullStorage reports storage that is full, or nearly so. A client cannot read the server's own limit. Its monitoring port shows it, and
 // a running bridge knows when it is reached.
 func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
-	judge := func(whose string, used, limit int64, fix string) {
-		if limit <= 0 || used <= limit/4*3 {
-			return
-		}
-		level, state := Warn, "nearly full"
-		if used >= limit-limit/100 {
-			level, state = Fail, "full"
-		}
-		all = append(all, found(level, fmt.Sprintf("%s storage is %s: %s of %s are used", whose, state, units.Size(used), units.Size(limit)), step(Do, "%s", fix)))
-	}
+	account := &fitness.Account{Info: f.account}
 	judged := map[string]bool{}
 	for _, s := range f.stores {
-		if name, tier := (&fitness.Account{Info: f.account}).Tier(s.replicas); !judged[name] {
-			judged[name] = true
-			judge("the account's", int64(tier.Store), tier.Limits.MaxStore, "raise the account's storage, or lower the max_age of its streams")
+		name, tier := account.Tier(s.replicas)
+		if judged[name] {
+			continue
 		}
+		judged[name] = true
+		all = append(all, judgeStorage("the account's", int64(tier.Store), tier.Limits.MaxStore, "raise the account's storage, or lower the max_age of its streams")...)
 	}
+
 	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
-	judge("the server's", server.Storage, server.Config.MaxStorage, "raise max_file_store, or lower the max_age of the server's streams")
+	all = append(all, judgeStorage("the server's", server.Storage, server.Config.MaxStorage, "raise max_file_store, or lower the max_age of the server's streams")...)
 	all = append(all, f.reservedStorage(server)...)
 
 	running, err := relay.Ask(ctx, f.config.HTTP.Listen)
@@ -44,6 +38,20 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 		all = append(all, found(Fail, "the bridge reports that a stream or the storage is full: "+running.Bridge.Problems[i].Why, step(Do, "%s", errorpolicy.MakeRoom)))
 	}
 	return all
+}
+
+// judgeStorage returns a finding if more than three quarters of a limit are used.
+func judgeStorage(whose string, used, limit int64, fix string) []Finding {
+	if limit <= 0 || used <= limit/4*3 {
+		return nil
+	}
+
+	level, state := Warn, "nearly full"
+	if used >= limit-limit/100 {
+		level, state = Fail, "full"
+	}
+	seen := fmt.Sprintf("%s storage is %s: %s of %s are used", whose, state, units.Size(used), units.Size(limit))
+	return one(found(level, seen, step(Do, "%s", fix)))
 }
 
 // reservedStorage reports a server that cannot create the missing streams and buckets, because other streams have reserved its storage.

@@ -50,12 +50,16 @@ func (f *Facts) keepsRows() bool {
 // too, it no longer shows which rows are older than it. So the bridge creates another slot, unless slot.create is
 // false or the slot holds rows that have been deleted from the table.
 func (f *Facts) publishOlder() []Step {
-	switch {
-	case f.mayBePatronis():
+	if f.mayBePatronis() {
 		return f.keepPatroniSlot()
-	case f.server.Slot == nil, f.config.Slot.Create && f.keepsRows():
+	}
+
+	mayUseAnotherSlot := f.config.Slot.Create && f.keepsRows()
+	if f.server.Slot == nil || mayUseAnotherSlot {
 		return append(f.leaveSlot(), f.copyOlder()...)
-	case !f.keepsRows():
+	}
+
+	if !f.keepsRows() {
 		return []Step{step(Config, "slot.snapshot: skip")}
 	}
 	return append(f.orderRows(), step(Config, "slot.snapshot: skip"), step(Command, "tidegate verify --repair --all"))
@@ -88,6 +92,7 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 	if f.natsErr != nil {
 		return nil
 	}
+
 	var gap *records.OpenGap
 	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
 		gap, err = records.Of(f.bridge.Resources.Source, f.nats).ReadGap(ctx)

@@ -68,6 +68,7 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growt
 			FROM pg_stats WHERE (schemaname, tablename, attname) = (s.schemaname, s.relname, %[4]s)) t WHERE isfinite(%[1]s))`,
 			t.CreatedAt(), typ, pgquote.Ident(name), pgquote.Literal(name))
 	}
+
 	query := `WITH RECURSIVE part (oid, stays) AS (
 			SELECT c.oid, true FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname || '.' || c.relname = $1
 			UNION ALL SELECT c.oid, coalesce(pg_get_expr(c.relpartbound, c.oid) ~ '^(DEFAULT|FOR VALUES WITH)', false)
@@ -81,27 +82,38 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growt
 	return g, err
 }
 
-func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
-	keep, least := f.config.Retention.Keep, cleanedWithin+day
+// leastKeep returns the shortest retention.keep to advise: a day more than the max_age of any stream, and than cleanedWithin.
+func (f *Facts) leastKeep() time.Duration {
+	least := cleanedWithin + day
 	for _, s := range f.config.Streams {
 		least = max(least, s.MaxAge+day)
 	}
+	return least
+}
+
+func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
+	keep := f.config.Retention.Keep
+	least := f.leastKeep()
 	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, units.Size(g.bytes))
 	if g.leftOut {
 		size += " outside partitions that can be dropped"
 	}
+
+	small := g.rows < manyRows && g.bytes < manyBytes
+	countedTooBriefly := g.inserted < g.rows/2 && g.counting < cleanedWithin
 	switch {
-	case g.rows == 0 || g.rows < manyRows && g.bytes < manyBytes:
+	case g.rows == 0 || small:
 		return ok("%s", size)
 	case g.deleted > g.inserted/100:
 		return ok("%s; rows are being deleted", size)
-	case g.inserted == 0 || g.inserted < g.rows/2 && g.counting < cleanedWithin:
+	case g.inserted == 0 || countedTooBriefly:
 		return ok("%s; the statistics do not show yet whether it only grows", size)
 	case g.oldest != nil && *g.oldest < max(least, 2*keep).Seconds(): // after tidegate accept, no row is deleted for another retention.keep
 		return ok("%s; none is much older than retention.keep would allow", size)
 	case g.oldest == nil && t.CreatedName() != "":
 		return ok("%s; the role sees no statistics of their age", size)
 	}
+
 	if g.oldest != nil {
 		size += fmt.Sprintf(", the oldest from %.0f days ago", *g.oldest/day.Seconds())
 	}
@@ -110,6 +122,7 @@ func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Find
 		fix = append(fix, step(Do, "for outbox %s, map columns.created_at to a column with the time of the insert", o.Table.Name))
 	}
 	run := step(Do, "run tidegate maintain every hour: see docs/maintenance.md")
+
 	if keep > 0 {
 		return found(Warn, "the outbox only grows: "+size+"; retention.keep is set, but no rows are deleted", append(fix, run)...)
 	}

@@ -19,18 +19,23 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 	if err != nil {
 		return one(unseen("who may write logical messages", err))
 	}
+
 	var (
 		functions       []string // one for text and one for bytea
 		name            string
 		allowed, public bool
 		ours, anybody   = true, false
 	)
-	if _, err := pgx.ForEachRow(rows, []any{&name, &allowed, &public}, func() error {
-		functions, ours, anybody = append(functions, name), ours && allowed, anybody || public
+	_, err = pgx.ForEachRow(rows, []any{&name, &allowed, &public}, func() error {
+		functions = append(functions, name)
+		ours = ours && allowed
+		anybody = anybody || public
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return one(unseen("who may write logical messages", err))
 	}
+
 	list := strings.Join(functions, ", ")
 	grant := step(SQL, "GRANT EXECUTE ON FUNCTION %s TO %s", list, pgquote.Ident(f.database.role))
 	switch {

@@ -24,10 +24,14 @@ func checkPatroni(ctx context.Context, f *Facts) []Finding {
 	if slotmonitor.IsCopied(ctx, f.sql, name) {
 		return one(ok("Patroni manages the server, and a replica has a current copy of slot %s", name))
 	}
-	seen := fmt.Sprintf("Patroni manages the server, and nothing shows that it lists slot %s", name)
-	if listed, known := f.patroniLists(ctx); listed {
+
+	listed, known := f.patroniLists(ctx)
+	if listed {
 		return one(ok("Patroni manages the server, and lists slot %s", name))
-	} else if known {
+	}
+
+	seen := fmt.Sprintf("Patroni manages the server, and nothing shows that it lists slot %s", name)
+	if known {
 		seen = fmt.Sprintf("Patroni manages the server, and does not list slot %s", name)
 	}
 	return one(found(Warn, seen, f.listInPatroni()...))
@@ -35,11 +39,19 @@ func checkPatroni(ctx context.Context, f *Facts) []Finding {
 
 // patroniLists reads Patroni's copy of its settings in the data folder.
 func (f *Facts) patroniLists(ctx context.Context) (listed, known bool) {
+	if !f.database.super {
+		return false, false
+	}
+
 	var text []byte
+	if err := f.sql.QueryRow(ctx, "SELECT pg_read_binary_file('patroni.dynamic.json')").Scan(&text); err != nil {
+		return false, false
+	}
+
 	var settings struct {
 		Slots map[string]json.RawMessage `json:"slots"`
 	}
-	if !f.database.super || f.sql.QueryRow(ctx, "SELECT pg_read_binary_file('patroni.dynamic.json')").Scan(&text) != nil || json.Unmarshal(text, &settings) != nil {
+	if err := json.Unmarshal(text, &settings); err != nil {
 		return false, false
 	}
 	return settings.Slots[f.slot.Slot] != nil, true
@@ -62,14 +74,18 @@ func (f *Facts) listInPatroni() (fix []Step) {
 
 // mayBePatronis reports whether Patroni may have created the slot before the first start.
 func (f *Facts) mayBePatronis() bool {
-	return f.database.patroni && f.checkpoint == nil && f.checkpointErr == nil && f.usableSlot() && f.server.Slot.ActivePID == 0
+	if !f.database.patroni || !f.lacksCheckpoint() {
+		return false
+	}
+	return f.usableSlot() && f.server.Slot.ActivePID == 0
 }
 
 // keepPatroniSlot returns the steps of a first start on such a slot. Patroni would drop a slot of another name.
 func (f *Facts) keepPatroniSlot() []Step {
 	fix := []Step{step(Do, "if Patroni has created slot %s for this source before the publication, drop it once the publication exists, and Patroni creates it again: "+
 		"SELECT pg_drop_replication_slot(%s)", f.slot.Slot, pgquote.Literal(f.slot.Slot))}
-	fix = append(append(fix, f.orderRows()...), step(Config, "slot.snapshot: skip"))
+	fix = append(fix, f.orderRows()...)
+	fix = append(fix, step(Config, "slot.snapshot: skip"))
 	if f.keepsRows() {
 		fix = append(fix, step(Command, "tidegate verify --repair --all"))
 	}

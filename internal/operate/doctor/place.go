@@ -33,30 +33,20 @@ func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
 
 // previousPlace returns the finding for outbox i. captured is set if capture triggers write it.
 func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, captured bool) Finding {
-	t, features, c := f.tables[o.Table.Name], f.tables[o.Features.Table], f.config.Outboxes[i]
+	t := f.tables[o.Table.Name]
+	features := f.tables[o.Features.Table]
 	canSay := ok("its events can say where a feature was")
 
 	// Triggers also write events for a TRUNCATE, whose rows are not in the WAL.
-	if c.Geometry == "wal" && features != nil && features.identity == "f" && !captured {
+	oldRowInWAL := features != nil && features.identity == "f"
+	if f.config.Outboxes[i].Geometry == "wal" && oldRowInWAL && !captured {
 		return canSay
 	}
 
-	point := detect.PointOnSurface
-	if o.Features.Point == geometry.Centroid {
-		point = detect.Centroid
-	}
-	var fix []Step
 	hasPlace := t.outbox.Binding.Field("previous_place").Column != ""
+	fix := f.fillPlace(i, o, captured)
 	if !hasPlace {
-		fix = append(fix, step(SQL, "ALTER TABLE %s ADD previous_place float8[]", pgquote.Table(o.Table.Name)))
-	}
-	if captured {
-		fix = append(fix, step(Do, "repeat tidegate migrate capture, so that its triggers fill the column"))
-	} else {
-		fix = append(fix, step(Do, "%s", detect.FillPreviousPlace(c.Feature, point)))
-	}
-	if !captured && !f.polls() {
-		fix = append(fix, step(Do, "or %s", detect.PlaceFromWAL(o.Features.Table)))
+		fix = slices.Insert(fix, 0, step(SQL, "ALTER TABLE %s ADD previous_place float8[]", pgquote.Table(o.Table.Name)))
 	}
 
 	switch {
@@ -64,7 +54,7 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 		return ok("its column previous_place is not used")
 	case !hasPlace && t.outbox.Binding.Field("previous_routing_key").Column == "":
 		return found(Warn, detect.NoPreviousPlace, fix...)
-	case !t.read || !t.usage || t.rowSecurity: // the check reads reports that
+	case !t.readable(): // the check reads reports that
 		return canSay
 	}
 
@@ -76,6 +66,23 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 		return found(Warn, fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals), fix...)
 	}
 	return canSay
+}
+
+// fillPlace returns the steps after which the events of outbox i have a previous place.
+func (f *Facts) fillPlace(i int, o *source.Outbox, captured bool) []Step {
+	if captured {
+		return []Step{step(Do, "repeat tidegate migrate capture, so that its triggers fill the column")}
+	}
+
+	point := detect.PointOnSurface
+	if o.Features.Point == geometry.Centroid {
+		point = detect.Centroid
+	}
+	fix := []Step{step(Do, "%s", detect.FillPreviousPlace(f.config.Outboxes[i].Feature, point))}
+	if !f.polls() {
+		fix = append(fix, step(Do, "or %s", detect.PlaceFromWAL(o.Features.Table)))
+	}
+	return fix
 }
 
 // lastRemovals is how many deleted features are checked. One alone may have had no geometry.
@@ -109,14 +116,15 @@ func countRemovals(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, gone 
 func isGone(o *source.Outbox, outbox, features *tableFacts) string {
 	binding := outbox.outbox.Binding
 	byType := outboxsql.Column(binding.Field("event_type").Column) + "::text ~* '(delete|remove|destroy)(d|ed)?$'"
-	if features == nil || !features.read || !features.usage || features.rowSecurity || len(o.Features.ID) != 1 {
+	if !features.readable() || len(o.Features.ID) != 1 {
 		return byType
 	}
 
 	own := event.Column{Name: binding.Field("feature_id").Column}
 	own.TypeOID = outbox.outbox.TypeOf(own.Name)
 	isKey := func(c event.Column) bool {
-		sameKind := c.TypeOID == own.TypeOID || outboxsql.IsInteger(c) && outboxsql.IsInteger(own)
+		bothIntegers := outboxsql.IsInteger(c) && outboxsql.IsInteger(own)
+		sameKind := c.TypeOID == own.TypeOID || bothIntegers
 		return c.Name == o.Features.ID[0] && sameKind
 	}
 	if !slices.ContainsFunc(features.columns, isKey) {

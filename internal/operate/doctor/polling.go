@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -12,25 +11,26 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
 func checkPolling(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
-	for _, o := range f.bridge.Resources.Source.Outboxes {
-		for _, finding := range f.polling(ctx, o) {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
+		for _, finding := range f.polling(ctx, i, o) {
 			all = append(all, finding.of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
+func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding {
 	name := o.Table.Name
-	if t := f.tables[name]; t == nil || !t.exists {
+	t := f.tables[name]
+	if t == nil || !t.exists {
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}
+
 	described, _, problems, err := poller.Examine(ctx, f.sql, o)
 	if isTimeout(err) {
 		return one(unseen("whether it can be polled", err))
@@ -38,40 +38,49 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 	if err != nil {
 		return one(notChecked(oneLine(err)))
 	}
+
 	var all []Finding
 	for _, p := range problems {
 		level := Fail
 		if p.Mild {
 			level = Warn
 		}
-		var fix []Step
-		for _, sql := range p.SQL {
-			fix = append(fix, step(SQL, "%s", sql))
-		}
-		if p.OrderBy != "" {
-			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Resources.Source.Outboxes, o), p.OrderBy))
-		}
-		if len(fix) == 0 {
-			fix = append(fix, step(Do, "%s", p.Or))
-		} else if p.Or != "" {
-			fix = append(fix, step(Do, "or %s", p.Or))
-		}
-		if p.AddsColumn && f.tables[name].mapped() {
-			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
-		}
-		all = append(all, found(level, p.Seen, fix...))
+		all = append(all, found(level, p.Seen, t.makePollable(i, p)...))
 	}
 	if Failed(all) == 0 {
 		all = append(all, f.foreignTables(ctx, described)...)
 	}
 	all = append(all, f.publishedToo(ctx, name)...)
-	if len(all) == 0 && o.Spec().Deletes {
+	if len(all) > 0 {
+		return all
+	}
+
+	if o.Spec().Deletes {
 		return one(ok("it can be polled; with poll.published: delete, events that NATS loses cannot be published again"))
 	}
-	if len(all) == 0 {
-		return one(ok("it can be polled"))
+	return one(ok("it can be polled"))
+}
+
+// makePollable returns the fix for a problem of outbox i. A new column is only the second choice for a framework's table.
+func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
+	if p.AddsColumn && t.mapped() {
+		return []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
 	}
-	return all
+
+	for _, sql := range p.SQL {
+		fix = append(fix, step(SQL, "%s", sql))
+	}
+	if p.OrderBy != "" {
+		fix = append(fix, step(Config, "outboxes[%d].order_by: %s", i, p.OrderBy))
+	}
+	if len(fix) == 0 {
+		return []Step{step(Do, "%s", p.Or)}
+	}
+
+	if p.Or != "" {
+		fix = append(fix, step(Do, "or %s", p.Or))
+	}
+	return fix
 }
 
 // foreignTables returns a finding if the outbox has a foreign table that reads a table with partitions, or may do so.
@@ -94,15 +103,11 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 // publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
 // and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
 func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
-	var slots []string
-	for _, s := range f.database.slots {
-		if s.Plugin == slot.Plugin && s.Database == f.server.Database {
-			slots = append(slots, s.Name)
-		}
-	}
+	slots := f.pluginSlots()
 	if len(slots) == 0 {
 		return nil
 	}
+
 	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", name)
 	if err != nil {
 		return one(unseen("publications", err))
@@ -111,6 +116,7 @@ func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 	if err != nil || len(publications) == 0 {
 		return nil
 	}
+
 	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(slots, ", ")),
 		step(Do, "if another tidegate reads that slot, stop one of the two; if polling stays, drop the slot. Another program's slot does no harm"))
 	finding.Why = "if a slot and polling publish the same outbox to one stream, each row is stored twice"

@@ -15,37 +15,29 @@ var general = []string{"postgres-messages", "role-monitor", "nats-login", "strea
 // Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it prints all findings
 // in full. Checks that were skipped for the same reason share one line.
 func Print(out *screen.Screen, all []Finding, everything bool) {
-	count, unmade := map[Level]int{}, map[string]int{}
+	count := map[Level]int{}
 	for _, f := range all {
 		count[f.Level]++
-		if f.unmade {
-			unmade[f.Seen]++
-		}
 	}
 	printVerdict(out, all, count)
-	shown := slices.DeleteFunc(slices.Clone(all), func(f Finding) bool {
-		return !everything && (f.Level == OK && !f.notable || f.Level == Unknown && f.isGeneral())
-	})
+
+	shown := all
+	if !everything {
+		shown = slices.DeleteFunc(slices.Clone(all), Finding.isRoutine)
+	}
 	if len(shown) > 0 {
 		out.Break()
 	}
-	for _, f := range shown {
-		name := f.name()
-		if f.unmade {
-			switch n := unmade[f.Seen]; {
-			case n == 0:
-				continue
-			case n > 1:
-				name = fmt.Sprintf("%d checks", n)
-			}
-			unmade[f.Seen] = 0
-		}
+	for _, f := range mergeUnmade(shown) {
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
-		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), name+"  "+screen.Cause(f.Seen))
-		if f.Level != OK && !f.unmade && (everything || !f.isGeneral()) {
+		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), f.name()+"  "+screen.Cause(f.Seen))
+
+		hasAdvice := f.Level != OK && !f.unmade
+		if hasAdvice && (everything || !f.isGeneral()) {
 			f.printFix(out)
 		}
 	}
+
 	more := ""
 	if n := TimedOut(all); n > 0 {
 		more = fmt.Sprintf("; %d timed out", n)
@@ -53,6 +45,34 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		more = "; --all shows every check, and every fix"
 	}
 	out.Say("%d ok, %d warn, %d fail, %d unknown%s", count[OK], count[Warn], count[Fail], count[Unknown], more)
+}
+
+// mergeUnmade keeps only the first of the checks that were skipped for the same reason, and names it after their number.
+func mergeUnmade(all []Finding) (merged []Finding) {
+	skipped := map[string]int{} // by reason
+	for _, f := range all {
+		if f.unmade {
+			skipped[f.Seen]++
+		}
+	}
+
+	for _, f := range all {
+		if !f.unmade {
+			merged = append(merged, f)
+			continue
+		}
+
+		n, isFirst := skipped[f.Seen]
+		if !isFirst {
+			continue
+		}
+		delete(skipped, f.Seen)
+		if n > 1 {
+			f.Check, f.Object = fmt.Sprintf("%d checks", n), ""
+		}
+		merged = append(merged, f)
+	}
+	return merged
 }
 
 func printVerdict(out *screen.Screen, all []Finding, count map[Level]int) {
@@ -101,8 +121,23 @@ func (f Finding) printFix(out *screen.Screen) {
 	}
 }
 
+// isRoutine reports whether a finding is printed only with everything else.
+func (f Finding) isRoutine() bool {
+	if f.Level == OK {
+		return !f.notable
+	}
+	return f.Level == Unknown && f.isGeneral()
+}
+
+// isGeneral reports whether a finding is advice that nearly every new set-up gets.
 func (f Finding) isGeneral() bool {
-	return slices.Contains(general, f.Check) && !f.TimedOut && !f.unmade && (f.Level == Unknown || f.Level == Warn && f.Object == "")
+	if !slices.Contains(general, f.Check) || f.TimedOut || f.unmade {
+		return false
+	}
+	if f.Level == Warn {
+		return f.Object == ""
+	}
+	return f.Level == Unknown
 }
 
 func (f Finding) name() string {

@@ -20,6 +20,7 @@ func checkProvider(_ context.Context, f *Facts) []Finding {
 	if !slots && !replicates && !f.polls() {
 		return one(found(Fail, title+" allows no logical replication slots", step(Config, "source.kind: poll"), step(Do, "see docs/polling.md")))
 	}
+
 	how := "set by --provider"
 	if f.options.Provider == "" {
 		how = "detected; --provider overrides it"

@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
-
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -49,36 +48,51 @@ func copies(n int) string {
 
 func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
-		have, want := s.info.Config.Replicas, f.config.Streams[f.streamAt(s.name)].Replicas
-		if want > 1 && f.nats.StandsAlone() && !f.nats.BehindLeaf() {
-			finding := found(Fail, fmt.Sprintf("the configuration says %d replicas, but this nats-server is in no cluster", want),
-				step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), step(Do, "or make the server part of a cluster"))
-			finding.Why = "a server outside a cluster refuses to create a stream with more than one replica"
-			if s.review.Exists && f.checkpoint != nil { // neither the stream nor the checkpoint's bucket has to be created
-				finding.Level = Warn
-			}
-			return finding
+		have := s.info.Config.Replicas
+		want := f.config.Streams[f.streamAt(s.name)].Replicas
+		if want > 1 && f.natsIsAlone() {
+			return f.noCluster(s, want)
 		}
 		if have < want {
-			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s, "replicas", want))
+			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s.name, "replicas", want))
 		}
 		if have < fitness.SafeReplicas && f.mayReplicate() {
 			return f.tooFewCopies(ctx, s)
 		}
-		var away []string
-		if c := s.info.Cluster; c != nil {
-			for _, peer := range c.Replicas {
-				if peer.Offline || !peer.Current {
-					away = append(away, peer.Name)
-				}
-			}
-		}
-		if len(away) > 0 {
+
+		if away := s.peersAway(); len(away) > 0 {
 			return found(Warn, fmt.Sprintf("%s, but %s is offline or behind", copies(have), strings.Join(away, ", ")),
 				step(Do, "restore the server; to check: nats server report jetstream"))
 		}
 		return ok("%s", copies(have))
 	})
+}
+
+// natsIsAlone reports whether the connected server is neither in a cluster nor a leaf node.
+func (f *Facts) natsIsAlone() bool { return f.nats.StandsAlone() && !f.nats.BehindLeaf() }
+
+// noCluster returns the finding for a stream that is configured with several replicas on a single server.
+func (f *Facts) noCluster(s *stream, replicas int) Finding {
+	finding := found(Fail, fmt.Sprintf("the configuration says %d replicas, but this nats-server is in no cluster", replicas),
+		step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), step(Do, "or make the server part of a cluster"))
+	finding.Why = "a server outside a cluster refuses to create a stream with more than one replica"
+	if s.review.Exists && f.checkpoint != nil { // neither the stream nor the checkpoint's bucket has to be created
+		finding.Level = Warn
+	}
+	return finding
+}
+
+// peersAway returns the servers whose copy of the stream is offline or behind.
+func (s *stream) peersAway() (names []string) {
+	if s.info.Cluster == nil {
+		return nil
+	}
+	for _, peer := range s.info.Cluster.Replicas {
+		if peer.Offline || !peer.Current {
+			names = append(names, peer.Name)
+		}
+	}
+	return names
 }
 
 // mayReplicate reports whether the streams are in a cluster, and in an account that allows replicas.
@@ -100,9 +114,10 @@ func (f *Facts) tooFewCopies(ctx context.Context, s *stream) Finding {
 	for _, st := range f.stores {
 		concerned := st.name == s.name || strings.HasPrefix(st.name, "KV_")
 		if concerned && st.info != nil && st.info.Config.Replicas < fitness.SafeReplicas {
-			fix = append(fix, edit(&stream{name: st.name}, "replicas", fitness.SafeReplicas))
+			fix = append(fix, edit(st.name, "replicas", fitness.SafeReplicas))
 		}
 	}
+
 	finding := found(Warn, copies(s.info.Config.Replicas)+" in a cluster: nothing is stored while a server that holds it is down", fix...)
 	finding.Why = "with three replicas, events are stored during the restart or the loss of any one server"
 	return finding
@@ -157,6 +172,7 @@ func (f *Facts) askMonitor(ctx context.Context) (m monitored, err error) {
 	if f.options.Monitor == "" {
 		return m, errNoMonitor
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(f.options.Monitor, "/")+"/jsz", nil)
 	if err != nil {
 		return m, err
@@ -166,6 +182,7 @@ func (f *Facts) askMonitor(ctx context.Context) (m monitored, err error) {
 		return m, err
 	}
 	defer answer.Body.Close()
+
 	if answer.StatusCode != http.StatusOK {
 		return m, fmt.Errorf("%s answers %s", f.options.Monitor, answer.Status)
 	}

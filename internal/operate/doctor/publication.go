@@ -24,6 +24,7 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 	if !p.exists {
 		return one(f.noPublication())
 	}
+
 	var all []Finding
 	for _, table := range f.slot.Tables {
 		if t := f.tables[table]; t == nil || !t.exists {
@@ -43,6 +44,7 @@ func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
 	if drifted == nil || f.server.Slot == nil || f.lost() != nil {
 		return tables
 	}
+
 	fix := append(f.recover(), step(Do, "or, after a reset in development, start afresh instead: see %s", incident.AfreshGuide))
 	for i := len(tables) - 1; i >= 0; i-- {
 		if tables[i].Level == Fail {
@@ -90,34 +92,34 @@ func (f *Facts) mayNotPublish(tables []string) string {
 // name. It then checks that every needed column does.
 func (f *Facts) yields(ctx context.Context, table string) Finding {
 	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{table}, false)
-	var (
-		drift   *slot.DriftError
-		refused *slot.RefusedError
-	)
-	switch {
-	case errors.As(err, &drift):
+	if drift, is := errors.AsType[*slot.DriftError](err); is {
 		if errkind.Excepted.Is(err) {
 			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)
 		}
 		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), f.driftFix("slot.publication", drift)...)
-	case errors.As(err, &refused):
+	}
+	if refused, is := errors.AsType[*slot.RefusedError](err); is {
 		return notChecked(refused.Seen + " (table)")
-	case err != nil:
+	}
+	if err != nil {
 		return unseen("whether the publication includes the table", err)
 	}
-	if missing, needed := f.leftOut(table); len(missing) > 0 {
-		finding := found(Warn, "the publication's column list leaves out "+strings.Join(missing, ", "), f.unlessShared("slot.publication", []Step{
-			step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
-			step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
-		})...)
-		if needed {
-			finding.Level = Fail
-		} else {
-			finding.Why = "only events that are read from the table have it, such as those of a replay; unmap it in outboxes[].columns if none should"
-		}
-		return finding
+
+	missing, needed := f.leftOut(table)
+	if len(missing) == 0 {
+		return ok("every insert is published")
 	}
-	return ok("every insert is published")
+
+	addAgain := []Step{
+		step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
+		step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
+	}
+	finding := found(Fail, "the publication's column list leaves out "+strings.Join(missing, ", "), f.unlessShared("slot.publication", addAgain)...)
+	if !needed {
+		finding.Level = Warn
+		finding.Why = "only events that are read from the table have it, such as those of a replay; unmap it in outboxes[].columns if none should"
+	}
+	return finding
 }
 
 // endExceptions returns the statements that end the exceptions of all outboxes, or "" if they cannot be read. Each statement replaces the
@@ -162,6 +164,7 @@ func (f *Facts) leftOut(name string) (missing []string, needed bool) {
 	if len(columns) == 0 {
 		return nil, false
 	}
+
 	shown := slices.DeleteFunc(slices.Clone(t.columns), func(c event.Column) bool { return !slices.Contains(columns, c.Name) })
 	for _, o := range f.outboxes {
 		if o.Table.Name != name {
@@ -183,7 +186,8 @@ func statements(sql string) (steps []Step) {
 	for sql != "" {
 		var statement string
 		statement, sql, _ = pgquote.Cut(sql, ";")
-		if statement = strings.TrimSpace(statement); statement != "" {
+		statement = strings.TrimSpace(statement)
+		if statement != "" {
 			steps = append(steps, step(SQL, "%s", statement))
 		}
 	}
@@ -196,30 +200,37 @@ func (f *Facts) others(ctx context.Context) (all []Finding) {
 	if p.update || p.delete || p.truncate {
 		all = append(all, f.moreThanInserts())
 	}
+
 	var foreign []string
 	for table := range p.tables {
 		if !slices.Contains(f.slot.Tables, table) {
 			foreign = append(foreign, table)
 		}
 	}
-	slices.Sort(foreign)
 	if len(foreign) > 0 {
-		shown := foreign[:min(len(foreign), 5)]
-		finding := found(Warn, fmt.Sprintf("%d tables in it are not outboxes (%s): the bridge receives their rows and ignores them", len(foreign), strings.Join(shown, ", ")))
-		finding.Why = "both sides do useless work, and the index in Tidegate-Position counts these rows too"
-		readers := f.otherReaders()
-		switch {
-		case len(readers) > 0:
-			finding.Seen += fmt.Sprintf("; slot %s may read them through this publication, so they must stay in it", strings.Join(readers, ", "))
-			finding.Fix = f.ownPublication()
-		case p.all:
-			finding.Fix = f.ownPublication()
-		default:
-			finding.Fix = []Step{f.dropOthers(ctx)}
-		}
-		all = append(all, finding)
+		all = append(all, f.moreThanOutboxes(ctx, foreign))
 	}
 	return all
+}
+
+// moreThanOutboxes returns the finding for a publication that has other tables too.
+func (f *Facts) moreThanOutboxes(ctx context.Context, tables []string) Finding {
+	slices.Sort(tables)
+	shown := tables[:min(len(tables), 5)]
+	finding := found(Warn, fmt.Sprintf("%d tables in it are not outboxes (%s): the bridge receives their rows and ignores them", len(tables), strings.Join(shown, ", ")))
+	finding.Why = "both sides do useless work, and the index in Tidegate-Position counts these rows too"
+
+	readers := f.otherReaders()
+	switch {
+	case len(readers) > 0:
+		finding.Seen += fmt.Sprintf("; slot %s may read them through this publication, so they must stay in it", strings.Join(readers, ", "))
+		finding.Fix = f.ownPublication()
+	case f.publication.all:
+		finding.Fix = f.ownPublication()
+	default:
+		finding.Fix = []Step{f.dropOthers(ctx)}
+	}
+	return finding
 }
 
 // dropOthers returns the step that removes other tables from the publication. It names them as they were added: a partition that is
@@ -246,14 +257,12 @@ func (f *Facts) moreThanInserts() Finding {
 	var breaks []string
 	for table := range f.publication.tables {
 		t := f.tables[table]
-		if t == nil || !t.exists {
-			continue
-		}
-		if t.identity == "n" || t.identity == "d" && !t.primaryKey {
+		if t != nil && t.exists && t.lacksIdentity() {
 			breaks = append(breaks, table)
 		}
 	}
 	slices.Sort(breaks)
+
 	fix := []Step{step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(f.slot.Publication))}
 	if len(f.otherReaders()) > 0 { // they may need the updates
 		fix = f.ownPublication()
@@ -261,6 +270,7 @@ func (f *Facts) moreThanInserts() Finding {
 			fix = append(fix, step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)))
 		}
 	}
+
 	if len(breaks) > 0 {
 		finding := found(Fail, fmt.Sprintf("it publishes updates or deletes, and %s has no replica identity", strings.Join(breaks, ", ")), fix...)
 		finding.Why = "PostgreSQL refuses the application's own UPDATE and DELETE there (cannot delete from table … because it does not have a replica identity)"

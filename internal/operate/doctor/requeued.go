@@ -22,9 +22,10 @@ func checkStatusIndex(ctx context.Context, f *Facts) []Finding {
 }
 
 func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
-	if f.checkpoint == nil && f.checkpointErr == nil {
+	if f.lacksCheckpoint() {
 		return ok("none is needed before the first start")
 	}
+
 	t, err := o.Fitting(ctx, f.sql)
 	if t == nil {
 		return unseen("its indexes", err)
@@ -37,6 +38,7 @@ func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
 	if len(create) == 0 {
 		return ok("it needs no further index")
 	}
+
 	var fix []Step
 	for _, sql := range create {
 		fix = append(fix, step(SQL, "%s", sql))

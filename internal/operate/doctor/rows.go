@@ -37,9 +37,10 @@ type sample struct {
 func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
+		if !t.readable() || t.outbox == nil {
 			continue // other checks report these
 		}
+
 		s, err := f.sample(ctx, o, t.outbox, true)
 		if hasState(err, canceled) { // no index has the order
 			s, err = f.sample(ctx, o, t.outbox, false)
@@ -54,7 +55,6 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 }
 
 func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
-	var finding Finding
 	switch {
 	case s.refused > 0 && s.refused == s.rows && s.newest:
 		return found(Fail, fmt.Sprintf("all of the newest rows (%d sampled) would be parked: %s", s.rows, oneLine(s.reason)),
@@ -63,28 +63,30 @@ func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, oneLine(s.reason)),
 			step(Do, "remove the cause, or leave such rows out with outboxes[%d].only; tidegate explain shows the message of a row", outbox))
 	case s.leftOut.Stopped:
-		finding = found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %d rows; one has %s", outbox, s.leftOut.Newest, s.leftOut.Example),
+		finding := found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %d rows; one has %s", outbox, s.leftOut.Newest, s.leftOut.Example),
 			step(Do, "if such rows are to be published, add their value to outboxes[%d].only; case matters", outbox))
 		finding.Why = "other rows are never published"
+		return finding
 	case s.pending == 0 && s.done < s.rows:
-		finding = found(Warn, fmt.Sprintf("%d of %d sampled rows are neither pending nor done, and none is pending", s.rows-s.done, s.rows),
+		finding := found(Warn, fmt.Sprintf("%d of %d sampled rows are neither pending nor done, and none is pending", s.rows-s.done, s.rows),
 			step(Do, "if they are to be published, add their value to outboxes[%d].published.pending; case matters", outbox))
 		finding.Why = "polling and the first copy publish only pending rows"
-	default:
-		return ok("rows sampled: %d, all can be published", s.rows)
+		return finding
 	}
-	return finding
+	return ok("rows sampled: %d, all can be published", s.rows)
 }
 
 func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table, newest bool) (s sample, err error) {
 	if !hasTime(ctx) {
 		return s, context.DeadlineExceeded
 	}
+
 	s.newest = newest
 	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
 			return err
 		}
+
 		_, maxPayload := f.limitsOf(o.StreamName)
 		within := *t
 		within.Spec = t.Within(maxPayload)
@@ -95,6 +97,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 		if err != nil {
 			return err
 		}
+
 		s.leftOut, err = t.LeftOut(ctx, tx)
 		return err
 	})
@@ -123,12 +126,14 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 	if err := read.Omitted.Err; err != nil {
 		return limitError{fmt.Errorf("row %.100q: %w", r.Event.ID, err), "shorten the row, or publish less with outboxes[].columns.payload or columns.headers"}
 	}
+
 	if o.Table.Kind == event.KindFeature {
 		return r.Unpublishable
 	}
 	if err := new(inflight.Builder).Build(ctx, []*inflight.Row{r}); err != nil || r.Unpublishable != nil {
 		return cmp.Or(err, r.Unpublishable)
 	}
+
 	stream, maxPayload := f.limitsOf(o.StreamName)
 	if subject := r.Pub.Msg.Subject; !stream.Covers(subject) {
 		err := fmt.Errorf("row %.100q: the subject %.200q is outside stream %s (%s): add it to the stream's subjects, and to streams[].subjects if that is set",
@@ -146,7 +151,9 @@ func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
 	limits = &publish.Stream{Name: name, Subjects: f.bridge.Resources.Source.Subjects(name), MaxMsgSize: -1}
 	for _, s := range f.streams {
 		if s.name == name && s.info != nil {
-			limits.Subjects, limits.MaxMsgSize, maxPayload = s.subjects, cmp.Or(int(s.info.Config.MaxMsgSize), -1), f.nats.MaxPayload()
+			limits.Subjects = s.subjects
+			limits.MaxMsgSize = cmp.Or(int(s.info.Config.MaxMsgSize), -1)
+			maxPayload = f.nats.MaxPayload()
 		}
 	}
 	return limits, maxPayload

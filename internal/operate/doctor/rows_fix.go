@@ -22,11 +22,13 @@ func fixOfRefusal(reason error, outbox int, table *event.Table, binding *event.B
 	if errors.As(reason, &limit) {
 		return step(Do, "%s", limit.fix)
 	}
+
 	prefix := fmt.Sprintf("outboxes[%d].", outbox)
 	var poison *event.PoisonError
 	if !errors.As(reason, &poison) {
 		return step(Do, "correct %scolumns", prefix)
 	}
+
 	keys := keysOfColumn(poison.Column, table, binding)
 	text := "correct " + prefix + strings.Join(keys, " or "+prefix)
 	if slices.Contains(keys, "columns.headers") {
@@ -44,6 +46,7 @@ func keysOfColumn(column string, table *event.Table, binding *event.Binding) (ke
 	if table.Kind == event.KindFeature {
 		return []string{"columns"}
 	}
+
 	reads := func(f event.Field) bool { return f.Column == column || slices.Contains(f.Columns, column) }
 	for part := range strings.FieldsSeq("id aggregate_type aggregate_id event_type payload created_at version headers traceparent") {
 		if reads(binding.Field(part)) {
@@ -55,6 +58,7 @@ func keysOfColumn(column string, table *event.Table, binding *event.Binding) (ke
 			keys = append(keys, "headers."+h.Name)
 		}
 	}
+
 	if len(keys) == 0 || slices.Contains(table.Carried, column) {
 		keys = append(keys, "subject")
 	}

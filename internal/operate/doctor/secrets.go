@@ -11,25 +11,6 @@ import (
 
 // checkSecrets warns of published columns that tidegate init would leave out.
 func checkSecrets(ctx context.Context, f *Facts) (all []Finding) {
-	check := func(table, key string, published []string) {
-		if len(published) == 0 {
-			return
-		}
-		columns, err := outboxsql.Columns(ctx, f.sql, table)
-		if err != nil {
-			all = append(all, unseen("its columns", err).of(table))
-		}
-		var secrets []string
-		for _, c := range columns {
-			if slices.Contains(published, c.Name) && detect.SecrecyOf(table, c.Name, c.TypeOID) == detect.Secret {
-				secrets = append(secrets, c.Name)
-			}
-		}
-		if secrets != nil {
-			all = append(all, found(Warn, "published columns look like secrets, by a guess from their names: "+strings.Join(secrets, ", "),
-				step(Do, "if they are secrets, remove them from %s, and replace the values that were already published", key)).of(table))
-		}
-	}
 	for _, o := range f.bridge.Resources.Source.Tables {
 		published := slices.Clone(o.Changes.Columns)
 		if o.Shape != nil {
@@ -37,13 +18,39 @@ func checkSecrets(ctx context.Context, f *Facts) (all []Finding) {
 				published = append(published, o.Shape.Columns[i].Name)
 			}
 		}
-		check(o.Changes.Table, "tables[].columns and tables[].key", published)
+		all = append(all, f.secrets(ctx, o.Changes.Table, "tables[].columns and tables[].key", published)...)
 	}
+
 	for _, o := range f.outboxes {
-		check(o.Table.Name, "outboxes[].columns", slices.Concat(o.Table.Fields["payload"].Columns, o.Table.Fields["headers"].Columns))
+		published := slices.Concat(o.Table.Fields["payload"].Columns, o.Table.Fields["headers"].Columns)
+		all = append(all, f.secrets(ctx, o.Table.Name, "outboxes[].columns", published)...)
 	}
+
 	for _, o := range f.config.Outboxes {
-		check(o.Feature.Table, "outboxes[].feature.properties", o.Feature.Properties)
+		all = append(all, f.secrets(ctx, o.Feature.Table, "outboxes[].feature.properties", o.Feature.Properties)...)
 	}
 	return all
+}
+
+// secrets judges the columns of a table that a key of the configuration publishes.
+func (f *Facts) secrets(ctx context.Context, table, key string, published []string) (all []Finding) {
+	if len(published) == 0 {
+		return nil
+	}
+	columns, err := outboxsql.Columns(ctx, f.sql, table)
+	if err != nil {
+		all = one(unseen("its columns", err).of(table))
+	}
+
+	var secrets []string
+	for _, c := range columns {
+		if slices.Contains(published, c.Name) && detect.SecrecyOf(table, c.Name, c.TypeOID) == detect.Secret {
+			secrets = append(secrets, c.Name)
+		}
+	}
+	if secrets == nil {
+		return all
+	}
+	return append(all, found(Warn, "published columns look like secrets, by a guess from their names: "+strings.Join(secrets, ", "),
+		step(Do, "if they are secrets, remove them from %s, and replace the values that were already published", key)).of(table))
 }

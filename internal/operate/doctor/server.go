@@ -78,15 +78,18 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 
 // otherStandbys returns synchronous_standby_names without the bridge. The standbys that stream now replace "*".
 func (f *Facts) otherStandbys() string {
-	app := slot.AppName(f.slot.Slot)
-	setting, head, tail := f.server.SynchronousNames, "", ""
+	setting := f.server.SynchronousNames
+	var head, tail string // around the list, as in ANY 1 (a, b)
 	if at := strings.IndexByte(setting, '('); at >= 0 {
 		head, tail = setting[:at+1], ")"
 		setting = strings.TrimSuffix(strings.TrimSpace(setting[at+1:]), ")")
 	}
+
+	app := slot.AppName(f.slot.Slot)
 	var names []string
 	for name := range strings.SplitSeq(setting, ",") {
-		if name = strings.TrimSpace(name); name != "" && !slot.MatchesSynchronous(name, app) {
+		name = strings.TrimSpace(name)
+		if name != "" && !slot.MatchesSynchronous(name, app) {
 			names = append(names, name)
 		}
 	}
@@ -95,6 +98,7 @@ func (f *Facts) otherStandbys() string {
 			names = append(names, pgquote.Ident(s))
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
@@ -105,39 +109,45 @@ func (f *Facts) otherStandbys() string {
 const keptAtLeast = 1 << 30
 
 func checkKeepSize(_ context.Context, f *Facts) []Finding {
-	size, err := strconv.ParseInt(f.database.settings["max_slot_wal_keep_size"], 10, 64)
-	limit := f.config.Monitor.WALLimit
-	switch {
-	case err != nil:
+	mebibytes, err := strconv.ParseInt(f.database.settings["max_slot_wal_keep_size"], 10, 64)
+	if err != nil {
 		return one(unseen("max_slot_wal_keep_size", err))
-	case size < 0 && limit > 0:
-		return one(ok("unlimited; monitor.wal_limit is %s", units.Size(limit)))
-	case size < 0 && f.provider == "azure":
-		return one(found(Warn, "max_slot_wal_keep_size is unlimited, and this service does not allow changing it", step(Config, "monitor.wal_limit: 10GiB")))
-	case size < 0:
-		return one(found(Warn, "max_slot_wal_keep_size is unlimited; an inactive slot can fill the disk",
-			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
-	case size<<20 < keptAtLeast:
-		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", units.Size(size<<20)),
-			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
 	}
-	return one(ok("%s", units.Size(size<<20)))
+
+	size := mebibytes << 20
+	unlimited := mebibytes < 0
+	walLimit := f.config.Monitor.WALLimit
+	fix := append(f.setting("max_slot_wal_keep_size", "10GB", false),
+		step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))
+
+	switch {
+	case unlimited && walLimit > 0:
+		return one(ok("unlimited; monitor.wal_limit is %s", units.Size(walLimit)))
+	case unlimited && f.provider == "azure":
+		return one(found(Warn, "max_slot_wal_keep_size is unlimited, and this service does not allow changing it", step(Config, "monitor.wal_limit: 10GiB")))
+	case unlimited:
+		return one(found(Warn, "max_slot_wal_keep_size is unlimited; an inactive slot can fill the disk", fix...))
+	case size < keptAtLeast:
+		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", units.Size(size)), fix...))
+	}
+	return one(ok("%s", units.Size(size)))
 }
 
 func checkSenderTimeout(_ context.Context, f *Facts) []Finding {
 	ms, err := strconv.ParseInt(f.database.settings["wal_sender_timeout"], 10, 64)
-	timeout := time.Duration(ms) * time.Millisecond
-	switch {
-	case err != nil:
+	if err != nil {
 		return one(unseen("wal_sender_timeout", err))
+	}
+
+	timeout := time.Duration(ms) * time.Millisecond
+	fix := f.setting("wal_sender_timeout", "60s", false)
+	switch {
 	case timeout == 0:
-		return one(found(Warn, "0: the server never notices that a bridge's machine has failed, so no other bridge can take over the slot",
-			f.setting("wal_sender_timeout", "60s", false)...))
+		return one(found(Warn, "0: the server never notices that a bridge's machine has failed, so no other bridge can take over the slot", fix...))
 	case timeout > 5*time.Minute:
-		return one(found(Warn, fmt.Sprintf("%s: after a bridge's machine fails, no other bridge can take over the slot for this long", timeout),
-			f.setting("wal_sender_timeout", "60s", false)...))
+		return one(found(Warn, fmt.Sprintf("%s: after a bridge's machine fails, no other bridge can take over the slot for this long", timeout), fix...))
 	case timeout < 3*time.Second:
-		return one(found(Warn, fmt.Sprintf("%s: a short network interruption ends the replication connection", timeout), f.setting("wal_sender_timeout", "60s", false)...))
+		return one(found(Warn, fmt.Sprintf("%s: a short network interruption ends the replication connection", timeout), fix...))
 	}
 	return one(ok("%s", timeout))
 }
@@ -147,6 +157,7 @@ func checkPlugins(_ context.Context, f *Facts) []Finding {
 	if !known {
 		return one(ok("not restricted by this release"))
 	}
+
 	var names []string
 	for name := range strings.SplitSeq(list, ",") {
 		names = append(names, strings.Trim(strings.TrimSpace(name), `"'`))
@@ -154,6 +165,7 @@ func checkPlugins(_ context.Context, f *Facts) []Finding {
 	if slices.Contains(names, slot.Plugin) {
 		return one(ok("%s", list))
 	}
+
 	names = append(names, slot.Plugin)
 	names = slices.DeleteFunc(names, func(n string) bool { return n == "" })
 	fix := []Step{step(SQL, "ALTER SYSTEM SET output_plugin_libraries = %s", strings.Join(names, ", ")), reload()}
@@ -184,13 +196,16 @@ func checkCapacity(_ context.Context, f *Facts) []Finding {
 // room checks that one more slot or walsender fits. If the bridge already has its own, no other is needed.
 func (f *Facts) room(setting string, used int, have bool) Finding {
 	limit, err := strconv.Atoi(f.database.settings[setting])
-	seen := fmt.Sprintf("%d of %d in use (%s)", used, limit, setting)
-	switch {
-	case err != nil:
+	if err != nil {
 		return unseen(setting, err)
-	case used < limit || have:
+	}
+
+	seen := fmt.Sprintf("%d of %d in use (%s)", used, limit, setting)
+	if used < limit || have {
 		return ok("%s", seen)
-	case setting == "max_replication_slots":
+	}
+
+	if setting == "max_replication_slots" {
 		for _, s := range f.database.slots {
 			if !s.Active {
 				seen += fmt.Sprintf("; slot %s is inactive", s.Name)
@@ -222,7 +237,7 @@ func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {
 // of the promoted standby.
 func checkFailover(_ context.Context, f *Facts) []Finding {
 	const guide = "docs/incidents/failover-without-slot.md"
-	ours, standbys := f.database.slot(f.slot.Slot), strings.Join(f.database.standbys, ", ")
+	ours := f.database.slot(f.slot.Slot)
 	names := f.database.settings["synchronized_standby_slots"]
 	if names != "" && (ours == nil || ours.Failover) {
 		if missing := f.notActive(names); len(missing) > 0 {
@@ -230,6 +245,8 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 				f.setting("synchronized_standby_slots", "", false)...))
 		}
 	}
+
+	standbys := strings.Join(f.database.standbys, ", ")
 	switch {
 	case len(f.database.standbys) == 0:
 		return one(ok("no physical standby is connected"))

@@ -26,6 +26,7 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 		}
 		return one(found(Fail, seen, step(Do, "%s", publish.Explain(f.natsErr))))
 	}
+
 	version := f.nats.ServerVersion()
 	seen := fmt.Sprintf("nats-server %s at %s", version, f.nats.NATS().ConnectedAddr())
 	if f.nats.OlderThan(2, 9, 0) {
@@ -46,7 +47,10 @@ func checkLogin(_ context.Context, f *Facts) []Finding {
 	_, err := conn.TLSConnectionState()
 	l.encrypted = err == nil
 	all := one(l.judge())
-	if g := f.grants; l.asked && g != nil && g.Publish.Everything && len(g.Publish.Deny) == 0 {
+
+	g := f.grants
+	unrestricted := g != nil && g.Publish.Everything && len(g.Publish.Deny) == 0
+	if l.asked && unrestricted {
 		// Default permissions would apply to this user too, so there are none.
 		all = append(all, found(Warn, fmt.Sprintf("%s may publish to every subject, and so may each user of account %s that has no permissions of its own", userName(g), g.Account),
 			step(Command, "tidegate init --nats")))
@@ -105,6 +109,7 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 	if f.grants != nil {
 		return one(f.compareGrants(need))
 	}
+
 	for _, refused := range f.refusals.refused {
 		if strings.Contains(refused.Error(), publish.InfoSubject) {
 			continue
@@ -129,6 +134,7 @@ func (f *Facts) compareGrants(need *grants.Permissions) Finding {
 			missing = append(missing, fmt.Sprintf("subscribe %s (%s)", s.Name, s.For))
 		}
 	}
+
 	if len(missing) > 0 {
 		return found(Fail, fmt.Sprintf("%s may not %s", userName(f.grants), strings.Join(missing, "; ")), permissions(need))
 	}
@@ -151,6 +157,7 @@ func checkCheckpoint(_ context.Context, f *Facts) []Finding {
 	case f.checkpointErr != nil:
 		return one(unseen("the checkpoint", f.checkpointErr))
 	}
+
 	all := f.bucketLimits()
 	if f.checkpoint == nil {
 		return append(all, ok("no checkpoint of source %s yet", f.config.Source.Name))
@@ -165,14 +172,13 @@ func (f *Facts) bucketLimits() (all []Finding) {
 		return nil
 	}
 	c := f.bucket.Config
-	bucket := &stream{name: c.Name}
 	if c.MaxAge > 0 {
 		all = append(all, found(Warn, fmt.Sprintf("KV bucket %s deletes entries after %s: the checkpoint of a bridge that is stopped or idle for longer is lost", publish.Bucket, c.MaxAge),
-			edit(bucket, "max-age", time.Duration(0))))
+			edit(c.Name, "max-age", time.Duration(0))))
 	}
 	if c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0) {
 		all = append(all, found(Warn, fmt.Sprintf("KV bucket %s deletes its oldest entries when it is full, which may be this checkpoint", publish.Bucket),
-			edit(bucket, "discard", "new")))
+			edit(c.Name, "discard", "new")))
 	}
 	return all
 }

@@ -26,6 +26,7 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 	if f.server.Slot == nil {
 		return one(ok("slot %s does not exist yet", name)) // the check "start" finds out whether it can be created
 	}
+
 	if lost := f.lost(); lost != nil {
 		prevent := step(Do, "%s, so that it does not happen again", invalidation.Advice(lost.Reason, lost.Err))
 		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), prevent)...))
@@ -33,6 +34,7 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 	if r := f.refused("slot " + name); r != nil {
 		return one(found(Fail, "slot "+name+": "+r.Seen, f.otherSlot()...))
 	}
+
 	if f.server.Slot.ActivePID != 0 {
 		return one(f.holder(ctx))
 	}
@@ -84,11 +86,13 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
 		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
 	}
+
 	if *app == slot.AppName(f.slot.Slot) {
 		finding := ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)
 		finding.bridgeRuns = true
 		return finding
 	}
+
 	seen := fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app)
 	if f.ownsSlot() {
 		return found(Fail, seen, step(Do, "stop that program, and give it a slot of its own: the checkpoint of source %s names this one", f.config.Source.Name))
@@ -105,6 +109,7 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	if s == nil {
 		return one(ok("no slot yet"))
 	}
+
 	monitor := f.config.Monitor
 	usage := slotmonitor.Limits{WALLimit: monitor.WALLimit}.Usage(v, s)
 	retained := usage.Retained
@@ -113,6 +118,7 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	if s.Holder != nil {
 		advance = step(Do, "the slot is being read: tidegate status shows what holds it back")
 	}
+
 	switch {
 	case s.Lost():
 		return one(notChecked("the slot is lost (slot)"))
@@ -144,6 +150,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 	case f.server.Slot == nil:
 		return one(notChecked("there is no slot (start)"))
 	}
+
 	err := f.bridge.HistoryError(cp, f.walsender)
 	if err == nil {
 		return one(ok("the checkpoint of source %s belongs to this database", cp.Source))

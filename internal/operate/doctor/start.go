@@ -29,16 +29,22 @@ func (f *Facts) start(ctx context.Context) []Finding {
 	if f.sourceNameErr != nil {
 		return one(notChecked("source.name may be wrong (history)"))
 	}
-	err := f.bridge.StartError(ctx, f.sql, f.server, f.checkpoint)
-	if err == nil {
-		switch {
-		case f.checkpoint != nil:
-			return one(ok("tidegate run resumes from the checkpoint at LSN %s", f.checkpoint.Confirmable))
-		case f.server.Slot != nil:
-			return one(ok("tidegate run starts at slot %s", f.slot.Slot))
-		}
-		return one(ok("tidegate run creates slot %s and starts there", f.slot.Slot))
+
+	if err := f.bridge.StartError(ctx, f.sql, f.server, f.checkpoint); err != nil {
+		return f.refusedStart(err)
 	}
+
+	switch {
+	case f.checkpoint != nil:
+		return one(ok("tidegate run resumes from the checkpoint at LSN %s", f.checkpoint.Confirmable))
+	case f.server.Slot != nil:
+		return one(ok("tidegate run starts at slot %s", f.slot.Slot))
+	}
+	return one(ok("tidegate run creates slot %s and starts there", f.slot.Slot))
+}
+
+// refusedStart returns the finding for the error with which run would not start.
+func (f *Facts) refusedStart(err error) []Finding {
 	var missing *slot.MissingSlotError
 	switch {
 	case isTimeout(err):
@@ -62,11 +68,17 @@ func (f *Facts) start(ctx context.Context) []Finding {
 func (f *Facts) readOutboxes() (fix []Step) {
 	for _, o := range f.outboxes {
 		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			fix = append(fix, f.letRead(o.Table.Name, t)...)
-			if t.rowSecurity {
-				fix = append(fix, seeEverything(f.database.role))
-			}
+			fix = append(fix, f.letReadAll(o.Table.Name, t)...)
 		}
+	}
+	return fix
+}
+
+// letReadAll returns the steps that let the role read a table, and the rows that row security hides.
+func (f *Facts) letReadAll(name string, t *tableFacts) []Step {
+	fix := f.letRead(name, t)
+	if t.rowSecurity {
+		fix = append(fix, seeEverything(f.database.role))
 	}
 	return fix
 }

@@ -45,20 +45,17 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 		return unseen("the stream", s.err)
 	}
 	r := s.review
-	var lost *publish.LostError
-	switch {
-	case errors.As(r.Refused, &lost):
+	if lost, is := errors.AsType[*publish.LostError](r.Refused); is {
 		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.recover()...)...)
-	case f.lacksSubjects(s):
+	}
+	if f.lacksSubjects(s) {
 		return found(Fail, "a subject template begins with a placeholder, and streams[].subjects is not set: the stream cannot get "+strings.Join(s.subjects, ", "),
 			step(Do, "list its subjects in streams[%d].subjects, such as [shop.>], or begin the template with a prefix, such as events.", f.streamAt(s.name)))
-	case r.Refused != nil && !r.Exists:
-		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", f.addStreamCommand(s))))
-	case r.Refused != nil && s.covers():
-		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
-	case r.Refused != nil:
-		return found(Fail, cause(r.Refused), withSubjects(s.wider(), edit(s, "subjects", shquote.Quoted(strings.Join(s.wider(), ",")))))
 	}
+	if r.Refused != nil {
+		return f.refusedStream(s)
+	}
+
 	if taken := f.taken(ctx, s); taken != "" {
 		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", taken),
 			step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(taken)))
@@ -69,6 +66,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 		return found(Fail, fmt.Sprintf("stream %s in the JetStream domain of the connected server takes the same subjects, and would acknowledge events too", other),
 			step(Do, "change outboxes[].subject, or ask the owner of that stream to give up the subjects"))
 	}
+
 	switch {
 	case !r.Exists:
 		return ok("it does not exist yet: tidegate run creates it with subjects %s", strings.Join(r.Subjects, ", "))
@@ -78,12 +76,30 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	return ok("it covers %s, messages in it: %d (%s)", strings.Join(s.subjects, ", "), s.info.State.Msgs, units.Size(s.info.State.Bytes))
 }
 
+// refusedStream returns the finding for a stream that run would refuse.
+func (f *Facts) refusedStream(s *stream) Finding {
+	r := s.review
+	if !r.Exists {
+		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", f.addStreamCommand(s))))
+	}
+	if s.covers() {
+		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
+	}
+
+	wider := s.wider()
+	widen := edit(s.name, "subjects", shquote.Quoted(strings.Join(wider, ",")))
+	return found(Fail, cause(r.Refused), withSubjects(wider, widen))
+}
+
 // lacksSubjects reports whether the stream would need a new subject that begins with a wildcard. That overlaps the server's own
 // subjects, which only older servers allow.
 func (f *Facts) lacksSubjects(s *stream) bool {
 	wild := slices.ContainsFunc(s.subjects, fitness.BeginsWithWildcard)
-	return wild && (!s.review.Exists || !s.covers()) && !f.nats.OlderThan(2, 11, 0)
+	return wild && s.needsNewSubjects() && !f.nats.OlderThan(2, 11, 0)
 }
+
+// needsNewSubjects reports whether the stream has to be created or extended.
+func (s *stream) needsNewSubjects() bool { return !s.review.Exists || !s.covers() }
 
 // covers reports whether the stream's present subjects cover everything that is published to it.
 func (s *stream) covers() bool {
@@ -104,7 +120,7 @@ func (s *stream) wider() []string {
 
 // taken returns another stream that already has subjects which this one would be created with or extended by, or "".
 func (f *Facts) taken(ctx context.Context, s *stream) (other string) {
-	if s.review.Exists && s.covers() {
+	if !s.needsNewSubjects() {
 		return ""
 	}
 	for _, subject := range s.subjects {
@@ -146,8 +162,8 @@ func withSubjects(subjects []string, command Step) Step {
 	return command
 }
 
-func edit(s *stream, flag string, value any) Step {
-	return step(NATS, "nats stream edit %s --force --%s=%v", shquote.Word(s.name), flag, value)
+func edit(name, flag string, value any) Step {
+	return step(NATS, "nats stream edit %s --force --%s=%v", shquote.Word(name), flag, value)
 }
 
 // checkLimits checks for limits that delete acknowledged messages.
@@ -164,6 +180,7 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 		if c.MaxMsgsPerSubject > 0 {
 			bounds = append(bounds, fmt.Sprintf("max_msgs_per_subject %d", c.MaxMsgsPerSubject))
 		}
+
 		switch {
 		case c.DiscardNewPerSubject:
 			return notChecked("tidegate run refuses the stream (stream)")
@@ -171,10 +188,10 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 			return ok("no size limits")
 		case c.Discard == jetstream.DiscardOld:
 			return found(Warn, fmt.Sprintf("discard old with %s: a full stream deletes acknowledged messages, and this cannot be detected afterwards", strings.Join(bounds, ", ")),
-				edit(s, "discard", "new"))
+				edit(s.name, "discard", "new"))
 		case c.MaxMsgsPerSubject > 0:
 			return found(Warn, fmt.Sprintf("max_msgs_per_subject %d: only the newest messages of each subject are kept, and the loss of others cannot be detected afterwards", c.MaxMsgsPerSubject),
-				edit(s, "max-msgs-per-subject", -1))
+				edit(s.name, "max-msgs-per-subject", -1))
 		}
 		return ok("discard new with %s: the bridge waits while the stream is full", strings.Join(bounds, ", "))
 	})
@@ -182,14 +199,20 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 
 func checkMaxAge(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
-		age, want := s.info.Config.MaxAge, f.config.Streams[f.streamAt(s.name)].MaxAge
+		age := s.info.Config.MaxAge
+		if age <= 0 {
+			return ok("max_age %s", forever(age))
+		}
+
 		keep := f.config.Retention.Keep
-		switch {
-		case keep > 0 && age > 0 && keep < age+24*time.Hour:
+		if keep > 0 && keep < age+day {
 			return found(Fail, fmt.Sprintf("max_age is %s, but retention.keep only %s: rows would be deleted while they are still needed to compare them with the stream", age, keep),
-				step(Config, "retention.keep: %s", age+24*time.Hour))
-		case age != want && age > 0 && (want == 0 || age < want):
-			return found(Warn, fmt.Sprintf("max_age is %s, but the configuration says %s: tidegate run does not change the limits of existing streams", age, forever(want)), edit(s, "max-age", want))
+				step(Config, "retention.keep: %s", age+day))
+		}
+
+		want := f.config.Streams[f.streamAt(s.name)].MaxAge
+		if want == 0 || age < want {
+			return found(Warn, fmt.Sprintf("max_age is %s, but the configuration says %s: tidegate run does not change the limits of existing streams", age, forever(want)), edit(s.name, "max-age", want))
 		}
 		return ok("max_age %s", forever(age))
 	})
@@ -220,15 +243,18 @@ func checkRetention(ctx context.Context, f *Facts) []Finding {
 
 func checkDuplicates(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
-		window, least := s.info.Config.Duplicates, 4*f.config.Publish.AckTimeout
-		if window < least {
-			fix := edit(s, "dupe-window", max(least, 2*time.Minute))
-			if !s.review.Exists {
-				fix = step(Config, "streams[%d].duplicate_window: %s", f.streamAt(s.name), max(least, 2*time.Minute))
-			}
-			return found(Warn, fmt.Sprintf("%s, less than four times publish.ack_timeout (%s): a retry can come after the window, and the bridge then has to read the stream first", window, f.config.Publish.AckTimeout), fix)
+		window := s.info.Config.Duplicates
+		least := 4 * f.config.Publish.AckTimeout
+		if window >= least {
+			return ok("%s", window)
 		}
-		return ok("%s", window)
+
+		advised := max(least, 2*time.Minute)
+		fix := edit(s.name, "dupe-window", advised)
+		if !s.review.Exists {
+			fix = step(Config, "streams[%d].duplicate_window: %s", f.streamAt(s.name), advised)
+		}
+		return found(Warn, fmt.Sprintf("%s, less than four times publish.ack_timeout (%s): a retry can come after the window, and the bridge then has to read the stream first", window, f.config.Publish.AckTimeout), fix)
 	})
 }
 
@@ -255,7 +281,7 @@ func checkSizes(_ context.Context, f *Facts) []Finding {
 		limit := int64(s.info.Config.MaxMsgSize)
 		if limit > 0 && limit < payload {
 			return found(Warn, fmt.Sprintf("max_msg_size is %s, below the server's max_payload %s: a larger row is parked", units.Size(limit), units.Size(payload)),
-				edit(s, "max-msg-size", -1))
+				edit(s.name, "max-msg-size", -1))
 		}
 		return ok("max_msg_size is no lower than the server's max_payload")
 	})

@@ -33,6 +33,7 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 			all = append(all, f.storedSubjects(s).of(s.name))
 		}
 	}
+
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || !t.exists {
@@ -55,6 +56,7 @@ func (f *Facts) storedSubjects(s *stream) Finding {
 	if count <= f.options.maxSubjects() {
 		return ok("%s", seen)
 	}
+
 	var fix []Step
 	for i, o := range f.outboxes {
 		if o.StreamName == s.name && growingToken.MatchString(f.config.Outboxes[i].Subject) {
@@ -98,14 +100,12 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 	if !strings.Contains(template, "{") {
 		return ok("one subject: %s", template)
 	}
+
 	count, err := f.distinct(ctx, o.Table.Name, columns, t)
 	if err != nil {
-		fix := f.letRead(o.Table.Name, t)
-		if t.rowSecurity {
-			fix = append(fix, seeEverything(f.database.role))
-		}
-		return uncounted("how many subjects its rows produce", err, fix...)
+		return uncounted("how many subjects its rows produce", err, f.letReadAll(o.Table.Name, t)...)
 	}
+
 	count *= math.Max(known, 1)
 	seen := fmt.Sprintf("its present rows produce about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
 	if count > f.options.maxSubjects() {
@@ -133,11 +133,15 @@ func columnsOf(template string, b *event.Binding) (columns []string, known float
 		if !strings.Contains(template, "{"+token+"}") && !strings.Contains(template, "{"+token+"...}") {
 			continue
 		}
+
 		// SQL does not look into JSON. A member has at most as many values as its column, but that says nothing about a type.
-		if f := b.Field(key); f.Column != "" && (f.Path == "" || key == "aggregate_id") && !slices.Contains(columns, f.Column) {
+		f := b.Field(key)
+		countable := f.Path == "" || key == "aggregate_id"
+		if f.Column != "" && countable && !slices.Contains(columns, f.Column) {
 			columns = append(columns, f.Column)
 		}
 	}
+
 	if _, rest, ok := strings.Cut(template, "{partition:"); ok {
 		_, _ = fmt.Sscanf(rest, "%f", &known)
 	}
@@ -154,6 +158,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	if err != nil || planned > 0 {
 		return planned, err
 	}
+
 	if !hasTime(ctx) {
 		return 0, context.DeadlineExceeded
 	}
@@ -161,6 +166,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	for i, c := range columns {
 		quoted[i] = pgquote.Ident(c) + "::text" // json has no equality
 	}
+
 	tx, err := f.sql.Begin(ctx)
 	if err != nil {
 		return 0, err
@@ -169,6 +175,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	if _, err := tx.Exec(ctx, sampleLimits+"; SET LOCAL row_security = off"); err != nil {
 		return 0, err
 	}
+
 	var n float64
 	err = tx.QueryRow(ctx, fmt.Sprintf("SELECT count(*)::float8 FROM (SELECT DISTINCT %s FROM %s) d", strings.Join(quoted, ", "), pgquote.Table(name))).Scan(&n)
 	return n, err

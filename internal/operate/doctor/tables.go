@@ -79,6 +79,7 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	if err == nil && t.usage {
 		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
 	}
+
 	var schema *event.SchemaError
 	var key *outboxsql.KeyError
 	switch {
@@ -93,6 +94,7 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	case err != nil:
 		return unseen("the columns", err)
 	}
+
 	binding := t.outbox.Binding
 	unnamed := ""
 	if names := source.UnnamedColumns(binding); len(names) > 0 {
@@ -130,22 +132,27 @@ func missingPart(err *event.SchemaError) string {
 // mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.
 // It never changes the table, because the application would not fill a new column.
 func mapColumn(i int, o *source.Outbox, key, column string, t *tableFacts) Step {
-	if key != "" && !t.has(column) && len(o.Table.Fields[key].Columns) == 0 {
-		plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
-		path := key
-		if f := o.Table.Fields[key]; f.Path+f.Before+f.After != "" || f.Default != nil {
-			path += ".column"
-		}
-		for _, c := range t.columns {
-			if plain(c.Name) == plain(key) || plain(c.Name) == plain(column) {
-				return step(Config, "outboxes[%d].columns.%s: %s", i, path, config.InlineYAML(c.Name))
-			}
-		}
-		if event.IsOptional(o.Table.Kind, key) {
-			return step(Config, "outboxes[%d].columns.%s: \"\"", i, key)
+	byHand := step(Do, "correct the mapping in outboxes[%d], or set outboxes[%[1]d].table to an outbox; tidegate init --url proposes both", i)
+	field := o.Table.Fields[key]
+	if key == "" || t.has(column) || len(field.Columns) > 0 {
+		return byHand
+	}
+
+	path := key
+	if field.Path+field.Before+field.After != "" || field.Default != nil {
+		path += ".column"
+	}
+	plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+	for _, c := range t.columns {
+		if plain(c.Name) == plain(key) || plain(c.Name) == plain(column) {
+			return step(Config, "outboxes[%d].columns.%s: %s", i, path, config.InlineYAML(c.Name))
 		}
 	}
-	return step(Do, "correct the mapping in outboxes[%d], or set outboxes[%[1]d].table to an outbox; tidegate init --url proposes both", i)
+
+	if event.IsOptional(o.Table.Kind, key) {
+		return step(Config, "outboxes[%d].columns.%s: \"\"", i, key)
+	}
+	return byHand
 }
 
 // mapped reports whether the configuration does more than name an outbox's columns. Such a table probably belongs to a framework,
@@ -188,50 +195,55 @@ func (f *Facts) addKey(ctx context.Context, name, id string) Step {
 	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", pgquote.Table(name), pgquote.Ident(id), more)
 }
 
-func checkKeys(ctx context.Context, f *Facts) []Finding {
-	var all []Finding
+func checkKeys(ctx context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
-		t := f.tables[o.Table.Name]
-		switch {
-		case t == nil || !t.exists:
-		case t.primaryKey:
-			all = append(all, ok("it has a primary key").of(o.Table.Name))
-		case t.mapped():
-			all = append(all, found(Warn, "it has no primary key, so an id can be used twice",
-				step(Do, "make sure that the application writes each value of column %s once", t.outbox.IDName())).of(o.Table.Name))
-		default:
-			id := "id"
-			if t.outbox != nil {
-				id = t.outbox.IDName()
-			}
-			all = append(all, found(Warn, "it has no primary key, so an id can be used twice",
-				f.addKey(ctx, o.Table.Name, id)).of(o.Table.Name))
+		if t := f.tables[o.Table.Name]; t != nil && t.exists {
+			all = append(all, f.primaryKey(ctx, o.Table.Name, t).of(o.Table.Name))
 		}
 	}
 	return all
 }
 
+func (f *Facts) primaryKey(ctx context.Context, name string, t *tableFacts) Finding {
+	if t.primaryKey {
+		return ok("it has a primary key")
+	}
+
+	const seen = "it has no primary key, so an id can be used twice"
+	id := "id"
+	if t.outbox != nil {
+		id = t.outbox.IDName()
+	}
+	if t.mapped() {
+		return found(Warn, seen, step(Do, "make sure that the application writes each value of column %s once", id))
+	}
+	return found(Warn, seen, f.addKey(ctx, name, id))
+}
+
 // checkReads checks whether the role may read the outboxes. Replication itself does not need this.
-func checkReads(_ context.Context, f *Facts) []Finding {
-	var all []Finding
+func checkReads(_ context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
-		t := f.tables[o.Table.Name]
-		switch {
-		case t == nil || !t.exists:
-		case !t.read || !t.usage:
-			level := Warn
-			if f.config.Slot.Snapshot == "publish" && f.server.Slot == nil {
-				level = Fail
-			}
-			all = append(all, found(level, fmt.Sprintf("role %s may not read it", f.database.role), f.letRead(o.Table.Name, t)...).of(o.Table.Name))
-		case t.rowSecurity:
-			all = append(all, found(Warn, fmt.Sprintf("row security may hide rows from role %s, so reading the table fails", f.database.role),
-				seeEverything(f.database.role)).of(o.Table.Name))
-		default:
-			all = append(all, ok("role %s may read all of it", f.database.role).of(o.Table.Name))
+		if t := f.tables[o.Table.Name]; t != nil && t.exists {
+			all = append(all, f.access(o.Table.Name, t).of(o.Table.Name))
 		}
 	}
 	return all
+}
+
+func (f *Facts) access(name string, t *tableFacts) Finding {
+	role := f.database.role
+	if !t.granted() {
+		level := Warn
+		if f.config.Slot.Snapshot == "publish" && f.server.Slot == nil { // the first start has to read it
+			level = Fail
+		}
+		return found(level, fmt.Sprintf("role %s may not read it", role), f.letRead(name, t)...)
+	}
+
+	if t.rowSecurity {
+		return found(Warn, fmt.Sprintf("row security may hide rows from role %s, so reading the table fails", role), seeEverything(role))
+	}
+	return ok("role %s may read all of it", role)
 }
 
 func seeEverything(role string) Step {

@@ -34,7 +34,10 @@ func timedOut(what string) Finding {
 
 func isTimeout(err error) bool {
 	var late interface{ Timeout() bool } // also context.DeadlineExceeded
-	return errors.As(err, &late) && late.Timeout() || errors.Is(err, nats.ErrTimeout) || hasState(err, canceled) || hasState(err, locked)
+	if errors.As(err, &late) && late.Timeout() {
+		return true
+	}
+	return errors.Is(err, nats.ErrTimeout) || hasState(err, canceled) || hasState(err, locked)
 }
 
 func hasState(err error, code string) bool {

@@ -16,6 +16,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 	if err != nil {
 		return one(unseen("open transactions", err))
 	}
+
 	var all []Finding
 	var hidden []slot.Blocker // oldest first
 	for _, b := range open {
@@ -23,13 +24,14 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		switch {
 		case b.Prepared != "" && long: // its coordinator may have promised to commit it
 			all = append(all, found(Warn, b.String(), step(Do, "finish it as its transaction manager decided: COMMIT PREPARED %s, or ROLLBACK PREPARED %[1]s", pgquote.Literal(b.Prepared))))
-		case b.Prepared == "" && long:
+		case long:
 			all = append(all, found(Warn, b.String(),
 				step(Do, "find out whose transaction it is, and let it end. If its work may be rolled back, pg_terminate_backend(%d) ends it", b.PID)))
 		case b.Prepared == "" && b.Age == 0:
 			hidden = append(hidden, b)
 		}
 	}
+
 	if len(hidden) > 0 {
 		what := "how long the transaction of " + hidden[0].String() + " has been open"
 		if n := len(hidden) - 1; n > 0 {
@@ -37,6 +39,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		}
 		all = append(all, unseen(what, nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
 	}
+
 	if len(all) > 0 {
 		return all
 	}

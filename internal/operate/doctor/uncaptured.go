@@ -16,6 +16,7 @@ func checkUncaptured(ctx context.Context, f *Facts) []Finding {
 	const query = `SELECT coalesce(n.nspname || '.' || c.relname, ''), count(*)
 		FROM tidegate.uncaptured_rows AS u LEFT JOIN pg_class AS c ON c.oid = coalesce(pg_partition_root(u.relation), u.relation)
 		LEFT JOIN pg_namespace AS n ON n.oid = c.relnamespace GROUP BY 1 ORDER BY 1`
+
 	var all []Finding
 	var name string
 	var changes int
@@ -30,6 +31,7 @@ func checkUncaptured(ctx context.Context, f *Facts) []Finding {
 			return nil
 		})
 	}
+
 	var pg *pgconn.PgError
 	switch {
 	case errors.As(err, &pg) && pg.Code == "42P01": // the database has no capture triggers
