@@ -24,22 +24,30 @@ func CheckPostgresURL(conn string) error {
 	if err := checkTLSFiles(conn); err != nil {
 		return err
 	}
+
+	showDetails := maskPostgres(conn) != mask
 	c, err := pgconn.ParseConfig(conn)
-	if err == nil {
-		if _, complete := splitAddress(conn); !complete && !urlParts.MatchString(conn) { // pgx takes any text before a = for a name
-			return errors.New("has text that is no setting: remove quotes or a prefix around it, and put a value with spaces in single quotes")
-		}
-		return checkTLS(c, maskPostgres(conn) != mask)
+	if err != nil {
+		return explainParseError(err, showDetails)
 	}
+	if _, complete := splitAddress(conn); !complete && !urlParts.MatchString(conn) { // pgx takes any text before a = for a name
+		return errors.New("has text that is no setting: remove quotes or a prefix around it, and put a value with spaces in single quotes")
+	}
+	return checkTLS(c, showDetails)
+}
+
+// explainParseError returns why pgx cannot read an address, without the address.
+func explainParseError(err error, showDetails bool) error {
 	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
 		parse.ConnString = ""
 	}
 	text := strings.TrimPrefix(err.Error(), "cannot parse ``: ")
-	if maskPostgres(conn) == mask {
-		text = text[:strings.IndexAny(text+":", ":(")]
-		return fmt.Errorf("cannot be read: %s; %s", strings.TrimSpace(strings.ReplaceAll(text, "failed to ", "cannot ")), escapeAdvice)
+	text = strings.ReplaceAll(text, "failed to ", "cannot ")
+	if showDetails {
+		return fmt.Errorf("cannot be read: %s", shorten(text))
 	}
-	return fmt.Errorf("cannot be read: %s", shorten(strings.ReplaceAll(text, "failed to ", "cannot ")))
+	summary := text[:strings.IndexAny(text+":", ":(")]
+	return fmt.Errorf("cannot be read: %s; %s", strings.TrimSpace(summary), escapeAdvice)
 }
 
 const escapeAdvice = "special characters in a password need percent-encoding in a URL (%40 for @, %2F for /), and single quotes after password="
@@ -52,34 +60,49 @@ var (
 		`sslaccept|sslidentity|sslfactory|targetServerType|PG(HOST|PORT|DATABASE|USER|PASSWORD|SSLMODE))$`)
 )
 
+var errSemicolons = errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
+
 // checkForm refuses what pgx would misread. Parts of a password would become names, which error messages show.
 func checkForm(conn string) error {
 	parts, complete := splitAddress(conn)
 	isURL := urlParts.MatchString(conn)
-	errSemicolons := errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
-	switch {
-	case !isURL && (anyScheme.MatchString(conn) || len(parts) > 0 && !parts[0].isPassword() && driverURL.MatchString(CleanURL(parts[0].value))):
+	if !isURL && isMeantAsURL(conn, parts) {
 		return errors.New("does not begin with postgres:// or postgresql://")
-	case !complete && semicolons.MatchString(conn):
+	}
+	if !complete && semicolons.MatchString(conn) {
 		return errSemicolons
 	}
+
 	for _, p := range parts {
-		isName := p.name == "host" || p.name == "user" || p.name == "dbname" || p.name == "database"
+		if p.isPassword() { // it may contain anything
+			continue
+		}
+		beginsSemicolonList := p.isName() || foreignName.MatchString(p.name) || len(parts) == 1
 		switch {
-		case p.isPassword():
-		case semicolons.MatchString(p.value) && (isName || foreignName.MatchString(p.name) || len(parts) == 1):
+		case beginsSemicolonList && semicolons.MatchString(p.value):
 			return errSemicolons
 		case foreignName.MatchString(p.name) && !commonName.MatchString(p.name):
 			return fmt.Errorf("has the setting %s, which PostgreSQL does not know: its names are host, port, dbname, user, password and sslmode", p.name)
-		case isName && strings.Contains(strings.ToLower(p.value), "password="):
+		case p.isName() && strings.Contains(strings.ToLower(p.value), "password="):
 			return fmt.Errorf("has the password inside its %s: a value or separator before it is missing", p.name)
-		case isURL && isName && strings.ContainsAny(p.value, "\r\n"):
+		case isURL && p.isName() && strings.ContainsAny(p.value, "\r\n"):
 			return errors.New("has more than one line")
-		case isURL && (p.name == "host" && matches(`^[^/]*@`, p.value) || p.name == "dbname" && matches(`@.*[/:]`, p.value)):
+		case isURL && p.hasEndOfLogin():
 			return errors.New("has an @ after the login: " + escapeAdvice)
 		}
 	}
 	return nil
+}
+
+// isMeantAsURL reports whether conn begins with any scheme, or with a setting whose value is a URL, as in url=postgres://….
+func isMeantAsURL(conn string, parts []part) bool {
+	if anyScheme.MatchString(conn) {
+		return true
+	}
+	if len(parts) == 0 || parts[0].isPassword() {
+		return false
+	}
+	return driverURL.MatchString(CleanURL(parts[0].value))
 }
 
 // checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it. It refuses a pipe too, because pgx
@@ -93,6 +116,7 @@ func checkTLSFiles(conn string) error {
 				file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
 			}
 		}
+
 		if isPipe(file) {
 			return fmt.Errorf("cannot be used: the file of %s is a pipe, and each connection must read it again", name)
 		}
@@ -106,17 +130,23 @@ func checkTLSFiles(conn string) error {
 // checkTLS refuses a connection to another machine that is tried both with and without TLS. An attacker in between could refuse
 // TLS and ask for the password in clear text.
 func checkTLS(c *pgconn.Config, nameHost bool) error {
-	encrypted := map[string]bool{}
-	for _, try := range append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...) {
-		at := fmt.Sprint(try.Host, ":", try.Port)
-		isLocal := try.Host == "localhost" || net.ParseIP(try.Host).IsLoopback() // a Unix socket is never tried with TLS
-		if before, tried := encrypted[at]; tried && before != (try.TLSConfig != nil) && !isLocal {
-			if !nameHost {
-				try.Host = mask
-			}
-			return fmt.Errorf("allows an unencrypted connection to %s: sslmode is missing, prefer or allow", try.Host)
+	first := &pgconn.FallbackConfig{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}
+	encrypted := map[string]bool{} // by host and port
+	for _, try := range append([]*pgconn.FallbackConfig{first}, c.Fallbacks...) {
+		if try.Host == "localhost" || net.ParseIP(try.Host).IsLoopback() { // a Unix socket is never tried with TLS
+			continue
 		}
-		encrypted[at] = try.TLSConfig != nil
+
+		at := fmt.Sprint(try.Host, ":", try.Port)
+		hasTLS := try.TLSConfig != nil
+		if hadTLS, tried := encrypted[at]; tried && hadTLS != hasTLS {
+			host := mask
+			if nameHost {
+				host = try.Host
+			}
+			return fmt.Errorf("allows an unencrypted connection to %s: sslmode is missing, prefer or allow", host)
+		}
+		encrypted[at] = hasTLS
 	}
 	return nil
 }

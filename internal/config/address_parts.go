@@ -27,15 +27,35 @@ type part struct {
 
 func (p part) isPassword() bool { return p.name == "password" || p.name == "sslpassword" }
 
+// end returns the byte offset after the value.
+func (p part) end() int { return p.at + len(p.value) }
+
+// isName reports whether the value names the server, the user or the database.
+func (p part) isName() bool {
+	return slices.Contains([]string{"host", "user", "dbname", "database"}, p.name)
+}
+
+// hasEndOfLogin reports whether a part of a URL holds the rest of a password whose @ or / is not escaped.
+func (p part) hasEndOfLogin() bool {
+	switch p.name {
+	case "host":
+		return matches(`^[^/]*@`, p.value)
+	case "dbname":
+		return matches(`@.*[/:]`, p.value)
+	}
+	return false
+}
+
 // WithoutPasswords removes the passwords from an address that CheckPostgresURL accepts, and reports whether there were any.
 func WithoutPasswords(conn string) (rest string, found bool) {
 	parts, complete := splitAddress(conn)
 	if n := len(parts); !complete && n > 0 { // what follows may be a password
-		conn = conn[:parts[n-1].at+len(parts[n-1].value)]
+		conn = conn[:parts[n-1].end()]
 	}
 	for _, p := range slices.Backward(parts) {
 		if p.isPassword() {
-			conn, found = conn[:p.start]+conn[p.at+len(p.value):], true
+			conn = conn[:p.start] + conn[p.end():]
+			found = true
 		}
 	}
 	return CleanPostgresURL(strings.TrimSpace(conn)), found
@@ -43,26 +63,39 @@ func WithoutPasswords(conn string) (rest string, found bool) {
 
 // splitAddress returns the settings of a URL or keyword string in their order, and whether all of the text is well-formed.
 func splitAddress(conn string) (parts []part, complete bool) {
-	next, at, complete := keywordPart, 0, true
-	if m := urlParts.FindStringSubmatchIndex(conn); m != nil {
-		for i, name := range []string{"user", "password", "host", "dbname"} {
-			if start, end := m[2*i+2], m[2*i+3]; start >= 0 {
-				parts = append(parts, part{name, conn[start:end], start - 1, start})
-			}
-		}
-		next, at, complete = queryPart, m[10], hostList.MatchString(conn[m[6]:m[7]])
+	m := urlParts.FindStringSubmatchIndex(conn)
+	if m == nil {
+		return splitSettings(conn, 0, keywordPart)
 	}
-	for at >= 0 && strings.TrimSpace(conn[at:]) != "" {
-		m := next.FindStringSubmatchIndex(conn[at:])
+
+	for i, name := range []string{"user", "password", "host", "dbname"} {
+		if at, end := m[2*i+2], m[2*i+3]; at >= 0 {
+			parts = append(parts, part{name: name, value: conn[at:end], start: at - 1, at: at})
+		}
+	}
+
+	hosts, queryAt := conn[m[6]:m[7]], m[10]
+	if queryAt < 0 {
+		return parts, hostList.MatchString(hosts)
+	}
+	parameters, complete := splitSettings(conn, queryAt, queryPart)
+	return append(parts, parameters...), complete && hostList.MatchString(hosts)
+}
+
+// splitSettings returns the settings from the byte offset start on, and whether they reach the end. form matches a name and its value.
+func splitSettings(conn string, start int, form *regexp.Regexp) (parts []part, complete bool) {
+	for strings.TrimSpace(conn[start:]) != "" {
+		rest := conn[start:]
+		m := form.FindStringSubmatchIndex(rest)
 		if m == nil {
 			return parts, false
 		}
-		name, err := url.PathUnescape(conn[at+m[2] : at+m[3]])
+		name, err := url.PathUnescape(rest[m[2]:m[3]])
 		if err != nil {
 			return parts, false
 		}
-		parts = append(parts, part{name, conn[at+m[4] : at+m[5]], at, at + m[4]})
-		at += m[1]
+		parts = append(parts, part{name: name, value: rest[m[4]:m[5]], start: start, at: start + m[4]})
+		start += m[1]
 	}
-	return parts, complete
+	return parts, true
 }

@@ -36,6 +36,9 @@ func (l *loader) require(ok bool, path, reason, hint string) {
 
 func matches(pattern, s string) bool { return regexp.MustCompile(pattern).MatchString(s) }
 
+// fitsName reports whether s has the length of a name in PostgreSQL.
+func fitsName(s string) bool { return s != "" && len(s) <= 63 }
+
 func (l *loader) checkPostgres(c *Config) {
 	l.checkPassword(&c.Postgres)
 	for path, conn := range map[string]string{
@@ -48,6 +51,7 @@ func (l *loader) checkPostgres(c *Config) {
 			l.problem(path, err.Error(), PostgresForm+"; to include a password, use "+path+fileSuffix)
 		}
 	}
+
 	if !l.failed["postgres.url"] { // the default is the name of the database
 		l.require(isSourceName(c.Source.Name), "source.name", "must be 1 to 64 letters, digits, _ or -", "write a short name, such as source.name: orders")
 	}
@@ -60,13 +64,16 @@ func (l *loader) checkSlot(c *Config) {
 	l.require(matches(`^[a-z0-9_]{1,63}$`, s.Name), "slot.name", "must be 1 to 63 lower-case letters, digits or _", "write a name such as "+suggestSlot(s.Name))
 	l.require(s.HeartbeatInterval == 0 || s.HeartbeatInterval >= time.Second, "slot.heartbeat_interval", "is shorter than 1s", "write 10s, or 0 for none")
 	l.require(s.VerifyInterval == 0 || s.VerifyInterval >= time.Second, "slot.verify_interval", "is shorter than 1s", "write 30s, or 0 to switch verification off")
-	l.require(s.Publication != "" && len(s.Publication) <= 63, "slot.publication", "is empty or longer than 63 bytes", "write the publication's name")
+	l.require(fitsName(s.Publication), "slot.publication", "is empty or longer than 63 bytes", "write the publication's name")
 
 	const features = "slot.features_publication"
-	l.require(s.FeaturesPublication != "" || !c.followsFeatures(), features,
-		"is empty, and an outbox has geometry: wal", "write the publication's name, or remove the key for the default")
-	l.require(len(s.FeaturesPublication) <= 63, features, "is longer than 63 bytes", "write the publication's name")
-	l.require(s.FeaturesPublication == "" || s.FeaturesPublication != s.Publication, features,
+	if s.FeaturesPublication == "" {
+		l.require(!c.followsFeatures(), features,
+			"is empty, and an outbox has geometry: wal", "write the publication's name, or remove the key for the default")
+		return
+	}
+	l.require(fitsName(s.FeaturesPublication), features, "is longer than 63 bytes", "write the publication's name")
+	l.require(s.FeaturesPublication != s.Publication, features,
 		"is the same as slot.publication, which publishes only inserts", "write another name, or remove the key for the default")
 }
 
@@ -94,9 +101,17 @@ func (l *loader) checkPoll(c *Config) {
 	l.require(p.Batch >= 1 && p.Batch <= 10_000, "poll.batch", "is not between 1 and 10000", "write such a number; the default is 1000")
 	l.require(p.MinDelay >= time.Millisecond, "poll.min_delay", "is shorter than 1ms", "write at least 1ms; the default is 50ms")
 	l.require(p.MaxDelay >= p.MinDelay, "poll.max_delay", "is shorter than poll.min_delay", "raise it, or lower poll.min_delay")
-	l.require(!c.Polls() || !c.followsFeatures(), "source.kind", "is poll, and an outbox has geometry: wal, which needs a slot", "write geometry: lookup for that outbox")
-	l.require(!c.Polls() || p.Published != "delete" || !slices.ContainsFunc(c.Outboxes, func(o Outbox) bool { return o.Rows == "deleted" }),
-		"poll.published", "is delete, and an outbox has rows: deleted", "remove rows: deleted; the poller deletes the rows itself")
+	if !c.Polls() {
+		return
+	}
+
+	if c.followsFeatures() {
+		l.problem("source.kind", "is poll, and an outbox has geometry: wal, which needs a slot", "write geometry: lookup for that outbox")
+	}
+	applicationDeletes := slices.ContainsFunc(c.Outboxes, func(o Outbox) bool { return o.Rows == "deleted" })
+	if applicationDeletes && p.Published == "delete" {
+		l.problem("poll.published", "is delete, and an outbox has rows: deleted", "remove rows: deleted; the poller deletes the rows itself")
+	}
 }
 
 // checkRetention requires that rows are kept longer than the stream keeps their messages. Rows that are gone from both can
@@ -106,6 +121,7 @@ func (l *loader) checkRetention(c *Config) {
 	keep := c.Retention.Keep
 	l.require(keep >= 0, "retention.keep", "is negative", "write 0 to delete no row")
 	l.require(c.Retention.Batch >= 1, "retention.batch", "is less than 1", "write at least 1; the default is 500")
+
 	for i, s := range c.Streams {
 		least := s.MaxAge + margin
 		if keep > 0 && s.MaxAge > 0 && keep < least {
@@ -138,6 +154,7 @@ func (l *loader) checkHTTP(h HTTP) {
 func (l *loader) checkNATS(n NATS) {
 	l.checkServers(n.URL)
 	l.checkAuthentication(n)
+
 	for path, file := range map[string]string{
 		"nats.creds_file": n.CredsFile, "nats.nkey_file": n.NKeyFile,
 		"nats.tls.ca": n.TLS.CA, "nats.tls.cert": n.TLS.Cert, "nats.tls.key": n.TLS.Key,
@@ -149,6 +166,7 @@ func (l *loader) checkNATS(n NATS) {
 			l.problem(path, "cannot be opened: "+reason(err), "name a file that this user can read")
 		}
 	}
+
 	l.require(n.TLS.Key != "" || n.TLS.Cert == "", "nats.tls.key", "is missing, but nats.tls.cert is given", "write the path of the key file")
 	l.require(n.TLS.Cert != "" || n.TLS.Key == "", "nats.tls.cert", "is missing, but nats.tls.key is given", "write the path of the certificate file")
 	l.require(matches(`^([^\s.*>]+(\.[^\s.*>]+)*)?$`, n.InboxPrefix), "nats.inbox_prefix", "is not a subject without wildcards", "write it like _INBOX_tidegate")
@@ -157,13 +175,16 @@ func (l *loader) checkNATS(n NATS) {
 
 func (l *loader) checkServers(servers string) {
 	const hint = "write it like nats://localhost:4222, several separated by commas"
+	hasLogin := strings.Contains(servers, "@")
 	for server := range strings.SplitSeq(servers, ",") {
 		server = strings.TrimSpace(server)
 		if !strings.Contains(server, "://") {
 			server = "nats://" + server
 		}
+
 		u, err := url.Parse(server)
-		if strings.Contains(servers, "@") && (err != nil || strings.Contains(u.Path+u.RawQuery+u.Fragment+u.Opaque, "@")) {
+		isMisread := err != nil || strings.Contains(u.Path+u.RawQuery+u.Fragment+u.Opaque, "@")
+		if hasLogin && isMisread {
 			l.problem("nats.url", "is not the address of a server: special characters in a password need percent-encoding", hint+"; or use nats.password")
 			return
 		}
@@ -171,11 +192,15 @@ func (l *loader) checkServers(servers string) {
 			l.problem("nats.url", "is not the address of a server", hint)
 			return
 		}
-		scheme := u.Scheme
-		if strings.Contains(servers, "@") && maskNATS(servers) == mask {
-			scheme = mask
+
+		if !slices.Contains([]string{"nats", "tls", "ws", "wss"}, u.Scheme) {
+			scheme := shorten(u.Scheme)
+			if hasLogin && maskNATS(servers) == mask { // it may be a part of a password
+				scheme = mask
+			}
+			l.problem("nats.url", "has the scheme "+scheme+", which NATS does not know", hint)
+			return
 		}
-		l.require(slices.Contains([]string{"nats", "tls", "ws", "wss"}, u.Scheme), "nats.url", "has the scheme "+shorten(scheme)+", which NATS does not know", hint)
 	}
 }
 
@@ -195,8 +220,10 @@ func (l *loader) checkAuthentication(n NATS) {
 	if len(ways) > 1 {
 		l.problem(ways[0], "is given together with "+strings.Join(ways[1:], " and ")+": only one login method is allowed", "keep one of "+strings.Join(ways, ", "))
 	}
+
 	l.require(n.Context == "" || !l.isGiven("nats.url"), "nats.url", "is given together with nats.context, which names its own servers", "keep one of the two")
 	l.require(n.Password == "" || n.User != "", "nats.password", "is given without nats.user", "write the user's name")
-	l.require(n.User == "" || n.Password != "" || l.failed["nats.password"], "nats.user", "is given without nats.password",
+	hasPassword := n.Password != "" || l.failed["nats.password"]
+	l.require(n.User == "" || hasPassword, "nats.user", "is given without nats.password",
 		"write the password, or use nats.token if the server expects a token")
 }

@@ -12,6 +12,7 @@ import (
 
 func (l *loader) checkMapping(path string, o Outbox) {
 	l.checkColumnNames(path+"order_by", o.OrderBy)
+
 	seen := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		child, lower := path+"headers."+shorten(name), strings.ToLower(name)
@@ -21,14 +22,18 @@ func (l *loader) checkMapping(path string, o Outbox) {
 		l.require(!seen[lower], child, "differs from another header only in case", "keep one of the two")
 		seen[lower] = true
 	}
+
 	l.checkPublished(path+"published.", o)
 	l.require(o.TimeZone == "" || isZone(o.TimeZone), path+"time_zone", "is not the name of a time zone", "write UTC, or a name such as Europe/Berlin")
 }
 
 // isZone reports whether name is UTC or has the form Area/Location. PostgreSQL reads CET as a fixed offset, and +02 as west of UTC.
 func isZone(name string) bool {
+	if strings.EqualFold(name, "UTC") {
+		return true
+	}
 	_, err := time.LoadLocation(name)
-	return strings.EqualFold(name, "UTC") || err == nil && strings.Contains(name, "/")
+	return err == nil && strings.Contains(name, "/")
 }
 
 func (l *loader) checkDue(c *Config, path string, o Outbox) {
@@ -45,24 +50,28 @@ func (l *loader) checkDue(c *Config, path string, o Outbox) {
 }
 
 func (l *loader) checkColumnName(path, name string) {
-	l.require(name != "" && len(name) <= 63, path, "has a column name that is empty or longer than 63 bytes", "write the column's name as it is stored")
+	l.require(fitsName(name), path, "has a column name that is empty or longer than 63 bytes", "write the column's name as it is stored")
 }
 
 func (l *loader) checkPublished(path string, o Outbox) {
-	p, c := o.Published, cmp.Or(event.Columns(o.Columns), event.DefaultColumns(o.EventKind()))
+	p := o.Published
 	if p.Column == "" {
 		for key, given := range map[string]bool{"pending": len(p.Pending) > 0, "done": p.Done != "", "at": p.At != ""} {
 			l.require(!given, path+key, "is given without published.column", "name the column that says whether a row is published")
 		}
 		return
 	}
+
 	l.require(p.Done == "" || !slices.Contains(p.Pending, p.Done), path+"done", "is also a value of pending", "write the value that only published rows have")
 	l.require(p.At != p.Column, path+"at", "is the same as published.column", "remove it")
+
+	c := cmp.Or(event.Columns(o.Columns), event.DefaultColumns(o.EventKind()))
+	identity := []string{c.ID, c.CreatedAt, c.AggregateType, c.AggregateID, c.EventType, c.Payload}
 	for key, name := range map[string]string{"column": p.Column, "at": p.At} {
-		if name != "" {
-			l.checkColumnName(path+key, name)
-			identity := []string{c.ID, c.CreatedAt, c.AggregateType, c.AggregateID, c.EventType, c.Payload}
-			l.require(!slices.Contains(identity, name), path+key, "is also a part of the event, which marking would overwrite", "name a column of its own")
+		if name == "" {
+			continue
 		}
+		l.checkColumnName(path+key, name)
+		l.require(!slices.Contains(identity, name), path+key, "is also a part of the event, which marking would overwrite", "name a column of its own")
 	}
 }

@@ -24,10 +24,12 @@ func (l *loader) checkStreams(c *Config) {
 		l.require(!twice, path+"name", fmt.Sprintf("is also the name of streams[%d]", other), "give every stream a name of its own")
 		names[s.Name] = i
 		l.require(l.isUsed(c, s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
+
 		l.require(s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
 		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
 		for _, subject := range s.Subjects {
-			l.require(matches(`^[^\s.*>$][^\s.*>]*(\.([^\s.*>]+|\*))*(\.>)?$`, subject) && !strings.HasPrefix(subject, "_INBOX"), path+"subjects",
+			isWellFormed := matches(`^[^\s.*>$][^\s.*>]*(\.([^\s.*>]+|\*))*(\.>)?$`, subject)
+			l.require(isWellFormed && !strings.HasPrefix(subject, "_INBOX"), path+"subjects",
 				"has a subject that is malformed, or begins with a wildcard, $ or _INBOX", "write them like [shop.>, billing.*]")
 		}
 
@@ -62,6 +64,7 @@ func (l *loader) checkOutboxes(c *Config) {
 		other, twice := tables[o.Table]
 		l.require(!twice, path+"table", fmt.Sprintf("is also the table of outboxes[%d]", other), "keep only one of them")
 		tables[o.Table] = i
+
 		l.checkOutboxStream(c, path+"stream", o.Stream)
 		l.checkSubject(path+"subject", o)
 		l.checkReach(c, path+"subject", o)
@@ -82,7 +85,7 @@ func (l *loader) checkTable(path, name string) {
 	l.require(name != "", path, "is missing", "write it as schema.table")
 	l.require(!strings.Contains(name, `"`), path, "contains quotes", "write the names as they are stored, without quotes")
 	l.require(hasSchema, path, "has no schema", "write public."+name+", or the schema that contains it")
-	l.require(schema != "" && table != "" && !strings.Contains(table, ".") && len(schema) <= 63 && len(table) <= 63, path,
+	l.require(fitsName(schema) && fitsName(table) && !strings.Contains(table, "."), path,
 		"is not of the form schema.table", "write it as schema.table")
 }
 
@@ -91,9 +94,13 @@ func (l *loader) checkOutboxStream(c *Config, path, stream string) {
 	for _, s := range c.Streams {
 		names = append(names, s.Name)
 	}
-	if len(names) == 0 || stream != "" && slices.Contains(names, stream) {
+	if len(names) == 0 { // checkStreams reports it
 		return
 	}
+	if stream != "" && slices.Contains(names, stream) {
+		return
+	}
+
 	hint := "write the name of a stream that is listed under streams"
 	if near := nearest(stream, names); near != "" {
 		hint += "; did you mean " + near + "?"
@@ -129,9 +136,11 @@ func (l *loader) checkColumns(path string, o Outbox) {
 	if o.Kind == "feature" {
 		required = []string{"id", "event_type", "feature_id", "feature_version"}
 	}
+
 	eachKey(reflect.ValueOf(o.Columns), path, func(column string, name reflect.Value) {
 		_, isField := o.fields[last(column)]
-		l.require(name.Len() > 0 || isField || !slices.Contains(required, last(column)), column,
+		isMapped := name.Len() > 0 || isField
+		l.require(isMapped || !slices.Contains(required, last(column)), column,
 			"is unmapped, but outboxes of kind "+o.Kind+" need it", "write the column's name, or remove the key for "+last(column))
 		l.require(name.Len() <= 63, column, "is longer than 63 bytes", "write the column's name as it is stored")
 	})
@@ -161,6 +170,7 @@ func (l *loader) checkPlace(path, sridPath string, o Outbox) {
 			fmt.Sprintf("are not ascending zooms from 0 to %d", geometry.MaxZoom), "write them like [12, 14]")
 		last = zoom
 	}
+
 	l.require(o.Tiles.Buffer >= 0 && o.Tiles.Buffer <= 4096, path+"tiles.buffer", "is not between 0 and 4096", "write the buffer of ST_AsMVTGeom; its default is 256")
 	l.require(o.Tiles.Max >= 1 && o.Tiles.Max <= 1000, path+"tiles.max",
 		"is not between 1 and 1000", "write how many tiles a message may list per zoom level; the default is 64")

@@ -39,9 +39,13 @@ func (l *loader) keepForConsumer(c *Consumer, inFile fileFacts) {
 
 	maps.DeleteFunc(l.values, func(path string, v value) bool {
 		group := path[:strings.IndexAny(path+".", ".[")]
-		isBridges := v.source == inFile.source && (path == "http.listen" || group == "postgres" && hasOwnLogin)
 		isStreamName := path == "streams" || general(path) == "streams[]" || general(path) == "streams[].name"
-		return isBridges || !slices.Contains(groups, group) && !isStreamName
+		isNeeded := slices.Contains(groups, group) || isStreamName
+
+		// The file's port is taken by the bridge, and its login is the bridge's.
+		isOtherLogin := group == "postgres" && hasOwnLogin
+		isBridges := v.source == inFile.source && (path == "http.listen" || isOtherLogin)
+		return !isNeeded || isBridges
 	})
 
 	// Without a table to publish, a configuration is invalid.

@@ -37,19 +37,24 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 	if c.credentials == nil {
 		return connect(url)
 	}
+
 	name := url
 	if pgsession.IsForReplication(ctx) {
 		name = "replication " + url
 	}
 	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
+
 	isPrimary := url == c.Postgres.URL || url == c.Postgres.ReplicationURL // the primary stands in for lookup_url
 	if isPrimary {
 		c.credentials.toPostgres.Record(name, err)
 	}
+
+	isRefusal := err != nil && login.NeedsSecret(err)
+	isOutage := err != nil && !isRefusal && ctx.Err() == nil
 	switch {
-	case err == nil, ctx.Err() == nil && !login.NeedsSecret(err): // an outage between two refusals does not count as refused time
+	case err == nil, isOutage: // an outage between two refusals does not count as refused time
 		c.credentials.refusals.Accepted(url)
-	case login.NeedsSecret(err) && isPrimary:
+	case isRefusal && isPrimary:
 		c.credentials.refusals.Refused(url, c.postgresLimit(url), exitcode.Postgres, err)
 	}
 	return err
@@ -88,7 +93,8 @@ func (c *Config) Supervise(ctx context.Context, run func(context.Context) error)
 
 // postgresLimit returns the login.Limit of the place from which url gets its password.
 func (c *Config) postgresLimit(url string) time.Duration {
-	switch now := c.currentPostgres(url); {
+	now := c.currentPostgres(url)
+	switch {
 	case len(now.Command) > 0:
 		return login.Forever
 	case now.Password != "":
@@ -133,15 +139,21 @@ func (p Postgres) keyOf(url string) string {
 	return ""
 }
 
+// currentPostgres returns what a login with url needs now: the present content of files, and the password or its command.
 func (c *Config) currentPostgres(url string) (now login.Credentials) {
 	p, path := c.Postgres, c.Postgres.keyOf(url)
 	now.URL, now.Outdated = c.current(path, url)
 	now.InFiles = c.InFile(path) || c.InFile("postgres.password")
-	if own := parsed(url); own.Password != "" && own.User != parsed(p.URL).User {
+
+	own := parsed(url)
+	if own.Password != "" && own.User != parsed(p.URL).User { // postgres.password is not for another user
 		return now
 	}
+
 	password, err := c.current("postgres.password", p.Password)
-	now.Password, now.Command, now.Timeout, now.Outdated = password, p.PasswordCommand, p.PasswordTimeout, cmp.Or(err, now.Outdated)
+	now.Password = password
+	now.Outdated = cmp.Or(err, now.Outdated)
+	now.Command, now.Timeout = p.PasswordCommand, p.PasswordTimeout
 	return now
 }
 
@@ -183,14 +195,16 @@ func (c *Config) current(path, loaded string) (string, error) {
 
 // readAgain reads the file of a secret as Load does.
 func readAgain(path, file, loaded string) (text string, err error) {
-	l := &loader{keys: keysByPath(), values: map[string]value{path + fileSuffix: {raw: file, source: 1}}, failed: map[string]bool{}}
+	l := newLoader()
+	l.values[path+fileSuffix] = value{raw: file, source: 1}
 	l.set(path, reflect.ValueOf(&text).Elem())
 	if len(l.problems) > 0 {
 		return "", errors.New(l.problems[0].Reason)
 	}
-	if text == loaded || !strings.HasPrefix(path, "postgres.") || path == "postgres.password" {
+	if text == loaded || !l.keys[path].isPostgresURL() {
 		return text, nil
 	}
+
 	if err := CheckPostgresURL(text); err != nil {
 		return "", err
 	}
@@ -204,10 +218,12 @@ func readAgain(path, file, loaded string) (text string, err error) {
 func (l *loader) credentials() *credentials {
 	c := &credentials{files: map[string]string{}}
 	for path, key := range l.keys {
-		if file := l.values[path+fileSuffix]; key.Secret && file.raw != nil && file.source == l.values[path].source {
-			if info, err := os.Stat(fmt.Sprint(file.raw)); err == nil && info.Mode().IsRegular() {
-				c.files[path] = fmt.Sprint(file.raw)
-			}
+		file := l.values[path+fileSuffix].raw
+		if !key.Secret || file == nil || !l.isFromFile(path) {
+			continue
+		}
+		if name := fmt.Sprint(file); isRegular(name) {
+			c.files[path] = name
 		}
 	}
 	return c
@@ -217,7 +233,9 @@ func (l *loader) credentials() *credentials {
 func asArguments(raw any) any {
 	items, _ := raw.([]any)
 	for i, item := range items {
-		if kind := reflect.ValueOf(item).Kind(); kind != reflect.Map && kind != reflect.Slice && item != nil {
+		kind := reflect.ValueOf(item).Kind()
+		isNested := kind == reflect.Map || kind == reflect.Slice
+		if item != nil && !isNested {
 			items[i] = fmt.Sprint(item)
 		}
 	}
@@ -228,32 +246,47 @@ func asArguments(raw any) any {
 func (l *loader) checkPassword(p *Postgres) {
 	const form = `write the program and its arguments as a list, like ["gcloud", "sql", "generate-login-token"]; no shell is used`
 	l.require(p.PasswordTimeout > 0, "postgres.password_timeout", "must be longer than 0", "write 30s")
+
 	if args := p.PasswordCommand; len(args) == 1 && strings.HasPrefix(args[0], "[") { // from a variable
-		l.require(json.Unmarshal([]byte(args[0]), &p.PasswordCommand) == nil, passwordCommand, "is not a JSON list of texts", form)
+		err := json.Unmarshal([]byte(args[0]), &p.PasswordCommand)
+		l.require(err == nil, passwordCommand, "is not a JSON list of texts", form)
 	}
-	switch lead := l.values["postgres.password"].source - l.values[passwordCommand].source; {
-	case len(p.PasswordCommand) == 0:
-	case p.Password != "" && lead == 0:
-		l.problem(passwordCommand, "is given together with postgres.password or postgres.password_file", "keep one of them")
-	case p.Password != "" && lead > 0:
-		p.PasswordCommand = nil
-	default:
+	if len(p.PasswordCommand) == 0 {
+		return
+	}
+
+	password, command := l.values["postgres.password"], l.values[passwordCommand]
+	switch {
+	case p.Password == "" || command.source > password.source:
 		p.Password = ""
 		_, err := exec.LookPath(p.PasswordCommand[0])
 		l.require(err == nil, passwordCommand, "does not begin with a program that this user can run", form)
+	case password.source > command.source:
+		p.PasswordCommand = nil
+	default:
+		l.problem(passwordCommand, "is given together with postgres.password or postgres.password_file", "keep one of them")
 	}
 }
 
 // warnOfReplacedPassword reports a URL from a flag or variable whose own password a weaker source replaces.
 func (l *loader) warnOfReplacedPassword(p Postgres) {
-	key, variable := "postgres.password", "TIDEGATE_POSTGRES_PASSWORD"
-	if len(p.PasswordCommand) > 0 {
-		key = passwordCommand
+	if bare, _ := WithoutPasswords(p.URL); bare == p.URL {
+		return
 	}
+
+	var key string
+	switch {
+	case len(p.PasswordCommand) > 0:
+		key = passwordCommand
+	case p.Password != "" && p.Password != parsed(p.URL).Password:
+		key = "postgres.password"
+	default:
+		return
+	}
+
+	const variable = "TIDEGATE_POSTGRES_PASSWORD"
 	url, replacement := l.values["postgres.url"], l.values[key]
-	bare, _ := WithoutPasswords(p.URL)
-	replaced := key == passwordCommand || p.Password != "" && p.Password != parsed(p.URL).Password
-	if replaced && bare != p.URL && url.source > replacement.source {
+	if url.source > replacement.source {
 		l.warnings = append(l.warnings, Problem{
 			Key: "postgres.url", Origin: url.origin, Reason: "has a password, but " + key + " (" + replacement.origin + ") replaces it",
 			Hint: "to log in with another password, pass it in " + variable + " or " + variable + "_FILE",

@@ -28,46 +28,55 @@ func (l *loader) decode() *Config {
 // set sets the field of the key at path.
 func (l *loader) set(path string, field reflect.Value) {
 	key, given := l.keys[general(path)], l.values[path]
-	if file := l.values[path+fileSuffix]; file.raw != nil && file.source >= given.source {
-		if file.source == given.source {
+	if file := l.values[path+fileSuffix]; file.raw != nil {
+		switch {
+		case file.source > given.source:
+			given = l.readSecret(path, file)
+		case file.source == given.source:
 			l.values[path] = value{given.raw, file.origin, file.source}
 			l.problem(path, "is given twice, as "+last(path)+" and as "+last(path)+fileSuffix, "keep one of the two")
 			return
 		}
-		given = l.readSecret(path, file)
 	}
 	if given.raw == nil {
 		given = value{raw: key.Default, origin: "default"}
 	}
-	if text, isText := given.raw.(string); isText {
-		given.raw = cleanValue(key, text)
-	}
-	if path == passwordCommand {
-		given.raw = asArguments(given.raw)
-	}
-	if key.Path == pending {
-		given.raw = withNulls(given.raw)
-	}
-	if literalPath.MatchString(path) {
-		given.raw = asText(given.raw)
-	}
+	given.raw = normalize(key, path, given.raw)
 	l.values[path] = given
-	switch _, isGroup := given.raw.(map[string]any); {
+
+	_, isGroup := given.raw.(map[string]any)
+	switch {
 	case field.Kind() == reflect.Map:
 		l.setEntries(path, field)
-		return
-	case isGroup && key.isField(): // see setFields
-		return
-	case key.Path == orderBy && given.raw == "":
-		return
+	case isGroup && key.isField(): // setFields reads it, when the outbox's kind is known
+	case key.Path == orderBy && given.raw == "": // no column, not one with an empty name
 	case key.Path == tableColumns:
-		columns, _, err := parseTableColumns(given.raw)
-		if field.Set(reflect.ValueOf(columns)); err != nil {
-			l.problem(path, err.reason, err.hint)
-		}
-		return
+		l.setTableColumns(path, field)
+	default:
+		l.setValue(key, path, field)
 	}
-	if err := parseValue(field, given.raw); err != nil {
+}
+
+// normalize returns the one form in which a value is parsed and shown, of the several in which it may be written.
+func normalize(key Key, path string, raw any) any {
+	if text, isText := raw.(string); isText {
+		raw = cleanValue(key, text)
+	}
+	if path == passwordCommand {
+		raw = asArguments(raw)
+	}
+	if key.Path == pending {
+		raw = withNulls(raw)
+	}
+	if literalPath.MatchString(path) {
+		raw = asText(raw)
+	}
+	return raw
+}
+
+// setValue sets a field whose type says how its value is written.
+func (l *loader) setValue(key Key, path string, field reflect.Value) {
+	if err := parseValue(field, l.values[path].raw); err != nil {
 		l.problem(path, err.reason, err.hint)
 		_ = parseValue(field, key.Default) // so that its relations to other values are still checked
 		return
@@ -87,6 +96,7 @@ func (l *loader) readSecret(path string, file value) value {
 		l.failed[path] = true
 		return value{}
 	}
+
 	if strings.TrimSpace(text) != text && strings.HasSuffix(path, "password") {
 		l.warnings = append(l.warnings, Problem{
 			Key: path + fileSuffix, Origin: file.origin, Reason: "the password begins or ends with white space, which counts as a part of it",
@@ -98,13 +108,14 @@ func (l *loader) readSecret(path string, file value) value {
 
 // checkAllowed records a problem if the key does not allow a value.
 func (l *loader) checkAllowed(key Key, path, value string) {
-	if len(key.Values) > 0 && !slices.Contains(key.Values, value) {
-		hint := "write " + alternatives(key.Values)
-		if near := nearest(value, key.Values); near != "" && len(key.Values) > 1 {
-			hint += "; did you mean " + near + "?"
-		}
-		l.problem(path, "is not allowed", hint)
+	if len(key.Values) == 0 || slices.Contains(key.Values, value) {
+		return
 	}
+	hint := "write " + alternatives(key.Values)
+	if near := nearest(value, key.Values); near != "" && len(key.Values) > 1 {
+		hint += "; did you mean " + near + "?"
+	}
+	l.problem(path, "is not allowed", hint)
 }
 
 // alternatives returns values as "a, b or c".
@@ -130,12 +141,14 @@ func (l *loader) derive(cfg *Config) {
 	if cfg.followsFeatures() {
 		l.setDefault("slot.features_publication", &cfg.Slot.FeaturesPublication, cfg.Slot.Publication+"_features", "default, from slot.publication")
 	}
+
 	l.deriveTables(cfg)
 	for i := range cfg.Outboxes {
 		o, path := &cfg.Outboxes[i], fmt.Sprintf("outboxes[%d].", i)
 		if len(cfg.Streams) == 1 {
 			l.setDefault(path+"stream", &o.Stream, cfg.Streams[0].Name, "default, the only stream")
 		}
+
 		subject := eventSubject
 		if o.Kind == "feature" {
 			subject = featureSubject
@@ -143,6 +156,7 @@ func (l *loader) derive(cfg *Config) {
 			l.setDefault(path+"feature.collection", &o.Feature.Collection, name, "default, the table's name")
 		}
 		l.setDefault(path+"subject", &o.Subject, subject, "default")
+
 		l.setFields(o, path+"columns")
 		l.completeColumns(o, path+"columns")
 		l.setOptional(o, path+"columns")
@@ -155,13 +169,16 @@ func (l *loader) deriveSourceName(cfg *Config) {
 	if l.failed["source.name"] || checkTLSFiles(cfg.Postgres.URL) != nil {
 		return
 	}
-	if db, err := pgconn.ParseConfig(cfg.Postgres.URL); err == nil {
-		name := cmp.Or(db.Database, db.User)
-		if !isSourceName(name) && maskPostgres(cfg.Postgres.URL) == mask { // it may be a part of the password
-			name = mask
-		}
-		l.setDefault("source.name", &cfg.Source.Name, name, "default, the database's name")
+	db, err := pgconn.ParseConfig(cfg.Postgres.URL)
+	if err != nil { // checkPostgres reports it
+		return
 	}
+
+	name := cmp.Or(db.Database, db.User)
+	if !isSourceName(name) && maskPostgres(cfg.Postgres.URL) == mask { // it may be a part of the password
+		name = mask
+	}
+	l.setDefault("source.name", &cfg.Source.Name, name, "default, the database's name")
 }
 
 // setDefault sets a field that was not given.
@@ -175,23 +192,30 @@ func (l *loader) setDefault(path string, field *string, text, origin string) {
 // completeColumns sets the remaining columns to their default names if at least one was given. Whether a table has the detected ones is
 // not known here, so they have no origin.
 func (l *loader) completeColumns(o *Outbox, path string) {
-	names := map[string]string{}
+	columns := reflect.ValueOf(&o.Columns).Elem()
+	anyGiven := false
+	eachKey(columns, path, func(child string, _ reflect.Value) { anyGiven = anyGiven || l.isGiven(child) })
+	if !anyGiven { // all names depend on the table
+		eachKey(columns, path, func(child string, _ reflect.Value) { delete(l.values, child) })
+		return
+	}
+
+	defaults := map[string]string{}
 	eachKey(reflect.ValueOf(Columns(event.DefaultColumns(o.EventKind()))), path, func(child string, name reflect.Value) {
-		names[child] = name.String()
+		defaults[child] = name.String()
 	})
-	columns, given := reflect.ValueOf(&o.Columns).Elem(), false
-	eachKey(columns, path, func(child string, _ reflect.Value) { given = given || l.isGiven(child) })
+
 	eachKey(columns, path, func(child string, column reflect.Value) {
-		switch {
-		case !given:
-			delete(l.values, child) // it depends on the table
-		case !l.isGiven(child):
-			column.SetString(names[child])
-			if event.IsDetected(o.EventKind(), last(child)) {
-				delete(l.values, child)
+		isDetected := event.IsDetected(o.EventKind(), last(child))
+		if l.isGiven(child) {
+			if isDetected {
+				o.named = append(o.named, last(child))
 			}
-		case event.IsDetected(o.EventKind(), last(child)):
-			o.named = append(o.named, last(child))
+			return
+		}
+		column.SetString(defaults[child])
+		if isDetected {
+			delete(l.values, child)
 		}
 	})
 }
@@ -203,9 +227,11 @@ func (l *loader) dropOtherKind(o *Outbox, path string) {
 	}
 	eachKey(reflect.ValueOf(o).Elem(), strings.TrimSuffix(path, "."), func(child string, field reflect.Value) {
 		kind := l.keys[general(child)].Kind
-		switch {
-		case kind == "" || kind == o.Kind:
+		if kind == "" || kind == o.Kind {
 			return
+		}
+
+		switch {
 		case strings.HasPrefix(child, path+"columns."):
 			l.require(field.IsZero(), child, "is not for kind "+o.Kind, "remove it")
 		case l.isGiven(child):

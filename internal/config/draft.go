@@ -62,6 +62,7 @@ func (d Draft) Write(w io.Writer) error {
 	if len(d.Outboxes)+len(d.Tables) == 0 {
 		d.Outboxes = []DraftItem{{Values: map[string]string{"table": defaultOutbox}}}
 	}
+
 	p := &draftPage{types: keysByPath(), annotated: d.Annotated}
 	if d.Annotated {
 		p.WriteString(annotatedHead)
@@ -69,12 +70,14 @@ func (d Draft) Write(w io.Writer) error {
 		p.WriteString(shortHead)
 	}
 	p.notes("", d.Notes)
+
 	for keys := Keys(); len(keys) > 0; {
 		top, _, _ := strings.Cut(keys[0].Path, ".")
 		end := 0
 		for end < len(keys) && strings.HasPrefix(keys[end].Path, top+".") {
 			end++
 		}
+
 		p.heading = strings.TrimSuffix(top, "[]") + ":\n"
 		switch top {
 		case "streams[]":
@@ -89,6 +92,7 @@ func (d Draft) Write(w io.Writer) error {
 		}
 		keys = keys[end:]
 	}
+
 	_, err := io.WriteString(w, p.String())
 	return err
 }
@@ -140,7 +144,8 @@ func (p *draftPage) notes(indent string, notes []string) {
 func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 	for i, item := range items {
 		first := i == 0 && indent == "  "
-		if p.begin(); !first {
+		p.begin()
+		if !first {
 			p.WriteString("\n")
 		}
 		p.notes("  ", item.Notes)
@@ -167,20 +172,17 @@ func (p *draftPage) question(indent string, q Question) {
 func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 	group := ""
 	for i, k := range keys {
-		top, path, _ := strings.Cut(k.Path, ".")
-		isItem := strings.HasSuffix(top, "[]")
-		value, given := item.Values[k.Path]
-		if isItem {
-			value, given = item.Values[path]
-		}
-		nested, isNested := item.Nested[path]
-		given = given || isNested
-		file := item.Values[k.Path+fileSuffix]
-		asked := slices.ContainsFunc(item.Questions, func(q Question) bool { return strings.HasPrefix(path+".", q.Key+".") })
-		shown := given || all || k.Path == "nats.url" // few can keep its default
-		if asked || !shown && file == "" {
+		_, path, _ := strings.Cut(k.Path, ".")
+		if item.asks(path) {
 			continue
 		}
+		value, given := p.value(k, item)
+		shown := given || all || k.Path == "nats.url" // few can keep its default
+		file := item.Values[k.Path+fileSuffix]
+		if !shown && file == "" {
+			continue
+		}
+
 		p.begin()
 		at := indent
 		if inner, _, isInner := strings.Cut(path, "."); isInner {
@@ -193,18 +195,13 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		if all {
 			p.comment(at, draftDoc(k))
 		}
+
 		switch {
-		case isItem && i == 0:
+		case k.isInList() && i == 0:
 			at += "- "
 			indent += "  " // the other keys of the item are below the first, not below the dash
 		case !given:
-			at, value = at+"#", k.Default
-		}
-		if value = p.scalar(k, value); isNested {
-			value = InlineYAML(nested)
-		}
-		if template, isText := nested.(string); isText && path == "subject" {
-			value = fmt.Sprintf("%q", template) // if the user removes its prefix, YAML must not read the brace as a map
+			at += "#"
 		}
 		if shown {
 			fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
@@ -213,6 +210,31 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 			fmt.Fprintf(p, "%s%s: %s\n", indent, last(k.Path)+fileSuffix, InlineYAML(file))
 		}
 	}
+}
+
+// asks reports whether a question takes the place of a key, or of its group.
+func (item DraftItem) asks(path string) bool {
+	return slices.ContainsFunc(item.Questions, func(q Question) bool { return strings.HasPrefix(path+".", q.Key+".") })
+}
+
+// value returns the item's value of a key as YAML, or else the key's default.
+func (p *draftPage) value(k Key, item DraftItem) (text string, given bool) {
+	_, path, _ := strings.Cut(k.Path, ".")
+	if template, isText := item.Nested[path].(string); isText && path == "subject" {
+		return fmt.Sprintf("%q", template), true // if the user removes its prefix, YAML must not read the brace as a map
+	}
+	if nested, isNested := item.Nested[path]; isNested {
+		return InlineYAML(nested), true
+	}
+
+	if !k.isInList() { // only the keys of an item are relative
+		path = k.Path
+	}
+	text, given = item.Values[path]
+	if !given {
+		text = k.Default
+	}
+	return p.scalar(k, text), given
 }
 
 // draftDoc returns the documentation of a key on one line.
@@ -230,11 +252,11 @@ func draftDoc(k Key) string {
 // scalar returns a value as YAML that is read back as the key's type.
 func (p *draftPage) scalar(k Key, value string) string {
 	kind := p.types[k.Path].field.Kind()
-	isName := kind == reflect.String || kind == reflect.Slice && !strings.HasPrefix(value, "[")
-	if !isName && value != "" {
-		return value
+	isOneItem := kind == reflect.Slice && !strings.HasPrefix(value, "[")
+	if kind == reflect.String || isOneItem || value == "" {
+		return InlineYAML(value) // with quotes where it needs them
 	}
-	return InlineYAML(value)
+	return value
 }
 
 // InlineYAML returns a string, or lists, maps and structs of strings, as one line of YAML.

@@ -20,12 +20,15 @@ var errTooLarge = errors.New("it is larger than the limit")
 // ReadText returns the text of r as UTF-8 without a byte order mark. It refuses more than limit bytes, and reads no further.
 func ReadText(r io.Reader, limit int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, limit+1))
-	var order binary.ByteOrder
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case int64(len(data)) > limit:
+	}
+	if int64(len(data)) > limit {
 		return nil, fmt.Errorf("%w of %s", errTooLarge, formatSize(limit))
+	}
+
+	var order binary.ByteOrder // of UTF-16
+	switch {
 	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xff, 0xfe}): // as PowerShell writes files
 		order = binary.LittleEndian
 	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xfe, 0xff}):
@@ -33,6 +36,7 @@ func ReadText(r io.Reader, limit int64) ([]byte, error) {
 	default:
 		return bytes.TrimPrefix(data, []byte("\ufeff")), nil
 	}
+
 	units := make([]uint16, len(data)/2-1)
 	for i := range units {
 		units[i] = order.Uint16(data[2+2*i:])
@@ -61,6 +65,7 @@ func ReadSecret(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	text := string(data)
 	end := len(strings.TrimRight(text, " \t\r\n"))
 	if i := strings.IndexAny(text[end:], "\r\n"); i >= 0 {
@@ -79,6 +84,11 @@ func checkFile(name string) error {
 	}
 	_, err := ReadFile(name, maxFile)
 	return err
+}
+
+func isRegular(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func isPipe(name string) bool {

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"strings"
 )
 
@@ -20,7 +19,7 @@ type Former struct {
 
 // ReadFormer reads a file, also one that is incomplete. The result is zero unless name is a regular file with YAML keys.
 func ReadFormer(name string) Former {
-	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+	if !isRegular(name) {
 		return Former{}
 	}
 	l := newLoader()
@@ -28,6 +27,7 @@ func ReadFormer(name string) Former {
 	if len(l.values) == 0 {
 		return Former{}
 	}
+
 	text := func(path string) string {
 		s, _ := l.values[path].raw.(string)
 		return s
@@ -36,6 +36,7 @@ func ReadFormer(name string) Former {
 	if cleanValue(l.keys["source.kind"], text("source.kind")) == "poll" {
 		former.Kind = "poll"
 	}
+
 	for i := range l.items["outboxes"] {
 		item := fmt.Sprintf("outboxes[%d].", i)
 		table := cmp.Or(text(item+"table"), defaultOutbox)

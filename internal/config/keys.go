@@ -24,11 +24,13 @@ type Key struct {
 
 // Env returns the environment variable of the key. A key inside a list has none, because the whole list is given as JSON.
 func (k Key) Env() string {
-	if strings.Contains(k.Path, "[]") {
+	if k.isInList() {
 		return ""
 	}
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.Path, ".", "_"))
 }
+
+func (k Key) isInList() bool { return strings.Contains(k.Path, "[]") }
 
 const (
 	envPrefix  = "TIDEGATE_"

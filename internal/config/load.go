@@ -56,6 +56,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	inFile := l.fileFacts()
 	l.addEnvironment(environ)
 	l.addFlags(o.Flags)
+
 	missingHint := "write one with tidegate init, name another with --config, or set TIDEGATE_POSTGRES_URL"
 	if o.Consumer != nil {
 		l.keepForConsumer(o.Consumer, inFile)
@@ -67,6 +68,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	if !hasFile && database == "" && !l.failed["postgres.url"] { // the defaults would lead to one named after the system's user
 		l.sourceProblem(DefaultFile, "not found, and no database URL given", missingHint)
 	}
+
 	l.derive(cfg)
 	l.check(cfg)
 	cfg.credentials = l.credentials()
@@ -74,6 +76,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()
 	}
+
 	if o.Consumer != nil {
 		l.adaptToConsumer(cfg)
 	}
@@ -88,9 +91,11 @@ func FlagValues(flags *pflag.FlagSet) (map[string]string, error) {
 	l := newLoader()
 	l.addFlags(flags)
 	l.check(l.decode())
-	if l.problems = slices.DeleteFunc(l.problems, func(p Problem) bool { return !l.isGiven(p.Key) }); len(l.problems) > 0 {
+	l.problems = slices.DeleteFunc(l.problems, func(p Problem) bool { return !l.isGiven(p.Key) })
+	if len(l.problems) > 0 {
 		return nil, l.sorted()
 	}
+
 	values := map[string]string{}
 	for path, v := range l.values {
 		if text, isText := v.raw.(string); isText && l.isGiven(path) {
@@ -124,6 +129,11 @@ type value struct {
 
 // isGiven reports whether a key was set anywhere.
 func (l *loader) isGiven(path string) bool { return l.values[path].source > 0 }
+
+// isFromFile reports whether the value of a key that is given was read from a file of its own, which <path>_file names.
+func (l *loader) isFromFile(path string) bool {
+	return l.values[path+fileSuffix].source == l.values[path].source
+}
 
 // Origins records where each value of a configuration came from.
 type Origins struct {

@@ -48,18 +48,21 @@ func parseField(raw any) (f event.Field, wrong *valueError) {
 	if group["default"] != nil {
 		f.Default = new(string)
 	}
+
 	targets := fieldKeys(&f)
 	for _, name := range slices.Sorted(maps.Keys(group)) {
-		switch {
-		case targets[name] == nil:
+		if targets[name] == nil {
 			return f, &valueError{"has the unknown key " + shorten(name), "write " + alternatives(slices.Sorted(maps.Keys(targets)))}
-		case group[name] == nil || group[name] == "" && name != "default":
+		}
+		isEmptyText := group[name] == "" && name != "default" // only a default may be ""
+		if group[name] == nil || isEmptyText {
 			return f, &valueError{"has an empty " + name, fieldForm}
 		}
 		if err := parseValue(reflect.ValueOf(targets[name]).Elem(), asText(group[name])); err != nil {
 			return f, &valueError{name + " " + err.reason, err.hint}
 		}
 	}
+
 	if err := f.Validate(); err != nil {
 		return f, &valueError{err.Error(), fieldForm}
 	}
@@ -91,29 +94,39 @@ func yamlField(f event.Field) *yaml.Node {
 // setEntries sets outboxes[].only, tables[].only or outboxes[].headers, whose keys the user chooses.
 func (l *loader) setEntries(path string, field reflect.Value) {
 	group, _ := l.values[path].raw.(map[string]any)
-	if len(group) > 0 {
-		field.Set(reflect.MakeMap(field.Type()))
+	if len(group) == 0 {
+		return
 	}
+
+	field.Set(reflect.MakeMap(field.Type()))
 	for name, raw := range group {
 		child := path + "." + shorten(name)
 		switch entries := field.Interface().(type) {
 		case map[string]event.Field:
-			var err *valueError
-			if entries[name], err = parseField(raw); err != nil {
+			f, err := parseField(raw)
+			if err != nil {
 				l.problem(child, err.reason, err.hint)
 			}
+			entries[name] = f
 		case map[string][]string:
-			var values []string
-			if items, isList := raw.([]any); isList && len(items) == 0 {
-				l.values[child] = value{origin: l.values[child].origin, source: l.values[child].source}
-				l.problem(child, "has no value", "a list needs brackets, like {queue: [orders, billing]}; write null for NULL")
-			}
-			l.require(parseItems(reflect.ValueOf(&values).Elem(), asText(withNulls(raw))) && len(values) > 0, child,
-				"is neither a value nor a list of values", "write it like v1, like [v1, v2], or null for NULL")
+			entries[name] = l.parseOnly(child, raw)
 			l.checkColumnName(child, name)
-			entries[name] = values
 		}
 	}
+}
+
+// parseOnly returns the values that one entry of only selects.
+func (l *loader) parseOnly(path string, raw any) (values []string) {
+	if items, isList := raw.([]any); isList && len(items) == 0 {
+		v := l.values[path]
+		l.values[path] = value{origin: v.origin, source: v.source} // the problem must not show a [] that nobody wrote
+		l.problem(path, "has no value", "a list needs brackets, like {queue: [orders, billing]}; write null for NULL")
+		return nil
+	}
+
+	ok := parseItems(reflect.ValueOf(&values).Elem(), asText(withNulls(raw)))
+	l.require(ok && len(values) > 0, path, "is neither a value nor a list of values", "write it like v1, like [v1, v2], or null for NULL")
+	return values
 }
 
 // onlyPath matches the values of outboxes[].only and tables[].only.
@@ -143,20 +156,26 @@ func (l *loader) setFields(o *Outbox, path string) {
 		}
 		f, err := parseField(group)
 		column.SetString(f.Column)
-		switch key, kind := last(child), l.keys[general(child)].Kind; {
-		case err != nil:
+		if err != nil {
 			l.problem(child, err.reason, err.hint)
-		case f.IsColumn():
-		case kind != "" && kind != o.Kind:
+			return
+		}
+		if f.IsColumn() {
+			return
+		}
+
+		key, name := l.keys[general(child)], last(child)
+		switch {
+		case key.Kind != "" && key.Kind != o.Kind:
 			l.problem(child, "is not for kind "+o.Kind, "remove it")
-		case l.keys[general(child)].isWholeColumn():
+		case key.isWholeColumn():
 			l.problem(child, "must be a whole column", "write the column's name")
-		case f.Columns != nil && key != "payload" && key != "headers":
+		case f.Columns != nil && name != "payload" && name != "headers":
 			l.problem(child, "has columns, which only payload and headers can have", fieldForm)
 		case o.fields == nil:
-			o.fields = map[string]event.Field{key: f}
+			o.fields = map[string]event.Field{name: f}
 		default:
-			o.fields[key] = f
+			o.fields[name] = f
 		}
 	})
 }
@@ -166,22 +185,36 @@ const ifPresent = "default, if the table has it"
 
 // setOptional notes the default column names that the table need not have: see event.Table.Optional.
 func (l *loader) setOptional(o *Outbox, path string) {
-	if o.Kind != "event" || !o.isSparse() && (!l.isGiven(path+".id") || !l.isGiven(path+".payload")) {
+	if o.Kind != "event" {
 		return
 	}
+	namesRequired := l.isGiven(path+".id") && l.isGiven(path+".payload")
+	if !namesRequired && !o.isSparse() {
+		return
+	}
+
 	for _, key := range []string{"aggregate_type", "aggregate_id", "event_type", "created_at"} {
-		if child := join(path, key); !l.isGiven(child) {
-			o.optional = append(o.optional, key)
-			if _, shown := l.values[child]; shown {
-				l.values[child] = value{origin: ifPresent}
-			}
+		child := join(path, key)
+		if l.isGiven(child) {
+			continue
+		}
+		o.optional = append(o.optional, key)
+		if _, shown := l.values[child]; shown {
+			l.values[child] = value{origin: ifPresent}
 		}
 	}
 }
 
 // isSparse reports whether the outbox uses a key for tables of other shapes: see event.Table.Sparse.
 func (o Outbox) isSparse() bool {
+	mapsFields := len(o.fields) > 0 || len(o.Headers) > 0 || len(router.Columns(o.Subject)) > 0
+	selectsRows := len(o.Only) > 0 || o.Published.Column != ""
+	if mapsFields || selectsRows || len(o.OrderBy) > 1 {
+		return true
+	}
+
 	c := o.Columns
-	return len(o.fields)+len(o.Headers)+len(o.Only) > 0 || o.Published.Column != "" || len(o.OrderBy) > 1 ||
-		len(router.Columns(o.Subject)) > 0 || o.Kind == "event" && c.ID != "" && (c.AggregateType == "" || c.AggregateID == "" || c.EventType == "")
+	hasColumns := o.Kind == "event" && c.ID != ""
+	unmapsOne := c.AggregateType == "" || c.AggregateID == "" || c.EventType == ""
+	return hasColumns && unmapsOne
 }

@@ -27,8 +27,9 @@ func Address(url string) string { return maskPostgres(strings.TrimSpace(url)) }
 
 // maskSecret masks what is secret in the value of a key: nothing, the password in an address, or the whole value.
 func maskSecret(k Key, value string) string {
+	isSecret := k.Secret || k.Path == passwordCommand
 	switch {
-	case !k.Secret && k.Path != passwordCommand || value == "":
+	case !isSecret || value == "":
 		return MaskMisplaced(value)
 	case k.isPostgresURL():
 		return maskPostgres(value)
@@ -42,21 +43,33 @@ func maskSecret(k Key, value string) string {
 // maskPostgres masks the passwords in a URL or keyword string, or all of it if it is not certain where they begin and end.
 func maskPostgres(conn string) string {
 	parts, complete := splitAddress(conn)
-	if !complete || urlParts.MatchString(conn) && strings.ContainsAny(conn, "\r\n") { // a further line of a file may be the password
+	if !complete {
 		return mask
 	}
+	if urlParts.MatchString(conn) && strings.ContainsAny(conn, "\r\n") { // a further line of a file may be the password
+		return mask
+	}
+
 	first := slices.IndexFunc(parts, part.isPassword)
-	for i, p := range slices.Backward(parts) {
+	for i, p := range slices.Backward(parts) { // so that the offsets of the remaining parts stay right
+		followsPassword := first >= 0 && i > first
 		switch {
 		case p.isPassword():
-			conn = conn[:p.at] + mask + conn[p.at+len(p.value):]
-		case secretSign.MatchString(p.name + "=" + p.value), strings.Contains(p.name+p.value, ";"),
-			p.name != "user" && strings.Contains(p.name+p.value, "@"),
-			first >= 0 && i > first && !commonName.MatchString(p.name): // it may be the rest of a password
+			conn = conn[:p.at] + mask + conn[p.end():]
+		case p.mayHoldSecret():
+			return mask
+		case followsPassword && !commonName.MatchString(p.name): // it may be the rest of a password
 			return mask
 		}
 	}
 	return conn
+}
+
+// mayHoldSecret reports whether a setting looks as if a password has slipped into it.
+func (p part) mayHoldSecret() bool {
+	text := p.name + "=" + p.value
+	hasStrayAt := p.name != "user" && strings.Contains(text, "@")
+	return secretSign.MatchString(text) || strings.Contains(text, ";") || hasStrayAt
 }
 
 // maskNATS masks passwords, and user names without a password, which NATS uses as tokens. If in doubt, it masks everything.
@@ -64,13 +77,20 @@ func maskNATS(s string) string {
 	servers := strings.Split(s, ",")
 	for i, server := range servers {
 		m := plainServer.FindStringSubmatch(server)
-		switch {
-		case m == nil, i > 0 && strings.Contains(server, "@") && !strings.Contains(server, "://"): // a comma in a password?
+		if m == nil {
 			return mask
-		case m[3] != "":
-			servers[i] = m[1] + m[2] + ":" + mask + "@" + m[4]
-		case m[2] != "":
-			servers[i] = m[1] + mask + "@" + m[4]
+		}
+		if i > 0 && strings.Contains(server, "@") && !strings.Contains(server, "://") { // the comma may be part of a password
+			return mask
+		}
+
+		scheme, host := m[1], m[4]
+		user, password := m[2], m[3]
+		switch {
+		case password != "":
+			servers[i] = scheme + user + ":" + mask + "@" + host
+		case user != "":
+			servers[i] = scheme + mask + "@" + host
 		}
 	}
 	return strings.Join(servers, ",")

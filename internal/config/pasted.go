@@ -27,20 +27,25 @@ func CleanPostgresURL(conn string) string {
 	if m == nil {
 		return conn
 	}
-	isJDBC, scheme, query := m[1] != "", strings.Replace(strings.ToLower(m[2]), "postgis", "postgres", 1), m[4]
+	isJDBC := m[1] != ""
+	scheme := strings.Replace(strings.ToLower(m[2]), "postgis", "postgres", 1)
+	address, query := scheme+m[3], m[4]
+
 	var kept []string
 	for pair := range strings.SplitSeq(query, "&") {
 		if isJDBC {
 			pair = fromJDBC(pair, strings.Contains("&"+query, "&sslmode="))
 		}
-		if pair = fromDriver(pair); pair != "" {
+		pair = fromDriver(pair)
+		if pair != "" {
 			kept = append(kept, pair)
 		}
 	}
+
 	if len(kept) == 0 {
-		return scheme + m[3]
+		return address
 	}
-	return scheme + m[3] + "?" + strings.Join(kept, "&")
+	return address + "?" + strings.Join(kept, "&")
 }
 
 // fromJDBC converts a parameter that JDBC reads differently from libpq.

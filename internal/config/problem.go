@@ -60,19 +60,26 @@ func (l *loader) problem(path, reason, hint string) {
 
 // addProblem records a problem of a path that may already have one.
 func (l *loader) addProblem(path, reason, hint string) {
-	l.failed[path] = true
-	v := l.values[path]
-	p := Problem{Key: path, Origin: v.origin, Reason: reason + l.variableNote(path), Hint: hint}
+	p := Problem{Key: path, Value: l.maskedValue(path), Origin: l.values[path].origin, Reason: reason + l.variableNote(path), Hint: hint}
 	for _, slip := range l.punctuation(path) {
-		p.Reason, p.Hint = p.Reason+"; it "+slip.Reason, slip.Hint+"; otherwise "+p.Hint
-	}
-	if v.raw != nil {
-		p.Value = shorten(maskSecret(l.keys[general(path)], fmt.Sprint(v.raw)))
-		if _, isKey := l.keys[general(path)]; !isKey && l.hasSecrets(path) {
-			p.Value = mask
-		}
+		p.Reason += "; it " + slip.Reason
+		p.Hint = slip.Hint + "; otherwise " + p.Hint
 	}
 	l.problems = append(l.problems, p)
+	l.failed[path] = true
+}
+
+// maskedValue returns the value of path as a problem shows it.
+func (l *loader) maskedValue(path string) string {
+	raw := l.values[path].raw
+	if raw == nil {
+		return ""
+	}
+	key, isKey := l.keys[general(path)]
+	if !isKey && l.hasSecrets(path) {
+		return mask
+	}
+	return shorten(maskSecret(key, fmt.Sprint(raw)))
 }
 
 // hasSecrets reports whether a group has a secret key. A value in place of the group may then be a secret.
@@ -90,17 +97,18 @@ func (l *loader) sourceProblem(origin, reason, hint string) {
 	l.problems = append(l.problems, Problem{Origin: origin, Reason: reason, Hint: hint})
 }
 
-// unknown records a key or variable that does not exist.
-func (l *loader) unknown(name, origin string, known []string) {
-	reason, hint := "is not a configuration key", "remove it; docs/configuration.md lists every key"
+// unknown records a key or variable that does not exist. note is appended to the hint.
+func (l *loader) unknown(name, origin string, known []string, note string) {
 	const most = 100 // a file with more is no configuration
 	if len(l.problems) >= most {
 		return
 	}
+
+	hint := "remove it; docs/configuration.md lists every key"
 	if near := nearest(general(name), known); near != "" {
 		hint = "did you mean " + near + "?"
 	}
-	l.problems = append(l.problems, Problem{Key: name, Origin: origin, Reason: reason, Hint: hint})
+	l.problems = append(l.problems, Problem{Key: name, Origin: origin, Reason: "is not a configuration key", Hint: hint + note})
 }
 
 // sorted returns the problems in the order of the documentation. Those of whole sources and unknown keys come first.
@@ -164,7 +172,11 @@ func editDistance(a, b string) int {
 			default:
 				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
 			}
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+			if i < 2 || j < 2 {
+				continue
+			}
+			isSwap := a[i-1] == b[j-2] && a[i-2] == b[j-1]
+			if isSwap {
 				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
 			}
 		}

@@ -25,19 +25,23 @@ const (
 
 // punctuation returns the commas and quotes in the value of path that do not do what they seem to. It never repeats the value.
 func (l *loader) punctuation(path string) (slips []Problem) {
-	v := l.values[path]
-	if !l.isGiven(path) || l.values[path+fileSuffix].source == v.source { // a secret in a file of its own is meant literally
+	if !l.isGiven(path) || l.isFromFile(path) { // a secret in a file of its own is meant literally
 		return nil
 	}
-	group, _ := v.raw.(map[string]any)
-	for child, raw := range map[string]any{path: v.raw, path + ".columns": group["columns"]} {
-		_, isOwn := l.values[child]
-		if text, _ := raw.(string); strings.Contains(text, ",") && listPath.MatchString(child) && isOwn == (child == path) {
-			slips = append(slips, Problem{
-				Key: child, Origin: v.origin, Reason: oneValue, Hint: `a list needs brackets, like [a, b]; write one value with a comma like ["a, b"]`,
-			})
-		}
+	v := l.values[path]
+
+	// The list is the value itself, or the columns of a field, unless those have an entry of their own in l.values.
+	list, raw := path, v.raw
+	_, hasEntry := l.values[path+".columns"]
+	if field, isGroup := raw.(map[string]any); isGroup && !hasEntry {
+		list, raw = path+".columns", field["columns"]
 	}
+	if text, _ := raw.(string); strings.Contains(text, ",") && listPath.MatchString(list) {
+		slips = append(slips, Problem{
+			Key: list, Origin: v.origin, Reason: oneValue, Hint: `a list needs brackets, like [a, b]; write one value with a comma like ["a, b"]`,
+		})
+	}
+
 	if _, isKey := l.keys[general(path)]; isKey && strings.ContainsAny(fmt.Sprint(v.raw), curlyQuotes) {
 		slips = append(slips, Problem{
 			Key: path, Origin: v.origin, Reason: "has curly quotes, which are read as a part of the value",

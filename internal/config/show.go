@@ -30,12 +30,14 @@ func WriteJSON(w io.Writer, c *Config, o *Origins) error {
 	if err := shown(c, o, true).Decode(&values); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
 	}
+
 	origins := map[string]string{}
 	eachKey(reflect.ValueOf(c).Elem(), "", func(path string, _ reflect.Value) {
 		if origin := o.Of(path); origin != "" {
 			origins[path] = origin
 		}
 	})
+
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
@@ -50,29 +52,37 @@ func WriteJSON(w io.Writer, c *Config, o *Origins) error {
 func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 	keys, t := keysByPath(), tree{"": {Kind: yaml.MappingNode}}
 	eachKey(reflect.ValueOf(c).Elem(), "", func(path string, v reflect.Value) {
-		if o.Of(path) == "" || o.Of(path) == ifPresent && !typed { // in a file, the name would be required
+		origin := o.Of(path)
+		if origin == "" {
 			return
 		}
-		if general(path) == orderBy && v.Len() == 0 {
-			v = reflect.ValueOf("")
+		if origin == ifPresent && !typed { // in a file, the name would be required
+			return
 		}
-		if general(path) == tableColumns {
-			if columns, names, _ := parseTableColumns(o.values[path].raw); names != nil {
+
+		// Some values are not written as their field holds them.
+		key, raw := keys[general(path)], o.values[path].raw
+		group, isGroup := raw.(map[string]any)
+		switch {
+		case key.Secret:
+			v = reflect.ValueOf(maskSecret(key, v.String()))
+		case key.Path == passwordCommand && v.Len() > 0:
+			v = reflect.ValueOf(mask)
+		case key.Path == orderBy && v.Len() == 0:
+			v = reflect.ValueOf("")
+		case key.Path == pending && v.Len() == 1 && v.Index(0).String() == event.Null: // without brackets, it would be no value
+			v = reflect.ValueOf([]any{event.Null})
+		case key.isField() && isGroup:
+			f, _ := parseField(group) // Load has accepted it
+			v = reflect.ValueOf(f)
+		case key.Path == tableColumns:
+			if columns, names, _ := parseTableColumns(raw); names != nil {
 				v = reflect.ValueOf(shownColumns(columns, names))
 			}
 		}
-		if group, isGroup := o.values[path].raw.(map[string]any); isGroup && keys[general(path)].isField() {
-			f, _ := parseField(group) // Load has accepted it
-			v = reflect.ValueOf(f)
-		}
-		if key := keys[general(path)]; key.Secret || path == passwordCommand && v.Len() > 0 {
-			v = reflect.ValueOf(maskSecret(key, v.String()))
-		}
-		if general(path) == pending && v.Len() == 1 && v.Index(0).String() == event.Null { // without brackets, it would be no value
-			v = reflect.ValueOf([]any{event.Null})
-		}
+
 		n := yamlValue(v, typed)
-		n.LineComment = o.Of(path)
+		n.LineComment = origin
 		t.add(path, n)
 	})
 	return t[""]
@@ -85,6 +95,7 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 	if names, ok := v.Interface().([]string); ok && len(names) == 1 {
 		v = v.Index(0)
 	}
+
 	n := &yaml.Node{Kind: yaml.ScalarNode}
 	switch v.Kind() {
 	case reflect.Slice:
@@ -98,7 +109,8 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 			n.Content = append(n.Content, yamlValue(name, typed), yamlValue(reflect.ValueOf(v.MapIndex(name).Interface()), typed))
 		}
 	case reflect.String:
-		if n.SetString(v.String()); v.String() == event.Null {
+		n.SetString(v.String())
+		if v.String() == event.Null {
 			n.Tag, n.Value = "!!null", "null"
 		}
 	default:

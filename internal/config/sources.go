@@ -49,6 +49,7 @@ func (l *loader) addFile(named, text string) bool {
 		l.sourceProblem(MaskMisplaced(name), reason(err), "name a readable file with --config")
 		return true
 	}
+
 	if wrong, hint := checkEncoding(data); wrong != "" {
 		l.sourceProblem(name, wrong, hint)
 		return true
@@ -59,6 +60,7 @@ func (l *loader) addFile(named, text string) bool {
 		l.sourceProblem(name, yamlReason(data, err), "fix the YAML; docs/configuration.md has an example")
 		return true
 	}
+
 	l.addGroup("", values, func(path string) string { return place(name, o.lines, path) })
 	for _, path := range o.open {
 		l.failed[path] = true
@@ -84,44 +86,65 @@ func (l *loader) addEnvironment(environ map[string]string) {
 			paths[k.Env()] = path
 		}
 	}
+
 	for name, text := range environ {
-		if !strings.HasPrefix(name, envPrefix) || text == "" || name == FileVariable || isServiceLink(name) {
+		if text == "" || !isMeantAsKey(name) {
 			continue
 		}
 		path, known := paths[name]
 		if !known {
-			l.unknown(name, "environment", slices.Sorted(maps.Keys(paths)))
+			l.unknown(name, "environment", slices.Sorted(maps.Keys(paths)), "")
 			continue
 		}
+
 		origin := "environment " + name
 		l.values[path] = value{text, origin, l.source}
 		if hasItems(path) {
-			var items []any
-			d := json.NewDecoder(strings.NewReader(text))
-			d.UseNumber() // so that none is rounded
-			if err := d.Decode(&items); err != nil || d.Decode(new(any)) != io.EOF {
-				l.problem(path, "is not a JSON list", `write it like [{"name": "OUTBOX"}]`)
-				continue
-			}
-			l.add(path, items, func(string) string { return origin })
+			l.addJSONList(path, text, origin)
 		}
 	}
 }
 
-// isServiceLink reports whether Kubernetes sets such a variable for a service named tidegate.
-func isServiceLink(name string) bool {
-	return matches(`^TIDEGATE_(PORT|PORT_.*|SERVICE_HOST|SERVICE_PORT.*)$`, name)
+// isMeantAsKey reports whether a variable has tidegate's prefix and no other purpose.
+func isMeantAsKey(name string) bool {
+	if !strings.HasPrefix(name, envPrefix) || name == FileVariable {
+		return false
+	}
+	return !matches(`^TIDEGATE_(PORT|PORT_.*|SERVICE_HOST|SERVICE_PORT.*)$`, name) // Kubernetes sets these for a service named tidegate
+}
+
+// addJSONList adds a list that a variable contains.
+func (l *loader) addJSONList(path, text, origin string) {
+	var items []any
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber() // so that none is rounded
+	if err := d.Decode(&items); err != nil || d.Decode(new(any)) != io.EOF {
+		l.problem(path, "is not a JSON list", `write it like [{"name": "OUTBOX"}]`)
+		return
+	}
+	l.add(path, items, func(string) string { return origin })
 }
 
 // addFlags adds the flags that were set.
 func (l *loader) addFlags(flags *pflag.FlagSet) {
 	l.source++
+	if flags == nil {
+		return
+	}
 	for path, k := range l.keys {
-		if flags != nil && k.Flag != "" && flags.Changed(k.Flag) && flags.Lookup(k.Flag).Annotations[keyAnnotation] != nil {
-			l.values[path] = value{flags.Lookup(k.Flag).Value.String(), "flag --" + k.Flag, l.source}
+		if k.Flag == "" || !flags.Changed(k.Flag) {
+			continue
+		}
+		if flag := flags.Lookup(k.Flag); flag.Annotations[keyAnnotation] != nil {
+			l.values[path] = value{flag.Value.String(), "flag --" + k.Flag, l.source}
 		}
 	}
 }
+
+const (
+	notAList = "is not a list"
+	listForm = "write one item per line, each after a dash"
+)
 
 // add records what a source contains at path: the value of a key, a group of keys, or a list.
 func (l *loader) add(path string, raw any, origin func(path string) string) {
@@ -129,31 +152,43 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 		return
 	}
 	l.values[path] = value{raw, origin(path), l.source}
+
 	key, isKey := l.keys[general(path)]
-	wantsList := hasItems(path) || key.field == reflect.TypeFor[[]int]()
 	group, isGroup := raw.(map[string]any)
 	items, isList := raw.([]any)
 	switch {
-	case wantsList && !isList:
-		l.problem(path, "is not a list", "write one item per line, each after a dash")
-	case isKey && key.field.Kind() == reflect.Map:
+	case isKey:
+		l.addKey(key, path, origin)
+	case hasItems(path) && isList:
+		l.addList(path, items, origin)
+	case hasItems(path):
+		l.problem(path, notAList, listForm)
+	case isGroup:
+		l.addGroup(path, group, origin)
+	case general(path) == "outboxes[].published": // short for published.column
+		l.add(path+".column", raw, origin)
+	default:
+		l.problem(path, "is a value where keys are expected", "write keys below it, such as "+l.exampleBelow(path))
+	}
+}
+
+// addKey checks that the value of a key has a shape that the key takes, and records the entries of a map.
+func (l *loader) addKey(key Key, path string, origin func(path string) string) {
+	group, isGroup := l.values[path].raw.(map[string]any)
+	_, isList := l.values[path].raw.([]any)
+	switch {
+	case key.field.Kind() == reflect.Map:
 		l.require(isGroup, path, "is not a group of names with values", "write it like {name: value}")
 		for name, entry := range group {
 			child := path + "." + shorten(name)
 			l.values[child] = value{entry, origin(child), l.source}
 		}
-	case key.isField() && isGroup:
-	case general(path) == "outboxes[].published" && !isGroup:
-		l.add(path+".column", raw, origin)
-	case isKey && key.field.Kind() != reflect.Slice && (isGroup || isList):
+	case key.field == reflect.TypeFor[[]int]():
+		l.require(isList, path, notAList, listForm)
+	case key.field.Kind() == reflect.Slice: // one name, or a list of them
+	case key.isField() && isGroup: // parseField checks it
+	case isGroup || isList:
 		l.problem(path, "takes one value", "write the value after the key, in quotes if it begins with { or [")
-	case isKey:
-	case wantsList:
-		l.addList(path, items, origin)
-	case isGroup:
-		l.addGroup(path, group, origin)
-	default:
-		l.problem(path, "is a value where keys are expected", "write keys below it, such as "+l.exampleBelow(path))
 	}
 }
 
@@ -162,19 +197,24 @@ func (l *loader) addGroup(path string, group map[string]any, origin func(path st
 	for _, name := range slices.Sorted(maps.Keys(group)) {
 		child := join(path, name)
 		_, isKey := l.keys[general(child)]
-		if strings.Contains(name, ".") || !isKey && !slices.Contains(known, general(child)) {
-			at := origin(child)
-			if group[name] == nil && l.hasSecrets(path) || MaskMisplaced(name) == mask { // as in {password:a} and {password: a,b}
-				child = join(path, mask)
-			}
-			before := len(l.problems)
-			l.unknown(child, at, known)
-			if group[name] == nil && strings.Contains(path, "[") && len(l.problems) > before { // as b in {order_by: a, b}
-				l.problems[before].Hint += "; " + afterComma
-			}
+		exists := isKey || slices.Contains(known, general(child))
+		if exists && !strings.Contains(name, ".") {
+			l.add(child, group[name], origin)
 			continue
 		}
-		l.add(child, group[name], origin)
+
+		// A name without a value may be a piece of the value before it.
+		isBare := group[name] == nil
+		at := origin(child)
+		maySplitSecret := isBare && l.hasSecrets(path) // as in {password:a} and {password: a,b}
+		if maySplitSecret || MaskMisplaced(name) == mask {
+			child = join(path, mask)
+		}
+		note := ""
+		if isBare && strings.Contains(path, "[") { // as b in {order_by: a, b}
+			note = "; " + afterComma
+		}
+		l.unknown(child, at, known, note)
 	}
 }
 
@@ -204,12 +244,14 @@ func parseFile(data []byte, o *outline) (values map[string]any, err error) {
 	if err := d.Decode(new(yaml.Node)); err == nil {
 		return nil, errors.New("contains more than one YAML document")
 	}
+
 	if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" {
 		return map[string]any{}, nil
 	}
 	if doc.Content[0].Kind != yaml.MappingNode {
 		return nil, errors.New("has no keys at the top level")
 	}
+
 	if err := o.read("", doc.Content[0], 0); err != nil {
 		return nil, err
 	}

@@ -46,6 +46,7 @@ func (l *loader) checkReach(c *Config, path string, o Outbox) {
 	if err != nil { // reported at its own key
 		return
 	}
+
 	filter, named := route.Subjects(), c.NamedSubjects(o.Stream)
 	if len(named) == 0 && strings.ContainsAny(filter[:1], "*>") {
 		reason := "has a placeholder in its first token, so the subjects of stream " + o.Stream + " are unknown"
@@ -54,6 +55,7 @@ func (l *loader) checkReach(c *Config, path string, o Outbox) {
 		// Older servers accept a stream whose subject begins with a wildcard, so a bridge may be running with this template.
 		l.warnings = append(l.warnings, Problem{Key: path, Origin: l.values[path].origin, Reason: reason + ", and nats-server may refuse " + filter, Hint: hint})
 	}
+
 	l.require(len(c.SubjectsWithin(o.Stream, filter)) > 0, path,
 		"produces no subject of stream "+o.Stream+" ("+strings.Join(named, ", ")+")", "change the template or streams[].subjects")
 }

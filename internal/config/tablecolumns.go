@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -13,35 +14,44 @@ const tableColumns = "tables[].columns"
 // PublishedName returns the name that a column of the table has in messages.
 func (t Table) PublishedName(column string) string { return cmp.Or(t.names[column], column) }
 
+// setTableColumns sets Table.Columns. deriveTables sets the published names.
+func (l *loader) setTableColumns(path string, field reflect.Value) {
+	columns, _, err := parseTableColumns(l.values[path].raw)
+	if err != nil {
+		l.problem(path, err.reason, err.hint)
+		return
+	}
+	field.Set(reflect.ValueOf(columns))
+}
+
 // parseTableColumns reads tables[].columns. Each item is a column, or {name: column}. names is nil if no column has another name.
 func parseTableColumns(raw any) (columns []string, names map[string]string, err *valueError) {
 	const hint = "write it like [name, {owner: owner_name}], which publishes the column owner_name as owner"
-	items, isList := raw.([]any)
-	if !isList && raw != "[]" { // the default of a list
-		items = []any{raw}
-	}
-	for _, item := range items {
+	for _, item := range asList(raw) {
 		name := ""
 		pair, isPair := item.(map[string]any)
 		if isPair && len(pair) != 1 {
 			return nil, nil, &valueError{"has braces that do not hold exactly one name with its column", hint}
 		}
-		for key, value := range pair {
+		for key, value := range pair { // its only entry
 			name, item = key, value
 		}
+
 		column, isText := item.(string)
-		switch {
-		case !isText:
+		if !isText {
 			return nil, nil, &valueError{"has an item that is neither a column nor a name with its column", hint + "; put a number, a date, true, false or null in quotes"}
-		case isPair && (name == "" || len(name) > 63):
+		}
+		if isPair && !fitsName(name) {
 			return nil, nil, &valueError{"has a published name that is empty or longer than 63 bytes", hint}
-		case isPair && name != column:
+		}
+
+		columns = append(columns, column)
+		if isPair && name != column {
 			if names == nil {
 				names = map[string]string{}
 			}
 			names[column] = name
 		}
-		columns = append(columns, column)
 	}
 	return columns, names, nil
 }
@@ -50,7 +60,8 @@ func parseTableColumns(raw any) (columns []string, names map[string]string, err 
 func shownColumns(columns []string, names map[string]string) []any {
 	items := make([]any, len(columns))
 	for i, column := range columns {
-		if items[i] = column; names[column] != "" {
+		items[i] = column
+		if names[column] != "" {
 			items[i] = map[string]string{names[column]: column}
 		}
 	}

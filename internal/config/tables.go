@@ -46,10 +46,14 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 		Feature: Feature{Collection: t.Collection}, changes: true,
 	}
 	if hasGeometry {
-		o.Kind, o.Subject, o.Geometry = "feature", cmp.Or(t.Subject, featureSubject), "wal"
-		o.H3Resolution, o.H3Point, o.Tiles = t.H3Resolution, t.H3Point, t.Tiles
+		o.Kind = "feature"
+		o.Geometry = "wal"
+		o.Subject = cmp.Or(t.Subject, featureSubject)
+		o.H3Resolution, o.H3Point = t.H3Resolution, t.H3Point
+		o.Tiles = t.Tiles
 		o.Feature.Table, o.Feature.AssumeSRID = t.Table, t.AssumeSRID
 	}
+
 	o.Subject = t.withPublishedNames(o.Subject)
 	if t.token != "" {
 		o.Subject = strings.NewReplacer("{table}", t.token, "{collection}", t.token, "{aggregate_type}", t.token).Replace(o.Subject)
@@ -74,10 +78,14 @@ func (t Table) Routing(hasGeometry bool) string {
 func (t Table) Outboxes() []Outbox {
 	layer, plain := t.Outbox(true), t.Outbox(false)
 	switch {
-	case t.Geometry == NoGeometry, t.Geometry == "" && layer.subjectError() != nil && plain.subjectError() == nil:
+	case t.Geometry == NoGeometry:
 		return []Outbox{plain}
-	case t.Geometry != "", plain.subjectError() != nil:
+	case t.Geometry != "":
 		return []Outbox{layer}
+	case plain.subjectError() != nil: // the subject needs a geometry, or is wrong for both
+		return []Outbox{layer}
+	case layer.subjectError() != nil:
+		return []Outbox{plain}
 	}
 	return []Outbox{layer, plain}
 }
@@ -99,6 +107,7 @@ func (l *loader) deriveTables(c *Config) {
 		if len(c.Streams) == 1 {
 			l.setDefault(path+"stream", &t.Stream, c.Streams[0].Name, "default, the only stream")
 		}
+
 		_, name, _ := strings.Cut(t.Table, ".")
 		l.setDefault(path+"collection", &t.Collection, name, "default, the table's name")
 		if len(c.Streams) > 1 && !strings.ContainsAny(t.Collection, "{}") {
@@ -112,9 +121,10 @@ func (l *loader) checkTables(c *Config) {
 		return
 	}
 	l.require(!c.Polls(), "source.kind", "is poll, and tables need a slot", "write source.kind: wal, or fill an outbox with the triggers of tidegate migrate capture")
+
 	const publication = "slot.tables_publication"
 	name := c.Slot.TablesPublication
-	l.require(name != "" && len(name) <= 63, publication, "is empty or longer than 63 bytes", "write the publication's name")
+	l.require(fitsName(name), publication, "is empty or longer than 63 bytes", "write the publication's name")
 	l.require(name != c.Slot.Publication && name != c.Slot.FeaturesPublication, publication,
 		"is also the publication of outboxes or features", "write another name, or remove the key for the default")
 
@@ -125,15 +135,18 @@ func (l *loader) checkTables(c *Config) {
 	for i, o := range c.Outboxes {
 		used[o.Table] = fmt.Sprintf("outboxes[%d]", i)
 	}
+
 	for i, t := range c.Tables {
 		path := fmt.Sprintf("tables[%d].", i)
 		l.checkTable(path+"table", t.Table)
 		l.require(used[t.Table] == "", path+"table", "is also the table of "+used[t.Table], "keep only one of them")
 		used[t.Table] = strings.TrimSuffix(path, ".")
+
 		l.require(l.isGiven(path+"columns"), path+"columns", "is missing", "list the columns to publish, such as [name, owner], or write [] for none")
 		l.checkColumnNames(path+"columns", t.Columns)
 		l.checkColumnNames(path+"key", t.Key)
 		l.checkPublishedNames(path+"columns", t)
+
 		l.checkOutboxStream(c, path+"stream", t.Stream)
 		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
 		l.require(HasH3() || t.Geometry == "" || t.Geometry == NoGeometry, path+"geometry", NoH3, "write geometry: none; or "+GetH3)
@@ -158,6 +171,7 @@ func (l *loader) checkTableSubject(c *Config, path string, t Table) {
 	if len(kinds) > 1 && !c.Reaches(o) {
 		o = kinds[1]
 	}
+
 	l.checkSubject(path+"subject", o)
 	l.checkReach(c, path+"subject", o)
 	if len(t.Key) > 0 {

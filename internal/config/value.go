@@ -24,6 +24,7 @@ func parseValue(field reflect.Value, raw any) *valueError {
 	if field.Kind() != reflect.String {
 		text = strings.TrimSpace(text)
 	}
+
 	var err error
 	switch v := field.Addr().Interface().(type) {
 	case *string:
@@ -32,7 +33,8 @@ func parseValue(field reflect.Value, raw any) *valueError {
 		}
 		*v = text
 	case *bool:
-		if *v = matches(`^(?i:true|yes|on|1)$`, text); !*v && !matches(`^(?i:false|no|off|0)$`, text) {
+		*v = matches(`^(?i:true|yes|on|1)$`, text)
+		if !*v && !matches(`^(?i:false|no|off|0)$`, text) {
 			return &valueError{"is neither true nor false", "write true or false"}
 		}
 	case *int:
@@ -46,7 +48,8 @@ func parseValue(field reflect.Value, raw any) *valueError {
 	case *float64:
 		number, isPercent := strings.CutSuffix(text, "%")
 		percent, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-		if !isPercent || err != nil || !(percent >= 0 && percent <= 100) {
+		inRange := percent >= 0 && percent <= 100 // NaN is not
+		if !isPercent || err != nil || !inRange {
 			return &valueError{"is not a percentage", "write it like 50%, from 0% to 100%"}
 		}
 		*v = percent / 100
@@ -66,14 +69,12 @@ func parseValue(field reflect.Value, raw any) *valueError {
 
 // parseItems sets a field to the items of a list, or to a single one. It returns false if one of them cannot be read.
 func parseItems(field reflect.Value, raw any) bool {
-	items, isList := raw.([]any)
-	if !isList && raw != "[]" { // the default of a list
-		items = []any{raw}
-	}
+	items := asList(raw)
 	if len(items) == 0 && field.Type().Elem().Kind() == reflect.String {
 		field.SetZero()
 		return true
 	}
+
 	field.Set(reflect.MakeSlice(field.Type(), len(items), len(items)))
 	for i, item := range items {
 		if parseValue(field.Index(i), item) != nil {
@@ -81,6 +82,17 @@ func parseItems(field reflect.Value, raw any) bool {
 		}
 	}
 	return true
+}
+
+// asList returns the items of a list, or a single value as the only item.
+func asList(raw any) []any {
+	if items, isList := raw.([]any); isList {
+		return items
+	}
+	if raw == "[]" { // the default of a list
+		return nil
+	}
+	return []any{raw}
 }
 
 var (
@@ -124,21 +136,36 @@ func sizeUnits() map[string]int64 {
 	}
 }
 
+// sizeUnit returns the bytes of a unit in any case, or 0 if there is no such unit. Mi stands for MiB. A bare M is decimal in
+// Kubernetes and binary in Docker, so it is refused.
+func sizeUnit(written string) int64 {
+	for name, bytes := range sizeUnits() {
+		isShortBinary := strings.HasSuffix(name, "iB") && strings.EqualFold(written+"B", name)
+		if strings.EqualFold(written, name) || isShortBinary {
+			return bytes
+		}
+	}
+	return 0
+}
+
 func parseSize(v *int64, text string) *valueError {
 	if text == "" { // not given
 		*v = 0
 		return nil
 	}
-	m, unit := sizeForm.FindStringSubmatch(text), int64(0)
-	for name, bytes := range sizeUnits() { // a bare M is decimal in Kubernetes and binary in Docker, so it is refused
-		if m != nil && (strings.EqualFold(m[2], name) || strings.HasSuffix(name, "iB") && strings.EqualFold(m[2]+"B", name)) {
-			unit = bytes
-		}
+
+	noSize := &valueError{"is not a size", "write it like 512KiB, 64MiB or 2GiB"}
+	m := sizeForm.FindStringSubmatch(text)
+	if m == nil {
+		return noSize
 	}
-	if unit == 0 || unit == 1 && strings.Contains(text, ".") {
-		return &valueError{"is not a size", "write it like 512KiB, 64MiB or 2GiB"}
+	number, unit := m[1], sizeUnit(m[2])
+	splitsByte := unit == 1 && strings.Contains(number, ".")
+	if unit == 0 || splitsByte {
+		return noSize
 	}
-	size, _ := new(big.Rat).SetString(m[1])
+
+	size, _ := new(big.Rat).SetString(number)
 	size.Mul(size, big.NewRat(unit, 1))
 	n := new(big.Int).Quo(size.Num(), size.Denom())
 	if !n.IsInt64() {

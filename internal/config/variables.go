@@ -14,10 +14,12 @@ const notExpanded = "seems to name a variable, but variables are not expanded"
 
 // namesVariable reports whether the value of path looks like a variable. A password in a file of its own is meant literally.
 func (l *loader) namesVariable(path string) bool {
-	key, v := l.keys[general(path)], l.values[path]
-	text, _ := v.raw.(string)
-	isLiteral := l.values[path+fileSuffix].source == v.source && !key.isPostgresURL() && path != "nats.url"
-	return !isLiteral && variable.MatchString(text)
+	isAddress := l.keys[general(path)].isPostgresURL() || path == "nats.url"
+	if l.isFromFile(path) && !isAddress {
+		return false
+	}
+	text, _ := l.values[path].raw.(string)
+	return variable.MatchString(text)
 }
 
 // variableNote returns what to add to the reason of a problem whose cause may be a variable.

@@ -31,14 +31,39 @@ const noBreakSpace = "a no-break space (U+00A0), as copied from a web page, wher
 // outline is what a YAML document says beyond its values.
 type outline struct {
 	lines  map[string]int // of every key and list item
-	doubts []Problem      // of numbers that may be misread; without their origin
+	doubts []Problem      // of values that may be misread; without their origin
 	open   []string       // the keys that have the tag of a question
 	nodes  int
 }
 
-// read notes the lines in n, and checks the limits. It removes leading zeros, with which YAML would read a number as octal.
+// read notes the lines in n, checks the limits, and lets readValue correct each node.
 func (o *outline) read(path string, n *yaml.Node, depth int) error {
-	switch o.nodes += len(n.Content); {
+	o.nodes += len(n.Content)
+	if err := o.checkLimits(n, depth); err != nil {
+		return err
+	}
+	if n.Kind == yaml.AliasNode {
+		return o.read(path, n.Alias, depth+1)
+	}
+	if err := o.readValue(path, n, depth); err != nil {
+		return err
+	}
+
+	if n.Kind == yaml.MappingNode {
+		return o.readGroup(path, n, depth)
+	}
+	for i, item := range n.Content {
+		child := fmt.Sprintf("%s[%d]", path, i)
+		o.lines[child] = item.Line
+		if err := o.read(child, item, depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *outline) checkLimits(n *yaml.Node, depth int) error {
+	switch {
 	case o.nodes > maxNodes:
 		return fmt.Errorf("has more than the limit of %d keys and values", maxNodes)
 	case depth > maxDepth:
@@ -47,60 +72,82 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		return fmt.Errorf("line %d: a group has more than the limit of %d keys", n.Line, maxGroupKeys)
 	case len(n.Content) > maxItems:
 		return fmt.Errorf("line %d: a list has more than the limit of %d items", n.Line, maxItems)
-	case n.Kind == yaml.AliasNode:
-		return o.read(path, n.Alias, depth+1)
+	}
+	return nil
+}
+
+// readValue refuses, corrects or doubts a value that YAML reads differently from what its writer most likely meant.
+func (o *outline) readValue(path string, n *yaml.Node, depth int) error {
+	isNull := n.Tag == "!!null"
+	isPlain := n.Style == 0 // without quotes, brackets or a tag
+	isScalar := n.Kind == yaml.ScalarNode
+	hasOwnTag := n.Style == yaml.TaggedStyle && !strings.HasPrefix(n.Tag, "!!")
+
+	switch {
 	case n.Tag == questionTag:
-		o.open, n.Tag, n.Value = append(o.open, path), "!!null", ""
-	case n.Tag == "!!null" && n.Value == "" && onlyPath.MatchString(path): // as billing in {queue: orders, billing}, which must not select NULL
+		o.open = append(o.open, path)
+		n.Tag, n.Value = "!!null", ""
+	case isOmitted(n) && onlyPath.MatchString(path): // as billing in {queue: orders, billing}, which must not select NULL
 		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
-	case n.Tag == "!!null" && n.Value != "" && general(path) == pending:
-		o.doubts = append(o.doubts, Problem{Key: path, Reason: "is null, which is read as if the key was missing", Hint: "write [null] for NULL, or remove the key"})
-	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == yaml.TaggedStyle && !strings.HasPrefix(n.Tag, "!!"):
+	case isNull && !isOmitted(n) && general(path) == pending:
+		o.doubt(path, "is null, which is read as if the key was missing", "write [null] for NULL, or remove the key")
+
+	case isScalar && hasOwnTag && n.Value == "":
 		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
-	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):
+	case isPlain && depth == 1 && strings.Contains(n.Value, ":\u00a0"):
 		return errors.New("has " + noBreakSpace)
-	case n.Kind == yaml.ScalarNode && n.Tag != "!!null" && (literalPath.MatchString(path) || listItem.MatchString(path)):
+
+	case isScalar && !isNull && isLiteral(path):
 		n.Tag = "!!str"
-		if n.Style == 0 && strings.Contains(n.Value, ",") && listItem.MatchString(path) {
-			o.doubts = append(o.doubts, Problem{Key: path, Reason: oneValue, Hint: "write each value after a dash of its own; put one value with a comma in quotes"})
+		if isPlain && strings.Contains(n.Value, ",") && listItem.MatchString(path) {
+			o.doubt(path, oneValue, "write each value after a dash of its own; put one value with a comma in quotes")
 		}
 	case n.Tag == "!!int" && leadingZeros.MatchString(n.Value):
 		n.Value = leadingZeros.ReplaceAllString(n.Value, "$1$2")
-		o.doubts = append(o.doubts, Problem{Key: path, Reason: "has a leading zero, and is read as decimal, not as octal", Hint: "remove the zero"})
+		o.doubt(path, "has a leading zero, and is read as decimal, not as octal", "remove the zero")
 	case n.Tag == "!!float" && thousands.MatchString(n.Value):
-		o.doubts = append(o.doubts, Problem{Key: path, Reason: "has a dot, which is read as a decimal point, not as a separator of thousands", Hint: "use digits only"})
+		o.doubt(path, "has a dot, which is read as a decimal point, not as a separator of thousands", "use digits only")
 	}
-	for i := 0; i < len(n.Content); i++ {
-		child, first := fmt.Sprintf("%s[%d]", path, i), n.Content[i]
-		if n.Kind == yaml.MappingNode {
-			if len(first.Content) > 0 {
-				return fmt.Errorf("line %d: a value that begins with { needs quotes; templates are not expanded", n.Line)
-			}
-			if strings.HasPrefix(first.Value, "\u00a0") {
-				return errors.New("has " + noBreakSpace)
-			}
-			child = join(path, shorten(first.Value))
-			i++
-			o.readKey(child, n, i)
+	return nil
+}
+
+// readGroup is read for the keys and values of a group.
+func (o *outline) readGroup(path string, group *yaml.Node, depth int) error {
+	for i := 0; i < len(group.Content); i += 2 {
+		key, value := group.Content[i], group.Content[i+1]
+		if len(key.Content) > 0 {
+			return fmt.Errorf("line %d: a value that begins with { needs quotes; templates are not expanded", group.Line)
 		}
-		o.lines[child] = first.Line
-		if err := o.read(child, n.Content[i], depth+1); err != nil {
+		if strings.HasPrefix(key.Value, "\u00a0") {
+			return errors.New("has " + noBreakSpace)
+		}
+
+		child := join(path, shorten(key.Value))
+		if key.Kind == yaml.ScalarNode && key.Tag != "!!merge" && isLiteral(child) {
+			key.Tag = "!!str" // a name that the user chooses
+		}
+		followsComma := group.Style == yaml.FlowStyle && i > 0
+		if followsComma && isOmitted(value) { // as geometry in {columns: name, geometry}
+			o.doubt(child, "is read as a key without a value, and ignored", "remove it; "+afterComma)
+		}
+
+		o.lines[child] = key.Line
+		if err := o.read(child, value, depth+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readKey looks at the key of a group whose value is at i.
-func (o *outline) readKey(path string, group *yaml.Node, i int) {
-	key, value := group.Content[i-1], group.Content[i]
-	if key.Tag != "!!merge" && key.Kind == yaml.ScalarNode && (literalPath.MatchString(path) || listItem.MatchString(path)) {
-		key.Tag = "!!str" // a name that the user chooses
-	}
-	if group.Style == yaml.FlowStyle && i > 1 && value.Tag == "!!null" && value.Value == "" { // as geometry in {columns: name, geometry}
-		o.doubts = append(o.doubts, Problem{Key: path, Reason: "is read as a key without a value, and ignored", Hint: "remove it; " + afterComma})
-	}
+func (o *outline) doubt(path, reason, hint string) {
+	o.doubts = append(o.doubts, Problem{Key: path, Reason: reason, Hint: hint})
 }
+
+// isOmitted reports whether nothing is written for a value, not even null.
+func isOmitted(n *yaml.Node) bool { return n.Tag == "!!null" && n.Value == "" }
+
+// isLiteral reports whether a number, boolean or date at path is taken as it is written.
+func isLiteral(path string) bool { return literalPath.MatchString(path) || listItem.MatchString(path) }
 
 // checkEncoding returns why data is not the text of a YAML file, with the line, which the decoder does not name.
 func checkEncoding(data []byte) (reason, hint string) {
@@ -126,7 +173,8 @@ func checkEncoding(data []byte) (reason, hint string) {
 // yamlReason explains why data is not YAML. It leaves out what the decoder quotes of a value, which may be a secret.
 func yamlReason(data []byte, err error) string {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	switch tab := tabIndent.FindIndex(data); {
+	tab := tabIndent.FindIndex(data)
+	switch {
 	case strings.HasPrefix(string(data), "```"):
 		return "line 1: begins with a Markdown fence (```)"
 	case strings.Contains(string(data), ":\u00a0"):
