@@ -271,8 +271,8 @@ func TestADerivedBoundaryProvesNoMoreThanTheOldRecords(t *testing.T) {
 	s.must(err)
 	b, err := recorder.Derive(t.Context(), outbox, table, outboxsql.Boundary{})
 	s.must(err)
-	if !slices.Contains(b.Unknown.IDs, "later") {
-		t.Errorf("the filter may have changed, and only the rows %+v are unproven", b.Unknown)
+	if !slices.Contains(b.Unproven.IDs, "later") {
+		t.Errorf("the filter may have changed, and only the rows %+v are unproven", b.Unproven)
 	}
 	if !slices.Contains(b.Withheld.IDs, "failed") {
 		t.Errorf("a row had failed at the takeover, and only the rows %+v were withheld", b.Withheld)
