@@ -19,7 +19,7 @@ import (
 var readsText = map[string][]string{
 	"a server's text that has no code": {
 		"event/timestamp.go", "inbox/pull.go", "internal/consumers/durable.go request", "internal/geo/lookup/read.go giveUp",
-		"internal/operate/doctor/connection.go hbaLine", "internal/operate/doctor/sink.go checkPermissions", "internal/pg/pgjson",
+		"internal/operate/doctor/connection.go refusedNetwork", "internal/operate/doctor/sink.go checkPermissions", "internal/pg/pgjson",
 		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/ensure.go lacksStorage", "publish/optional.go", "slot/catalog.go take",
 	},
 	"a library's error that has no type": {
