@@ -101,7 +101,7 @@ func (s healthState) exported(t *testing.T) (metric, name string) {
 // variable stands for a part of a name that is not constant.
 const variable = "<variable>"
 
-// healthStates returns the states that the packages in internal record. Those of tidegate monitor and tidegate maintain are in cmd; their
+// healthStates returns the states that the packages in internal record. It leaves out those of tidegate monitor and tidegate maintain, whose
 // alerts are TidegateSlotNotSeen and TidegateMaintainFails.
 func healthStates(t *testing.T) []healthState {
 	t.Helper()
@@ -120,6 +120,9 @@ func healthStates(t *testing.T) []healthState {
 	values := constantsOf(files)
 	var states []healthState
 	for _, f := range files {
+		if f.Name.Name == "monitor" {
+			continue
+		}
 		for node := range ast.Preorder(f) {
 			call, ok := node.(*ast.CallExpr)
 			if !ok || len(call.Args) < 2 {
