@@ -25,8 +25,8 @@ func IsRefusal(err error) bool {
 	ofRow := []string{"22", "23", "P0"}
 
 	class := server.Code[:2]
-	inFunction := server.Where != ""
-	return slices.Contains(ofRow, class) || inFunction && !slices.Contains(ofServer, class)
+	ofFunction := server.Where != "" && !slices.Contains(ofServer, class)
+	return slices.Contains(ofRow, class) || ofFunction
 }
 
 // trigger is a trigger of the application, with its function. Names are quoted for SQL, except BareFunction.

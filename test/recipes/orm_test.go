@@ -14,7 +14,7 @@ import (
 type tableChange struct {
 	name string
 
-	// One of these gives the change.
+	// One of these describes the change.
 	check   string // this check of tidegate doctor prints the SQL, for config
 	sql     string // SQL as it is printed
 	printer string // a command that prints SQL for a migration

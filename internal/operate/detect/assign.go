@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// assign gives the columns their parts, by names and types alone. A column gets the first part that it fits.
+// assign chooses a column for each part of an event, by names and types alone. A column is used for the first part that it fits.
 func (g *guess) assign() {
 	t := g.t
 	g.native = t.isNative()

@@ -34,7 +34,9 @@ func (g *guess) consult(ctx context.Context, conn *pgx.Conn, checks ...func(cont
 // checkEventType is for a table with both type and message_type. One names the event, and the other its category, such as command.
 func (g *guess) checkEventType() {
 	specific := g.t.named("messagetype messagename msgtype", (*column).isText)
-	if specific == nil || fold(g.eventType.name()) != "type" || g.Framework != "" || g.isBrighter() {
+	hasBoth := specific != nil && fold(g.eventType.name()) == "type"
+	ofFramework := g.Framework != "" || g.isBrighter()
+	if !hasBoth || ofFramework {
 		return
 	}
 	if len(g.sample(specific, documentRows)) >= len(g.sample(g.eventType, documentRows)) {
@@ -102,7 +104,8 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 // checkSeq is for a table whose column seq begins anew in each transaction. Without order_by, it would order the rows.
 func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 	seq := g.t.column(outboxsql.Seq)
-	if seq == nil || !seq.mayRepeat() || g.aggregateID == nil || !g.hasDefaultOrder() {
+	ordersByOwnNumber := seq != nil && seq.mayRepeat() && g.hasDefaultOrder()
+	if !ordersByOwnNumber || g.aggregateID == nil {
 		return nil
 	}
 	n, err := g.numbering(ctx, table, seq)
@@ -110,7 +113,8 @@ func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 		return err
 	}
 
-	if g.seqFalls = g.created != nil || g.counter() != nil; g.seqFalls {
+	if hasOtherOrder := g.created != nil || g.counter() != nil; hasOtherOrder {
+		g.seqFalls = true
 		g.note("Rows are not ordered by seq, because " + n.Doubt() + ".")
 	} else {
 		g.note("Set order_by: column seq puts events out of order, because " + n.Doubt() + ".")

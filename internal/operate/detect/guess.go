@@ -84,7 +84,8 @@ func (g *guess) isStore() bool {
 
 	versionedEvents := g.version != nil && g.eventType != nil
 	hasNoRelay := g.mark.Column == "" || g.mark.open != nil
-	return storeTable.MatchString(words(g.t.Name)) || versionedEvents && hasNoRelay
+	looksLikeStore := versionedEvents && hasNoRelay
+	return storeTable.MatchString(words(g.t.Name)) || looksLikeStore
 }
 
 // remark notes what tidegate cannot do with the table.

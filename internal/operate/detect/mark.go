@@ -57,7 +57,9 @@ func (g *guess) plainMark(flag mark, at *column) mark {
 // onlyFilters reports whether a flag is known only from a partial index, which also has a time that is named like a mark.
 func (g *guess) onlyFilters(flag mark, at *column) bool {
 	c := g.t.column(flag.Column)
-	return g.isIndexed(c) && !c.matches(markName) && g.isIndexed(at) && at.matches(markName)
+	unnamedFlag := g.isIndexed(c) && !c.matches(markName)
+	namedTime := g.isIndexed(at) && at.matches(markName)
+	return unnamedFlag && namedTime
 }
 
 // ignoresStatus reports whether the old relay appears to select rows by their time of publication alone.

@@ -33,7 +33,8 @@ func (g *guess) hasDefaultOrder() bool {
 	hasNoRival := func(c *column) bool { return counter == nil || counter == c }
 
 	if seq := g.t.column(outboxsql.Seq); seq != nil {
-		return seq.Counted || hasNoRival(seq) && !g.seqFalls
+		mayGrow := hasNoRival(seq) && !g.seqFalls
+		return seq.Counted || mayGrow
 	}
 	return g.idOrders() && hasNoRival(g.id)
 }

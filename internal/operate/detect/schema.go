@@ -170,7 +170,9 @@ func isOutbox(ctx context.Context, conn *pgx.Conn, all []*relation, name string)
 		return false
 	}
 	g := newGuess(ctx, conn, all[i])
-	return g.recognize(ctx, conn, all, false) && (!g.isQueue() || g.hasOutboxQueue()) || g.Polled || g.Streamed && g.id != nil && g.payload != nil
+	isTaken := g.recognize(ctx, conn, all, false) && (!g.isQueue() || g.hasOutboxQueue())
+	streamsEvents := g.Streamed && g.id != nil && g.payload != nil // recognize has found these columns
+	return isTaken || g.Polled || streamsEvents
 }
 
 // check loads a configuration that has only this table.

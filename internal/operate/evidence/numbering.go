@@ -132,7 +132,8 @@ func (n *Numbering) add(rows []numbered) {
 
 // addStep compares two writes. used holds the numbers of all writes before the later one.
 func (n *Numbering) addStep(earlier, later []numbered, used map[int64]bool) {
-	from, first, last := earlier[len(earlier)-1], later[0], later[len(later)-1]
+	from := earlier[len(earlier)-1]
+	first, last := later[0], later[len(later)-1]
 	mayHaveOvertaken := first.counter == 0 && first.time-from.time < overtakesWithin && !used[first.number]
 
 	switch {
@@ -164,7 +165,10 @@ func writesOf(rows []numbered) (writes [][]numbered) {
 
 func mayBeTogether(a, b numbered) bool {
 	onlyCounted := a.counter != 0 && a.time == 0
-	return a.time == b.time && a.number <= b.number && (!onlyCounted || a.writer == b.writer)
+	if onlyCounted && a.writer != b.writer {
+		return false
+	}
+	return a.time == b.time && a.number <= b.number
 }
 
 // hasTwins reports whether two transactions have both counted through the same two numbers. Whichever came first, the number has fallen.
