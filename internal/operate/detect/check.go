@@ -94,7 +94,7 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 		g.note("Column " + name + " is not published as the aggregate's version, because " + n.Doubt() + ".")
 		g.version, g.Keys["columns.version"] = nil, ""
 	case n.Falls > 0:
-		g.note(fmt.Sprintf("Check columns.version: %s, and %s falls in %d of %d sampled aggregates.", skips, name, n.Falls, n.Aggregates))
+		g.note(fmt.Sprintf("Check columns.version: %s, and %s falls in %d of %d sampled steps within an aggregate.", skips, name, n.Falls, n.Steps()))
 	case n.Rises == 0 && !namesAggregate && g.Framework == "":
 		g.note("No row shows that " + name + " rises within an aggregate. It is assumed to, because " + skips + `; otherwise set columns.version: "".`)
 	}

@@ -21,9 +21,12 @@ type Numbering struct {
 	Aggregates int
 }
 
+// Steps returns how many changes from one write to the next were judged.
+func (n Numbering) Steps() int { return n.Rises + n.Stays + n.Falls }
+
 // Doubt returns why the column cannot number the events of an aggregate, or "".
 func (n Numbering) Doubt() string {
-	steps := n.Rises + n.Stays + n.Falls
+	steps := n.Steps()
 	// An aggregate that is deleted and created again begins anew, but that is an exception.
 	fallsOften := n.Falls >= 2 && (4*n.Falls > n.Rises+n.Falls || n.Falls >= n.Aggregates)
 
