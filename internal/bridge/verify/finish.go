@@ -7,10 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -73,18 +70,18 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 	if err := v.dialNATS(ctx); err != nil {
 		return false, errorpolicy.ToExit(err)
 	}
-	gap, err := records.Of(v.Source, v.conn).NarrowGap(ctx)
+	gap, err := v.store().NarrowGap(ctx)
 	return gap.OnlyOwesComparison(), errorpolicy.ToExit(err)
 }
 
-// FinishReplay makes that comparison while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
+// FinishReplay compares the older rows after a replay while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
 // The rows are marked Tidegate-Late. If it is interrupted, the gap stays open, and a bridge with slot.on_lost: replay begins it again.
 // Errors are *exitcode.Error.
 func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Finished, err error) {
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
 		return nil, err
 	}
-	p, err := v.publisher(ctx, true, func(*pgx.Conn) error { return nil })
+	p, err := v.publisher(ctx, publisherOptions{atOnce: true})
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +91,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	o.needsSlot = true
 	o.OnlyMissing = true
 	o.Late = event.LateReplay
-	r, err := v.fillIn(ctx, p, o, true)
+	r, err := v.fillIn(ctx, p, o)
 	if errors.Is(err, errClosed) {
 		return nil, nil
 	}
@@ -113,7 +110,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	for i := range r.After.Tables {
 		done.Compared += r.After.Tables[i].Rows
 	}
-	return done, errorpolicy.ToExit(records.Of(v.Source, v.conn).CloseGap(ctx, r.firstGap))
+	return done, errorpolicy.ToExit(v.store().CloseGap(ctx, r.firstGap))
 }
 
 // errClosed means that another process has made the comparison.

@@ -16,25 +16,46 @@ const steadyAfter = 4 * time.Second
 type holderWatch struct {
 	atOnce bool // a slot that is free at the first reading counts as unused
 
-	last           slot.State
-	heldAt, worked time.Time // since when the last holder has had the slot; when a bridge was last seen working
-	holders        int       // how many processes have taken the slot since then
+	last     slot.State
+	heldAt   time.Time // since when the last holder has had the slot
+	workedAt time.Time // when a bridge was last seen working, or the first reading
+	holders  int       // how many processes have taken the slot since then
 }
 
-// absent reports whether no bridge has worked on the slot for verifyIdle. s is nil if the slot does not exist.
+// absent takes a reading, and reports whether no bridge has worked on the slot for verifyIdle. s is nil if the slot does not exist.
 func (w *holderWatch) absent(s *slot.State, now time.Time) bool {
 	if s == nil {
 		s = &slot.State{}
 	}
-	first := w.worked.IsZero()
+	isFirst := w.workedAt.IsZero()
+	w.note(s, now)
+
+	isFree := s.ActivePID == 0
+	if isFirst {
+		return isFree && w.atOnce
+	}
+	if now.Sub(w.workedAt) <= verifyIdle {
+		return false
+	}
+	// A single new holder may be a standby that is still starting. Several are a bridge that ends at each start.
+	return isFree || w.holders > 1
+}
+
+// note records who holds the slot, and whether that is a working bridge.
+func (w *holderWatch) note(s *slot.State, now time.Time) {
+	isHeld := s.ActivePID != 0
 	if s.ActivePID != w.last.ActivePID {
-		if w.heldAt = now; s.ActivePID != 0 {
+		w.heldAt = now
+		if isHeld {
 			w.holders++
 		}
 	}
-	if first || s.Confirmed != w.last.Confirmed || s.ActivePID != 0 && now.Sub(w.heldAt) >= steadyAfter {
-		w.worked, w.holders = now, 0
+
+	hasConfirmed := s.Confirmed != w.last.Confirmed
+	isSteady := isHeld && now.Sub(w.heldAt) >= steadyAfter
+	if w.workedAt.IsZero() || hasConfirmed || isSteady {
+		w.workedAt = now
+		w.holders = 0
 	}
 	w.last = *s
-	return first && w.atOnce && s.ActivePID == 0 || now.Sub(w.worked) > verifyIdle && (s.ActivePID == 0 || w.holders > 1)
 }

@@ -14,6 +14,7 @@ func (v *Verifier) Lost(ctx context.Context, save bool) (map[string]records.Lost
 	if v.Source.Polls() {
 		return all, nil
 	}
+
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
@@ -22,6 +23,7 @@ func (v *Verifier) Lost(ctx context.Context, save bool) (map[string]records.Lost
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
+
 	for _, o := range v.Source.Kept() {
 		all[o.Table.Name], err = unsent.Losses{Source: v.Source, SQL: sql, NATS: v.conn, Outbox: o}.Read(ctx, save)
 		if err != nil {
@@ -36,5 +38,5 @@ func (v *Verifier) DismissLost(ctx context.Context, table string, rows int) erro
 	if _, err := v.Lost(ctx, true); err != nil {
 		return err
 	}
-	return records.Of(v.Source, v.conn).DismissLost(ctx, table, rows)
+	return v.store().DismissLost(ctx, table, rows)
 }

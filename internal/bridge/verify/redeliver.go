@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -31,15 +30,19 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 	if err := v.Source.RequireKeptRows("replay"); err != nil {
 		return done, err
 	}
-	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false) })
+
+	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false) }
+	p, err := v.publisher(ctx, publisherOptions{check: check})
 	if err != nil {
 		return done, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
+
 	var parked int64
-	done, err = p.publish(ctx, v.chosen(ctx, r, &parked), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
-	done.Parked = parked
-	return done, err
+	j := job{publisher: p, request: parking.Request{Late: event.LateReplay, Run: r.Run}, rate: r.Rate, onPublished: r.OnPublished}
+	err = j.publish(ctx, v.chosen(ctx, r, &parked))
+	j.done.Parked = parked
+	return j.done, err
 }
 
 // Count counts the rows of a window that Redeliver would publish, and those that it would leave out.
@@ -68,6 +71,7 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery, parked *int64) iter
 	}
 }
 
+// errEnough ends eachChosen when the reader of chosen stops.
 var errEnough = errors.New("enough")
 
 func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, each func(wanted) error) error {
@@ -79,21 +83,24 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	readParked := records.Of(v.Source, v.conn).ParkedRows
+
+	readParked := v.store().ParkedRows
 	if v.Source.Polls() { // only marked rows are selected, although a restored bucket may list them as parked
-		readParked = records.Of(v.Source, v.conn).DiscardedRows
+		readParked = v.store().DiscardedRows
 	}
 	isParked, err := readParked(ctx)
 	if err != nil {
 		return err
 	}
+
 	tx, err := outboxsql.BeginRead(ctx, conn)
 	if err != nil {
 		return err
 	}
-	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+
 	for _, o := range v.Source.Kept() {
-		side, err := records.Of(v.Source, v.conn).TableAndStream(ctx, o, nil, nil)
+		side, err := v.store().TableAndStream(ctx, o, nil, nil)
 		if err != nil {
 			return err
 		}

@@ -54,82 +54,133 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if err := v.Source.RequireKeptRows("repair"); err != nil {
 		return nil, err
 	}
-	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) })
+
+	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) }
+	p, err := v.publisher(ctx, publisherOptions{check: check})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	if r, err = v.fillIn(ctx, p, o, true); err != nil {
+
+	if r, err = v.fillIn(ctx, p, o); err != nil {
 		return nil, err
 	}
-	if err := v.settle(ctx, r, false, false); err != nil {
+	if err := v.settle(ctx, r, excused{}); err != nil {
 		return nil, err
 	}
-	if v.gap.OnlyOwesComparison() && (!o.Window.Since.IsZero() || o.Window.FromID != "") { // the older rows are still not compared
+	if !v.endsGap(o.Window, r.After) {
 		return r, nil
 	}
-	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
-		return v.closeRepaired(ctx, r, v.gap, r.After.LeftOut() > 0)
-	}
-	return r, nil
+	dismiss := r.After.LeftOut() > 0
+	return v.closeRepaired(ctx, r, v.gap, dismiss)
 }
 
-// fillIn compares. If publish is set and rows are missing, it publishes them and compares again.
-func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, publish bool) (r *Repaired, err error) {
-	o.attend = p.attend
-	r = &Repaired{}
+// endsGap reports whether a gap is open, and the repair of a window has done all that it is open for. after is the last comparison.
+func (v *Verifier) endsGap(w missing.Window, after *missing.Found) bool {
+	if v.gap == nil || after.Missing() > 0 {
+		return false
+	}
+	if !w.IsOpenEnded() { // rows outside the window may still be missing
+		return false
+	}
+	skipsOlderRows := !w.Since.IsZero() || w.FromID != ""
+	if skipsOlderRows && v.gap.OnlyOwesComparison() { // the gap is open for just these rows
+		return false
+	}
+	// An operator who names the start of the window has decided about the rows in doubt before it.
+	return w.Bounded() || after.LeftOut() == 0
+}
+
+// compareOnly is a repair that publishes nothing.
+func (v *Verifier) compareOnly(ctx context.Context, p *publisher, o Options) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.Recent = publish && o.Memory.HasRows() // an earlier comparison has counted the other rows
-	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
+	o.attend = p.attend
+	o.Recent = false
+	return v.beginRepair(ctx, o)
+}
+
+// fillIn compares. If rows are missing, it publishes them and compares again.
+func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+	if o.Memory == nil {
+		o.Memory = &missing.Memory{}
+		defer o.Memory.Close()
+	}
+	o.attend = p.attend
+	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
+	r, err := v.beginRepair(ctx, o.Options)
+	if err != nil {
 		return nil, err
 	}
-	r.firstGap, r.settlements = v.gap, v.settlements
-	if r.After = r.Before; !publish || r.Before.Missing() == 0 && !o.Recent {
+	if r.Before.Missing() == 0 && !o.Recent { // a comparison of recent rows cannot stand for all rows in After
 		return r, nil
 	}
-	p.total = r.Before.Missing()
-	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
-		o.Each, o.Recent = nil, false
-		r.After, err = v.Verify(ctx, o.Options)
+
+	j := job{publisher: p, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
+	j.done.Total = r.Before.Missing()
+	if err := j.publish(ctx, missingOf(r.Before)); err != nil {
+		return nil, errors.Join(err, r.Before.Close())
 	}
-	if err != nil {
+	r.Published = j.done
+
+	o.Each = nil // the caller has seen each finding
+	o.Recent = false
+	if r.After, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
 	return r, nil
 }
 
-// settle removes from the boundaries the rows that are stored now. unsent and unproven say that such rows are accounted for even without a
-// message. After an error, r is closed.
-func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven bool) error {
-	if _, err := v.Lost(ctx, true); err != nil { // a settlement forgets the rows that are deleted
+// beginRepair makes the first comparison, which also stands for the second until there is one.
+func (v *Verifier) beginRepair(ctx context.Context, o Options) (*Repaired, error) {
+	found, err := v.Verify(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return &Repaired{Before: found, After: found, firstGap: v.gap, settlements: v.settlements}, nil
+}
+
+// excused says which rows of the boundaries count as settled even without a message. Package unsent explains these kinds of rows.
+type excused struct {
+	unsent   bool // rows that are known not to have been sent, and that a recovery has now published
+	unproven bool // rows whose fate is unknown, and about which an operator has decided
+}
+
+// settle removes from the boundaries the rows that are stored now, or excused. After an error, r is closed.
+func (v *Verifier) settle(ctx context.Context, r *Repaired, excused excused) error {
+	if _, err := v.Lost(ctx, true); err != nil { // losses are saved first, because a settlement forgets the rows that are deleted
 		return errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
+
 	for i, s := range r.settlements {
-		after := &r.After.Tables[i]
-		s.Unsent, s.Unproven = unsent || after.Unsent == 0, unproven || after.Unproven == 0
-		s.Skipped = unproven
-		if err := records.Of(v.Source, v.conn).Settle(ctx, v.Source.Kept()[i], s); err != nil {
+		left := &r.After.Tables[i]
+		s.Unsent = excused.unsent || left.Unsent == 0
+		s.Unproven = excused.unproven || left.Unproven == 0
+		s.Skipped = excused.unproven
+		if err := v.store().Settle(ctx, v.Source.Kept()[i], s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
 	return nil
 }
 
-// closeRepaired closes a gap, which may be nil if rows are dismissed, and records that in r. After an error, r is closed.
+// closeRepaired closes a gap, and notes that in r. With dismiss, it also records that the rows which were left out are not expected
+// any more; the gap may then be nil. After an error, r is closed.
 func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *records.OpenGap, dismiss bool) (_ *Repaired, err error) {
-	if store := records.Of(v.Source, v.conn); dismiss {
-		err = store.RecordDismissal(ctx, r.Before.At, gap)
+	if dismiss {
+		err = v.store().RecordDismissal(ctx, r.Before.At, gap)
 	} else {
-		err = store.CloseGap(ctx, gap)
+		err = v.store().CloseGap(ctx, gap)
 	}
 	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
+
 	if gap != nil {
-		v.gap, r.ClosedGap = nil, true
+		v.gap = nil
+		r.ClosedGap = true
 	}
 	return r, nil
 }
@@ -153,11 +204,13 @@ func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Windo
 	if err := v.Source.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
+
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+
 	for _, o := range v.Source.Kept() {
 		side := missing.TableAndStream{Table: o.Spec()}
 		if compare {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
@@ -13,37 +11,48 @@ import (
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
 // again by the time of the second comparison. After a replay, which has published them, it only compares. Errors are *exitcode.Error.
 func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) (r *Repaired, err error) {
-	p, err := v.publisher(ctx, true, func(*pgx.Conn) error { return nil })
+	p, err := v.publisher(ctx, publisherOptions{atOnce: true})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	if o.Replan != nil {
+
+	switch {
+	case o.Replan != nil:
 		r, err = v.replanAndFillIn(ctx, p, o)
-	} else {
-		r, err = v.fillIn(ctx, p, o, !replayed)
+	case replayed:
+		r, err = v.compareOnly(ctx, p, o.Options)
+	default:
+		r, err = v.fillIn(ctx, p, o)
 	}
 	if err != nil {
 		return nil, err
 	}
-	complete := len(r.Published.Refused) == 0 || r.After.Missing() == 0 // a refused row that is parked is not missing
-	// After a replay, the comparison may have found rows that were requeued since.
+
+	// complete: the rows of the gap are published. A refused row that is parked is not missing.
+	complete := len(r.Published.Refused) == 0 || r.After.Missing() == 0
+	// decided: so are all other rows that were to be. After a replay, the comparison may have found rows that were requeued since.
 	decided := complete && (!replayed || r.After.Missing() == 0)
-	if err := v.settle(ctx, r, decided, decided && (o.Dismiss || o.Window.All)); err != nil {
+	unprovenAreDecided := decided && (o.Dismiss || o.Window.All)
+	if err := v.settle(ctx, r, excused{unsent: decided, unproven: unprovenAreDecided}); err != nil {
 		return nil, err
 	}
-	if dismiss := decided && o.Dismiss; dismiss || r.firstGap != nil && complete {
-		return v.closeRepaired(ctx, r, r.firstGap, dismiss)
+
+	dismiss := decided && o.Dismiss
+	endsGap := complete && r.firstGap != nil
+	if !dismiss && !endsGap {
+		return r, nil
 	}
-	return r, nil
+	return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 }
 
 // replanAndFillIn is fillIn, after a comparison for the plan. If that finds nothing to publish, it is the only one.
 func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
 	o.needsSlot = !v.Source.Polls()
-	counting := o
-	counting.Window.Doubtful = false
-	r, err := v.fillIn(ctx, p, counting, false)
+
+	counting := o.Options
+	counting.Window.Doubtful = false // so the rows in doubt are counted apart, as left out
+	r, err := v.compareOnly(ctx, p, counting)
 	if err != nil {
 		return nil, err
 	}
@@ -53,10 +62,11 @@ func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOp
 	if r.Before.Missing()+r.Before.LeftOut() == 0 {
 		return r, nil
 	}
+
 	if err := r.Close(); err != nil {
 		return nil, err
 	}
-	return v.fillIn(ctx, p, o, true)
+	return v.fillIn(ctx, p, o)
 }
 
 // RequestCopies asks for a copy of each published table. The bridge begins them when it runs.
@@ -65,7 +75,7 @@ func (v *Verifier) RequestCopies(ctx context.Context) error {
 		return err
 	}
 	for _, name := range v.Source.TableNames() {
-		if _, err := parking.AskCopy(ctx, v.conn, v.Source.Config.Source.Name, name, nil); err != nil {
+		if _, err := parking.AskCopy(ctx, v.conn, v.sourceName(), name, nil); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}

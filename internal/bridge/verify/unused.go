@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -54,7 +53,7 @@ func (v *verifying) mayHavePolled(ctx context.Context, stream string) bool {
 		if o.StreamName != stream {
 			continue
 		}
-		mapping, err := records.Of(v.Source, v.conn).MappingOf(ctx, v.Source.Config.Source.Name, o.Table.Name)
+		mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
 		if err != nil || len(mapping) > 0 {
 			return true
 		}

@@ -3,7 +3,6 @@ package accept
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
@@ -11,10 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -24,6 +21,7 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 	if cp == nil {
 		return nil
 	}
+
 	gap := records.GapAfter(cp, srv.Horizon(cp), "")
 	switch {
 	case drifted:
@@ -51,68 +49,69 @@ func (a *Acceptance) Gap() string {
 	return a.gap.String()
 }
 
-func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
-	if gap == nil {
-		return nil
-	}
-	sql, err := a.source.ConnectSQL(ctx, "setup")
-	if err != nil {
-		return err
-	}
-	defer source.CloseSQL(ctx, sql)
-	if err := gap.End(ctx, sql); err != nil {
-		return err
-	}
-	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
-		return errorpolicy.FromNATS(err)
-	}
-	return records.Of(a.source, a.conn).RecordGap(ctx, gap)
-}
-
 // WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.
 func (a *Acceptance) WholeGap() *missing.Gap { return a.whole }
 
 // findWholeGap adds to the gap what a lost slot has not delivered, and what the streams have lost. cp may be nil.
 func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
 	a.whole = a.gap
-	if cp != nil && a.State.Phase != incident.FirstStart && (a.NoSlot != nil || a.State.Phase == incident.Replaying) {
+
+	slotWasLost := a.NoSlot != nil || a.State.Phase == incident.Replaying
+	wasStreaming := cp != nil && a.State.Phase != incident.FirstStart
+	if slotWasLost && wasStreaming {
 		a.whole = records.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)
 	}
-	unknown := false // nothing shows which rows were published
+
+	// Without slot and checkpoint, only the streams can show up to when rows were published.
+	noTrace := false
 	if cp == nil && a.NoSlot != nil {
 		since, err := earlier.In(a.source, a.conn).LastPublished(ctx)
 		if err != nil {
 			return err
 		}
-		if unknown = since.IsZero(); !unknown {
+		noTrace = since.IsZero()
+		if !noTrace {
 			a.whole = &missing.Gap{Why: missing.HistoryLost, Since: since}
 		}
 	}
-	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
+
+	parkedRowsAreLost := cp == nil || slices.ContainsFunc(streams, isLostBucket)
 	for _, st := range streams {
+		if st.Name == publish.ParkedStream {
+			continue
+		}
+		untrimmed := st.Fingerprint.First <= 1
+		mayBeRecreated := cp == nil && st.Last == 0
 		switch {
-		case st.Name == publish.ParkedStream:
 		case st.Lost != nil:
-			a.addLoss(st.Name, a.lossOf(st.Lost, st.Fingerprint.First <= 1))
-		case unknown, cp == nil && st.Last == 0:
+			a.addLoss(st.Name, a.lossOf(st.Lost, untrimmed))
+		case noTrace || mayBeRecreated:
 			a.addLoss(st.Name, missing.Loss{Whole: true})
-		case forgot && st.Fingerprint.First <= 1 && a.expectsEveryRow(st.Name): // a row that was parked may be older than the first message
+		case parkedRowsAreLost && untrimmed && a.expectsEveryRow(st.Name): // a row that was parked may be older than the first message
 			a.addLoss(st.Name, missing.Loss{Whole: true})
 		}
 	}
 	return nil
 }
 
-// expectsEveryRow reports whether every row of a stream's outboxes was to be published, also those from before the first start.
-func (a *Acceptance) expectsEveryRow(stream string) bool {
-	return (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip") &&
-		!slices.ContainsFunc(a.source.Outboxes, func(o *source.Outbox) bool { return o.StreamName == stream && o.TakesOver() })
+func isLostBucket(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil }
+
+// publishesOldRows reports whether the first start publishes the rows that it finds in the outboxes.
+func (a *Acceptance) publishesOldRows() bool {
+	return a.source.Polls() || a.source.Config.Slot.Snapshot != "skip"
 }
 
-// lossOf returns the rows that a loss concerns. untrimmed means that the stream is missing now, or begins at sequence 1. If such a stream has
-// lost its first message, a later verify expects every row in it.
+// expectsEveryRow reports whether every row of a stream's outboxes was to be published, also those from before the first start.
+func (a *Acceptance) expectsEveryRow(stream string) bool {
+	takenOver := slices.ContainsFunc(a.source.Outboxes, func(o *source.Outbox) bool { return o.StreamName == stream && o.TakesOver() })
+	return a.publishesOldRows() && !takenOver
+}
+
+// lossOf returns the rows that a loss concerns. untrimmed means that the stream is missing now, or begins at sequence 1.
+// A later verify expects every row in such a stream, so rows of any age have to be restored.
 func (a *Acceptance) lossOf(lost *publish.LostError, untrimmed bool) missing.Loss {
-	return missing.Loss{Since: lost.After, Whole: (lost.From <= 1 || untrimmed) && (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip")}
+	fromTheStart := lost.From <= 1 || untrimmed
+	return missing.Loss{Since: lost.After, Whole: fromTheStart && a.publishesOldRows()}
 }
 
 func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
@@ -129,31 +128,10 @@ func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []
 	if cp == nil || srv.Horizon(cp).XID == 0 {
 		return a.source.Kept()
 	}
-	mayBeRestored := srv.NoSlot && a.server.Differs(cp)
-	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !mayBeRestored && !unsent.IsNew(cp, o) })
-}
 
-// recordDoubts keeps tidegate maintain from deleting the present rows of these outboxes without further proof.
-func (a *Acceptance) recordDoubts(ctx context.Context) error {
-	if len(a.doubted) == 0 {
-		return nil
+	mayBeRestored := srv.NoSlot && a.server.Differs(cp) // a restored backup has no slot, and uses transaction ids again
+	if mayBeRestored {
+		return a.source.Kept()
 	}
-	sql, err := a.source.ConnectSQL(ctx, "setup")
-	if err != nil {
-		return err
-	}
-	defer source.CloseSQL(ctx, sql)
-	return (&unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql, Replaced: a.replaced}).Doubt(ctx, a.doubted)
-}
-
-// forgetDismissal lets verify expect every row again after a stream has lost messages. An earlier dismissal did not concern those.
-func (a *Acceptance) forgetDismissal(ctx context.Context) error {
-	if !slices.ContainsFunc(a.State.Divergences, func(i incident.Incident) bool { return i.Kind == incident.StreamLost }) {
-		return nil
-	}
-	store := records.Of(a.source, a.conn)
-	if at, err := store.DismissedAt(ctx); err != nil || at.IsZero() {
-		return err
-	}
-	return store.RecordDismissal(ctx, time.Time{}, nil)
+	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !unsent.IsNew(cp, o) })
 }

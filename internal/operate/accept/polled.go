@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -22,59 +21,80 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	if _, err := a.findOwner(ctx); err != nil {
 		return err
 	}
-	if err := records.Of(a.source, a.conn).CheckKind(ctx); err != nil {
+	if err := a.store().CheckKind(ctx); err != nil {
 		return err
 	}
 	if a.lostRecords, err = poller.FindLostRecords(ctx, a.source, a.conn); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	a.Plan = &history.Plan{Source: a.source.Config.Source.Name, Findings: []history.Finding{}, Events: []history.Event{}}
+
+	a.Plan = &history.Plan{Source: a.sourceName(), Findings: []history.Finding{}, Events: []history.Event{}}
 	cost := "these messages, except rows that are still in their tables"
 	if a.KeepsNoRows {
 		cost = "these messages"
 	}
 	for _, lost := range a.lostRecords.Streams {
-		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost, Purged: slices.Contains(a.lostRecords.Purged, lost.Stream)})
-		a.State.Divergences = append(a.State.Divergences, incident.LossIn(lost.Stream, lost.Reason))
+		purged := slices.Contains(a.lostRecords.Purged, lost.Stream)
+		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost, Purged: purged})
+		a.diverges(incident.LossIn(lost.Stream, lost.Reason))
 	}
 	return a.findPolledGap(ctx)
 }
 
-// findPolledGap finds the rows that the streams have lost. Without the bucket, only the traces of an earlier life show a loss.
+// findPolledGap finds the rows that the streams have lost.
 func (a *Acceptance) findPolledGap(ctx context.Context) error {
-	forgot, err := records.Of(a.source, a.conn).NeverPolled(ctx)
+	noRecords, err := a.store().NeverPolled(ctx)
 	if err != nil {
 		return err
 	}
 	_, err = a.openStream(ctx, publish.ParkedStream, nil)
-	noBucket, used := errorpolicy.IsLost(err), false
+	noBucket := errorpolicy.IsLost(err)
 	if err != nil && !noBucket {
 		return errorpolicy.FromNATS(err)
 	}
-	var past *missing.Gap
-	if forgot {
-		if _, past, err = earlier.In(a.source, a.conn).PolledLives(ctx); err != nil {
+
+	// Without records, only the traces that an earlier poller has left in the tables and streams show a loss.
+	var traced *missing.Gap
+	if noRecords {
+		if _, traced, err = earlier.In(a.source, a.conn).PolledLives(ctx); err != nil {
 			return err
 		}
 	}
+
+	anyStreamIsUsed := false
 	for _, sc := range a.source.Config.Streams {
-		st, state, err := a.readStream(ctx, sc.Name)
+		stream, state, err := a.readStream(ctx, sc.Name)
 		if err != nil {
 			return err
 		}
-		used = used || state.Last > 0
-		if i := slices.IndexFunc(a.lostRecords.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
-			a.addLoss(sc.Name, a.lossOf(a.lostRecords.Streams[i], state.First <= 1))
-		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
+		anyStreamIsUsed = anyStreamIsUsed || state.Last > 0
+
+		recorded := a.recordedLoss(sc.Name)
+		isAbsent := stream == nil && len(a.source.Subjects(sc.Name)) > 0
+		switch {
+		case recorded != nil: // readPolled has reported it
+			a.addLoss(sc.Name, a.lossOf(recorded, state.First <= 1))
+		case noRecords && isAbsent:
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
-			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
-		} else if past != nil && past.Losses[sc.Name] != (missing.Loss{}) {
-			a.addLoss(sc.Name, past.Losses[sc.Name])
-			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, past.Why.String()))
+			a.diverges(incident.StreamLost.Incident(sc.Name + " does not exist" + neverStarted))
+		case traced != nil && traced.Losses[sc.Name] != (missing.Loss{}):
+			a.addLoss(sc.Name, traced.Losses[sc.Name])
+			a.diverges(incident.LossIn(sc.Name, traced.Why.String()))
 		}
 	}
-	if noBucket && used {
-		a.State.Divergences = append(a.State.Divergences, incident.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen"+neverStarted))
+
+	if noBucket && anyStreamIsUsed {
+		a.diverges(incident.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen" + neverStarted))
+	}
+	return nil
+}
+
+// recordedLoss returns what a stream has lost according to the poller's records, or nil.
+func (a *Acceptance) recordedLoss(stream string) *publish.LostError {
+	for _, lost := range a.lostRecords.Streams {
+		if lost.Stream == stream {
+			return lost
+		}
 	}
 	return nil
 }

@@ -16,117 +16,143 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// checkStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing.
+// checkStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing. open holds those that exist.
 func (a *Acceptance) checkStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
-	names := make([]string, 0, len(a.source.Config.Streams)+1)
-	for _, sc := range a.source.Config.Streams {
-		names = append(names, sc.Name)
-	}
-	for _, name := range append(names, publish.ParkedStream) {
-		subjects := a.source.Subjects(name)
-		if len(subjects) == 0 && name != publish.ParkedStream {
-			continue
-		}
-		st, err := a.openStream(ctx, name, subjects)
+	for _, name := range append(a.usedStreams(), publish.ParkedStream) {
 		f := history.Stream{Name: name}
-		if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
+		stream, err := a.openStream(ctx, name, a.source.Subjects(name))
+		if gone, isGone := errors.AsType[*publish.LostError](err); isGone {
 			f.Missing = true
-			if cp.Records(name) {
+			if cp.Records(name) { // otherwise nothing shows that it ever existed
 				history.SetLostRange(gone, cp.Fingerprints[name], cp.Newest(name))
 				f.Lost = gone
 			}
 			found = append(found, f)
 			continue
 		}
-		if err == nil {
-			err = a.checkStream(ctx, st, cp, srv, &f)
-		}
 		if err != nil {
 			return nil, nil, err
 		}
-		found, open = append(found, f), append(open, st)
+
+		if err := a.checkStream(ctx, stream, cp, srv, &f); err != nil {
+			return nil, nil, err
+		}
+		found = append(found, f)
+		open = append(open, stream)
 	}
 	return found, open, nil
 }
 
-// checkHeld looks for a loss in the streams while a bridge holds the slot. That proves nothing, because each start holds it until it has found the
-// loss. The checkpoint was read before the streams, so a working bridge cannot be ahead of them.
+// usedStreams returns the names of the configured streams to which this source publishes.
+func (a *Acceptance) usedStreams() (names []string) {
+	for _, sc := range a.source.Config.Streams {
+		if len(a.source.Subjects(sc.Name)) > 0 {
+			names = append(names, sc.Name)
+		}
+	}
+	return names
+}
+
+// checkHeld looks for a loss in the streams while a bridge holds the slot. A held slot does not prove that the bridge works, because
+// each start holds it until it has found the loss. The checkpoint was read before the streams, so a working bridge causes no false alarm.
 func (a *Acceptance) checkHeld(ctx context.Context, cp *publish.Checkpoint) error {
 	if a.State.Rival != "" {
 		return nil
 	}
+
 	a.source.RecallSubjects(cp)
-	for _, sc := range a.source.Config.Streams {
-		if !cp.Records(sc.Name) || len(a.source.Subjects(sc.Name)) == 0 {
+	for _, name := range a.usedStreams() {
+		if !cp.Records(name) {
 			continue
 		}
-		st, err := a.openStream(ctx, sc.Name, a.source.Subjects(sc.Name))
-		if err == nil {
-			check := st.NewVerifier(cp.Fingerprints[st.Name]).Check
-			err = publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, cp.Streams[st.Name]) })
-		}
-		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
-			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, lost.Reason))
-		} else if err != nil && !errorpolicy.IsNotCovered(err) {
+		err := a.checkIntact(ctx, name, cp)
+		if lost, isLost := errors.AsType[*publish.LostError](err); isLost {
+			a.diverges(incident.LossIn(name, lost.Reason))
+		} else if ignoreUncovered(err) != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// checkIntact returns a *publish.LostError if a stream is gone, or has lost messages that the checkpoint records.
+func (a *Acceptance) checkIntact(ctx context.Context, name string, cp *publish.Checkpoint) error {
+	stream, err := a.openStream(ctx, name, a.source.Subjects(name))
+	if err != nil {
+		return err
+	}
+	watch := stream.NewVerifier(cp.Fingerprints[stream.Name])
+	return publish.ConfirmLoss(ctx, nil, func() error { return watch.Check(ctx, cp.Streams[stream.Name]) })
+}
+
 // openStream opens a stream, or the bucket of parked rows, without creating or changing it.
 func (a *Acceptance) openStream(ctx context.Context, name string, subjects []string) (*publish.Stream, error) {
 	if name == publish.ParkedStream {
-		return a.conn.OpenParkedBucket(ctx, parking.Prefixes(a.source.Config.Source.Name)...)
+		return a.conn.OpenParkedBucket(ctx, parking.Prefixes(a.sourceName())...)
 	}
 	return a.conn.OpenStream(ctx, name, subjects)
 }
 
+// checkStream fills in f for a stream that exists: what it has lost since the checkpoint, which may be nil, and what it holds now.
 func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *publish.Checkpoint, srv *history.Server, f *history.Stream) error {
 	if cp == nil {
 		cp = &publish.Checkpoint{}
 	}
+
 	watch := st.NewVerifier(cp.Fingerprints[st.Name])
 	err := publish.ConfirmLoss(ctx, nil, func() error {
 		err := watch.Check(ctx, cp.Streams[st.Name])
 		if err == nil && st.Name == publish.ParkedStream {
-			_, err = parking.ReadRows(ctx, a.conn, st, a.source.Config.Source.Name, cp)
+			_, err = parking.ReadRows(ctx, a.conn, st, a.sourceName(), cp)
 		}
 		return err
 	})
-	if errorpolicy.IsNotCovered(err) { // run adds the subjects, or reports them
-		err = nil
-	}
-	if errors.As(err, &f.Lost) {
+	err = ignoreUncovered(err)
+
+	if lost, isLost := errors.AsType[*publish.LostError](err); isLost {
+		f.Lost = lost
 		f.Purged = errkind.Purged.Is(err)
-		watch, err = st.NewVerifier(publish.Fingerprint{}), nil
-		if checkErr := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(checkErr) {
-			err = checkErr
-		}
+
+		// The new checkpoint needs the fingerprint of the stream as it is now.
+		watch = st.NewVerifier(publish.Fingerprint{})
+		err = ignoreUncovered(watch.Check(ctx, publish.Mark{}))
 	}
 	if err != nil {
 		return err
 	}
 	f.Fingerprint = watch.Fingerprint()
+
 	state, err := st.Info(ctx)
 	if err != nil {
 		return err
 	}
 	f.Last = state.Last
-	f.Before, err = history.Before(ctx, st, state, a.source.Config.Source.Name, func(p event.Position) bool { return p.Commit >= srv.Confirmed })
+
+	slotSendsAgain := func(p event.Position) bool { return p.Commit >= srv.Confirmed }
+	f.Before, err = history.Before(ctx, st, state, a.sourceName(), slotSendsAgain)
+	return err
+}
+
+// ignoreUncovered returns nil for the error that a stream lacks some of the source's subjects. The next start adds them, or reports them.
+func ignoreUncovered(err error) error {
+	if errorpolicy.IsNotCovered(err) {
+		return nil
+	}
 	return err
 }
 
 // CreateStreams creates the streams that are missing. The loss of their messages must be accepted first.
 func (a *Acceptance) CreateStreams(ctx context.Context) error {
+	absent := a.Absent()
 	for _, sc := range a.source.Config.Streams {
-		if slices.Contains(a.Absent(), sc.Name) {
-			if err := poller.AcceptWiped(ctx, a.source, a.conn, sc.Name); err != nil {
-				return errorpolicy.ToExit(err)
-			}
-			if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
-				return errorpolicy.ToExit(errorpolicy.FromNATS(err))
-			}
+		if !slices.Contains(absent, sc.Name) {
+			continue
+		}
+		if err := poller.AcceptWiped(ctx, a.source, a.conn, sc.Name); err != nil {
+			return errorpolicy.ToExit(err)
+		}
+		if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
+			return errorpolicy.ToExit(errorpolicy.FromNATS(err))
 		}
 	}
 	return nil

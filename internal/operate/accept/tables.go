@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -27,35 +29,48 @@ func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, s
 	} else if len(a.source.Tables) > 0 {
 		ledger.Renumbered = srv.WALEnd // their ranges are lost
 	}
-	if len(a.Findings) > 0 {
+
+	afterLoss := len(a.Findings) > 0
+	if afterLoss {
 		ledger.Rebase("a loss was accepted", srv.Timeline, srv.Confirmed, srv.WALEnd)
-		if names := a.source.TableNames(); len(names) > 0 {
-			a.Findings = append(a.Findings, history.Finding{
-				What: "the streams may not agree with the tables " + strings.Join(names, ", "),
-				Lost: "their changes of that time; the next start copies their present rows",
-			})
-			err = a.discardCopied(ctx, names)
-		}
 	}
 	a.Next.Tables = ledger.Encode()
-	return err
+
+	names := a.source.TableNames()
+	if !afterLoss || len(names) == 0 {
+		return nil
+	}
+	a.Findings = append(a.Findings, history.Finding{
+		What: "the streams may not agree with the tables " + strings.Join(names, ", "),
+		Lost: "their changes of that time; the next start copies their present rows",
+	})
+	return a.discardCopied(ctx, names)
 }
 
-// discardCopied discards the parked rows of earlier copies. They have no position that would show whether the server still has them.
+// discardCopied plans to discard the parked rows of earlier copies. They have no position that would show whether the server still has them.
 func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
-	all, err := parking.List(ctx, a.conn, a.source.Config.Source.Name)
-	before := len(a.discard)
-	for _, r := range all {
-		if r.State.Unresolved() && r.Run != "" && slices.Contains(tables, r.Table) {
-			a.discard = append(a.discard, r.Ref())
+	rows, err := parking.List(ctx, a.conn, a.sourceName())
+	if err != nil {
+		return err
+	}
+
+	var copied []parking.Ref
+	for _, r := range rows {
+		isOfCopy := r.Run != "" && slices.Contains(tables, r.Table)
+		if isOfCopy && r.State.Unresolved() {
+			copied = append(copied, r.Ref())
 		}
 	}
-	if n := len(a.discard) - before; n > 0 {
-		a.Findings = append(a.Findings, history.Finding{
-			What: fmt.Sprintf("%d parked rows belong to earlier copies of tables", n), Lost: "nothing: they are discarded, and the next copy replaces them",
-		})
+	if len(copied) == 0 {
+		return nil
 	}
-	return err
+
+	a.discard = append(a.discard, copied...)
+	a.Findings = append(a.Findings, history.Finding{
+		What: fmt.Sprintf("%d parked rows belong to earlier copies of tables", len(copied)),
+		Lost: "nothing: they are discarded, and the next copy replaces them",
+	})
+	return nil
 }
 
 // readTables adds the published tables to the State, each with what keeps it from being published.
@@ -68,26 +83,54 @@ func (a *Acceptance) readTables(ctx context.Context) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	c, created := a.source.Config.Slot, false
+
+	creationIsShown := false
 	for _, o := range a.source.Tables {
-		t := incident.Table{Name: o.Changes.Table, Stream: o.StreamName}
-		if refused := (*slot.RefusedError)(nil); errors.As(o.Refused, &refused) {
-			t.Problem, t.Fix = refused.Seen, refused.Fix
-		} else if in, err := catalog.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
+		t, creates, err := a.readTable(ctx, sql, o)
+		if err != nil {
 			return err
-		} else if may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name}); err != nil {
-			return err
-		} else if creates := in.Remedy == catalog.Create; in.Seen != "" && (!in.Absent || !may) && (!creates || !created) { // only one can create it
-			if t.Problem, t.Fix = in.Seen, in.Fix; in.Remedy != catalog.Advice {
-				t.Fix, t.SQL, created = "", in.Fix, created || creates
-			}
-			if in.Overwrites {
-				t.Fix = "unless another program relies on the publication as it is, run this as the table's owner"
-			}
 		}
+		if creates && creationIsShown { // a second CREATE PUBLICATION would fail
+			t = incident.Table{Name: t.Name, Stream: t.Stream}
+		}
+		creationIsShown = creationIsShown || creates
 		a.State.Tables = append(a.State.Tables, t)
 	}
 	return nil
+}
+
+// readTable returns a table with its problem, if it has one that a person must fix. creates means that the fix creates the publication.
+func (a *Acceptance) readTable(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t incident.Table, creates bool, err error) {
+	t = incident.Table{Name: o.Changes.Table, Stream: o.StreamName}
+	if refused, is := errors.AsType[*slot.RefusedError](o.Refused); is {
+		t.Problem, t.Fix = refused.Seen, refused.Fix
+		return t, false, nil
+	}
+
+	c := a.source.Config.Slot
+	membership, err := catalog.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features)
+	if err != nil {
+		return t, false, err
+	}
+	may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name})
+	if err != nil {
+		return t, false, err
+	}
+	bridgeAddsIt := membership.Absent && may
+	if membership.Seen == "" || bridgeAddsIt {
+		return t, false, nil
+	}
+
+	t.Problem = membership.Seen
+	if membership.Remedy == catalog.Advice {
+		t.Fix = membership.Fix
+	} else {
+		t.SQL = membership.Fix
+	}
+	if membership.Overwrites {
+		t.Fix = "unless another program relies on the publication as it is, run this as the table's owner"
+	}
+	return t, membership.Remedy == catalog.Create, nil
 }
 
 // describeTables reads the published tables, because their subjects depend on them.

@@ -1,0 +1,61 @@
+package verify
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+)
+
+// ownBridge is a bridge in this process, which runs because no other held the slot.
+type ownBridge struct {
+	leave    context.CancelFunc
+	done     chan error // holds the result; whoever reads it puts it back
+	reported bool       // ended has returned its error
+}
+
+func startOwn(ctx context.Context, like *Verifier) (*ownBridge, error) {
+	b, err := relay.New(like.Source.Config, like.Source.Log)
+	if err != nil {
+		return nil, err
+	}
+	if like.Source.Polls() {
+		like.Source.Log.Info("no bridge answers; running one in this process")
+	} else {
+		like.Source.Log.Info("no bridge holds the slot; running one in this process", "slot", like.Source.Slot.Slot)
+	}
+
+	ctx, leave := context.WithCancel(context.WithoutCancel(ctx))
+	o := &ownBridge{leave: leave, done: make(chan error, 1)}
+	go func() { o.done <- b.RunOnce(ctx) }()
+	return o, nil
+}
+
+// ended returns an error if the bridge has ended without being stopped.
+func (o *ownBridge) ended() error {
+	select {
+	case err := <-o.done:
+		o.done <- err
+		o.reported = true
+		if err == nil {
+			err = errors.New("the bridge in this process stopped unexpectedly")
+		}
+		return err
+	default:
+		return nil
+	}
+}
+
+// stop ends the bridge, and returns its error unless ended has done so. o may be nil.
+func (o *ownBridge) stop() error {
+	if o == nil {
+		return nil
+	}
+	o.leave()
+	err := <-o.done
+	o.done <- err
+	if o.reported {
+		err = nil
+	}
+	return err
+}

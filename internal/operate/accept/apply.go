@@ -1,0 +1,164 @@
+package accept
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Apply writes the rebased checkpoint, unless a bridge has started since. Requests to discard parked rows are written first, so
+// that the next bridge finds them when it starts.
+func (a *Acceptance) Apply(ctx context.Context) error {
+	return errorpolicy.ToExit(a.apply(ctx, a.gap))
+}
+
+// ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost.
+func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
+	return errorpolicy.ToExit(a.apply(ctx, a.whole))
+}
+
+func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
+	if err := a.forgetDismissal(ctx); err != nil {
+		return err
+	}
+	if a.source.Polls() {
+		return a.applyPolled(ctx, gap)
+	}
+	if len(a.Findings) == 0 {
+		return nil
+	}
+
+	checkpoints, err := a.openUnchanged(ctx)
+	if err != nil {
+		return err
+	}
+
+	// The checkpoint comes last. If the command ends before it, the next one finds the same incident.
+	if err := a.recordGap(ctx, gap); err != nil {
+		return err
+	}
+	if err := a.recordDoubts(ctx); err != nil {
+		return err
+	}
+	if _, err := parking.Ask(ctx, a.conn, a.sourceName(), parking.Discard, a.discard); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	return errorpolicy.FromNATS(checkpoints.Save(ctx, a.Next))
+}
+
+// applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting.
+func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) error {
+	if err := a.recordGap(ctx, gap); err != nil {
+		return err
+	}
+	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
+}
+
+// openUnchanged opens the checkpoints for writing. It returns an error if a bridge is running, or has run since Read.
+func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, error) {
+	srv, err := a.idleSlot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkFree(srv); err != nil {
+		return nil, err
+	}
+
+	checkpoints, err := publish.OpenCheckpoints(ctx, a.conn, a.source.Replicas(), jetstream.FileStorage)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	now, err := checkpoints.Load(ctx, a.Source)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	if !isSameCheckpoint(now, a.found) {
+		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: %w", errWritten), Hint: stopAll}
+	}
+	return checkpoints, nil
+}
+
+// isSameCheckpoint reports whether two readings have found the same checkpoint, or both none.
+func isSameCheckpoint(x, y *publish.Checkpoint) bool {
+	if x == nil || y == nil {
+		return x == y
+	}
+	return x.WrittenAt.Equal(y.WrittenAt)
+}
+
+var (
+	errWritten = errors.New("the checkpoint was written in the meantime")
+	errRunning = errors.New("a bridge is running")
+)
+
+// IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free.
+func IsOvertaken(err error) bool {
+	const objectInUse = "55006"
+	if refusal, is := errors.AsType[*pgconn.PgError](err); is && refusal.Code == objectInUse {
+		return true
+	}
+	return errors.Is(err, errWritten) || errors.Is(err, errRunning)
+}
+
+const stopAll = "stop all instances of the bridge first"
+
+// recordGap ends a gap, which may be nil, at the present moment, and stores it for the next repair.
+func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
+	if gap == nil {
+		return nil
+	}
+
+	sql, err := a.source.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := gap.End(ctx, sql); err != nil {
+		return err
+	}
+
+	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	return a.store().RecordGap(ctx, gap)
+}
+
+// recordDoubts keeps tidegate maintain from deleting the present rows of the doubted outboxes without further proof.
+func (a *Acceptance) recordDoubts(ctx context.Context) error {
+	if len(a.doubted) == 0 {
+		return nil
+	}
+	sql, err := a.source.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+
+	recorder := unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql, Replaced: a.replaced}
+	return recorder.Doubt(ctx, a.doubted)
+}
+
+// forgetDismissal lets verify expect every row again after a stream has lost messages. An earlier dismissal did not concern those.
+func (a *Acceptance) forgetDismissal(ctx context.Context) error {
+	if !slices.ContainsFunc(a.State.Divergences, func(i incident.Incident) bool { return i.Kind == incident.StreamLost }) {
+		return nil
+	}
+	if at, err := a.store().DismissedAt(ctx); err != nil || at.IsZero() {
+		return err
+	}
+	return a.store().RecordDismissal(ctx, time.Time{}, nil)
+}
