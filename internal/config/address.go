@@ -55,14 +55,14 @@ const escapeAdvice = "special characters in a password need percent-encoding in 
 var (
 	semicolons = regexp.MustCompile(`(?i);\s*(host|server|port|database|dbname|user|user ?name|user ?id|uid|password|pwd|ssl ?mode)\s*=`)
 	anyScheme  = regexp.MustCompile(`^\W*[\w:+]+://|^jdbc:`)
-	// foreignName matches settings of other drivers, and libpq's in any case. pgx would send them to the server, which refuses them.
-	foreignName = regexp.MustCompile(`(?i)^(host|server|port|dbname|database|user|username|uid|password|pass|passwd|pwd|sslmode|` +
+	// anyDriversName matches settings of other drivers, and libpq's in upper or lower case.
+	anyDriversName = regexp.MustCompile(`(?i)^(host|server|port|dbname|database|user|username|uid|password|pass|passwd|pwd|sslmode|` +
 		`sslaccept|sslidentity|sslfactory|targetServerType|PG(HOST|PORT|DATABASE|USER|PASSWORD|SSLMODE))$`)
 )
 
 var errSemicolons = errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
 
-// checkForm refuses what pgx would misread. Parts of a password would become names, which error messages show.
+// checkForm refuses what pgx would misread. Parts of a password could become the host, user or database, which error messages show.
 func checkForm(conn string) error {
 	parts, complete := splitAddress(conn)
 	isURL := urlParts.MatchString(conn)
@@ -77,15 +77,18 @@ func checkForm(conn string) error {
 		if p.isPassword() { // it may contain anything
 			continue
 		}
-		beginsSemicolonList := p.isName() || foreignName.MatchString(p.name) || len(parts) == 1
+
+		// pgx reads "Host=a;Port=1" as one setting. Free text, as in application_name, may rightly contain semicolons if other settings stand beside it.
+		beginsSemicolonList := p.namesTarget() || anyDriversName.MatchString(p.name) || len(parts) == 1
+		isOfOtherDriver := anyDriversName.MatchString(p.name) && !commonName.MatchString(p.name) // pgx would send it to the server, which refuses it
 		switch {
 		case beginsSemicolonList && semicolons.MatchString(p.value):
 			return errSemicolons
-		case foreignName.MatchString(p.name) && !commonName.MatchString(p.name):
+		case isOfOtherDriver:
 			return fmt.Errorf("has the setting %s, which PostgreSQL does not know: its names are host, port, dbname, user, password and sslmode", p.name)
-		case p.isName() && strings.Contains(strings.ToLower(p.value), "password="):
+		case p.namesTarget() && strings.Contains(strings.ToLower(p.value), "password="):
 			return fmt.Errorf("has the password inside its %s: a value or separator before it is missing", p.name)
-		case isURL && p.isName() && strings.ContainsAny(p.value, "\r\n"):
+		case isURL && p.namesTarget() && strings.ContainsAny(p.value, "\r\n"):
 			return errors.New("has more than one line")
 		case isURL && p.hasEndOfLogin():
 			return errors.New("has an @ after the login: " + escapeAdvice)

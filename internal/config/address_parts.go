@@ -30,8 +30,8 @@ func (p part) isPassword() bool { return p.name == "password" || p.name == "sslp
 // end returns the byte offset after the value.
 func (p part) end() int { return p.at + len(p.value) }
 
-// isName reports whether the value names the server, the user or the database.
-func (p part) isName() bool {
+// namesTarget reports whether the value names the server, the user or the database.
+func (p part) namesTarget() bool {
 	return slices.Contains([]string{"host", "user", "dbname", "database"}, p.name)
 }
 

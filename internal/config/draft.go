@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"io"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
@@ -71,31 +72,47 @@ func (d Draft) Write(w io.Writer) error {
 	}
 	p.notes("", d.Notes)
 
-	for keys := Keys(); len(keys) > 0; {
-		top, _, _ := strings.Cut(keys[0].Path, ".")
-		end := 0
-		for end < len(keys) && strings.HasPrefix(keys[end].Path, top+".") {
-			end++
-		}
-
+	for top, keys := range groupsOf(Keys()) {
 		p.heading = strings.TrimSuffix(top, "[]") + ":\n"
 		switch top {
 		case "streams[]":
-			p.items(keys[:end], "  ", d.Streams)
+			p.items(keys, live, d.Streams)
 		case "outboxes[]":
-			p.items(keys[:end], "  ", d.Outboxes)
-			p.items(keys[:end], "  # ", d.Skipped)
+			p.items(keys, live, d.Outboxes)
+			p.items(keys, commentedOut, d.Skipped)
 		case "tables[]":
-			p.items(keys[:end], "  ", d.Tables)
+			p.items(keys, live, d.Tables)
 		default:
-			p.keys(keys[:end], "  ", DraftItem{Values: d.Values}, d.Annotated)
+			p.keys(keys, live, DraftItem{Values: d.Values}, d.Annotated)
 		}
-		keys = keys[end:]
 	}
 
 	_, err := io.WriteString(w, p.String())
 	return err
 }
+
+// groupsOf yields each run of keys whose paths begin with the same name, such as "slot" or "outboxes[]".
+func groupsOf(keys []Key) iter.Seq2[string, []Key] {
+	return func(yield func(string, []Key) bool) {
+		for len(keys) > 0 {
+			top, _, _ := strings.Cut(keys[0].Path, ".")
+			end := 1
+			for end < len(keys) && strings.HasPrefix(keys[end].Path, top+".") {
+				end++
+			}
+			if !yield(top, keys[:end]) {
+				return
+			}
+			keys = keys[end:]
+		}
+	}
+}
+
+// The lines below a heading begin with one of these.
+const (
+	live         = "  "
+	commentedOut = "  # "
+)
 
 const shortHead = `# Written by "tidegate init". docs/configuration.md explains every key, and so does the file of "tidegate init --annotated".
 `
@@ -140,10 +157,10 @@ func (p *draftPage) notes(indent string, notes []string) {
 	}
 }
 
-// items writes the items of a list, as comments if the indentation contains #. Only the first live item is annotated.
+// items writes the items of a list. indent is live or commentedOut. Only the first live item is annotated.
 func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 	for i, item := range items {
-		first := i == 0 && indent == "  "
+		first := i == 0 && indent == live
 		p.begin()
 		if !first {
 			p.WriteString("\n")
@@ -177,7 +194,7 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 			continue
 		}
 		value, given := p.value(k, item)
-		shown := given || all || k.Path == "nats.url" // few can keep its default
+		shown := given || all || k.Path == "nats.url" // nearly every user has to set it
 		file := item.Values[k.Path+fileSuffix]
 		if !shown && file == "" {
 			continue

@@ -26,7 +26,7 @@ type Options struct {
 	Window missing.Window
 	// Gap is compared in addition to the open gap. It may be nil.
 	Gap *missing.Gap
-	// OnlyGap compares the rows of the gaps, and no others.
+	// OnlyGap leaves out the older rows that nothing puts in doubt. missing.CompareGap says which rows remain.
 	OnlyGap bool
 	// OnlyMissing does not check the order of the messages.
 	OnlyMissing bool
@@ -213,7 +213,7 @@ func (v *verifying) readRecords(ctx context.Context, cp *publish.Checkpoint, c *
 	return err
 }
 
-// gapToCompare joins the open gap and the one of the options. It returns nil if there is neither.
+// gapToCompare joins the gap of the options with the open gap, unless a replay has published that one. It may return nil.
 func (v *verifying) gapToCompare(cp *publish.Checkpoint) (gap *missing.Gap) {
 	if v.gap != nil && !v.gap.IsReplayed(cp) {
 		gap = &v.gap.Gap

@@ -74,9 +74,9 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 	return gap.OnlyOwesComparison(), errorpolicy.ToExit(err)
 }
 
-// FinishReplay compares the older rows after a replay while events flow, publishes the missing rows, and closes the gap. It returns nil if none is owed.
-// The rows are marked Tidegate-Late. If it is interrupted, the gap stays open, and a bridge with slot.on_lost: replay begins it again.
-// Errors are *exitcode.Error.
+// FinishReplay compares the older rows after a replay while events flow, publishes the missing rows, and closes the gap. The rows are marked
+// Tidegate-Late. It returns nil if no comparison is owed. If it is interrupted, the gap stays open, and a bridge with slot.on_lost: replay
+// begins it again. Errors are *exitcode.Error.
 func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Finished, err error) {
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
 		return nil, err

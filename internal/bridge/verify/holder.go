@@ -6,8 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// verifyIdle is how long the slot must be without a working bridge before it counts as unused: an instance may just be taking over.
-const verifyIdle = 5 * time.Second
+// unusedAfter is how long the slot must be without a working bridge before it counts as unused: an instance may just be taking over.
+const unusedAfter = 5 * time.Second
 
 // steadyAfter is how long a process must hold the slot to count as working. One that ends at each start holds it for a moment.
 const steadyAfter = 4 * time.Second
@@ -22,7 +22,7 @@ type holderWatch struct {
 	holders  int       // how many processes have taken the slot since then
 }
 
-// absent takes a reading, and reports whether no bridge has worked on the slot for verifyIdle. s is nil if the slot does not exist.
+// absent takes a reading, and reports whether the slot now counts as unused. s is nil if the slot does not exist.
 func (w *holderWatch) absent(s *slot.State, now time.Time) bool {
 	if s == nil {
 		s = &slot.State{}
@@ -34,7 +34,7 @@ func (w *holderWatch) absent(s *slot.State, now time.Time) bool {
 	if isFirst {
 		return isFree && w.atOnce
 	}
-	if now.Sub(w.workedAt) <= verifyIdle {
+	if now.Sub(w.workedAt) <= unusedAfter {
 		return false
 	}
 	// A single new holder may be a standby that is still starting. Several are a bridge that ends at each start.

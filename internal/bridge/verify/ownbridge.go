@@ -9,24 +9,26 @@ import (
 
 // ownBridge is a bridge in this process, which runs because no other held the slot.
 type ownBridge struct {
-	leave    context.CancelFunc
+	cancel   context.CancelFunc
 	done     chan error // holds the result; whoever reads it puts it back
 	reported bool       // ended has returned its error
 }
 
-func startOwn(ctx context.Context, like *Verifier) (*ownBridge, error) {
-	b, err := relay.New(like.Source.Config, like.Source.Log)
+// startOwn starts a bridge for the source of a Verifier. The caller must stop it.
+func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
+	b, err := relay.New(v.Source.Config, v.Source.Log)
 	if err != nil {
 		return nil, err
 	}
-	if like.Source.Polls() {
-		like.Source.Log.Info("no bridge answers; running one in this process")
+	if v.Source.Polls() {
+		v.Source.Log.Info("no bridge answers; running one in this process")
 	} else {
-		like.Source.Log.Info("no bridge holds the slot; running one in this process", "slot", like.Source.Slot.Slot)
+		v.Source.Log.Info("no bridge holds the slot; running one in this process", "slot", v.Source.Slot.Slot)
 	}
 
-	ctx, leave := context.WithCancel(context.WithoutCancel(ctx))
-	o := &ownBridge{leave: leave, done: make(chan error, 1)}
+	// Only stop ends it. If an interrupt did, ended would report that as a failure.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	o := &ownBridge{cancel: cancel, done: make(chan error, 1)}
 	go func() { o.done <- b.RunOnce(ctx) }()
 	return o, nil
 }
@@ -51,7 +53,7 @@ func (o *ownBridge) stop() error {
 	if o == nil {
 		return nil
 	}
-	o.leave()
+	o.cancel()
 	err := <-o.done
 	o.done <- err
 	if o.reported {

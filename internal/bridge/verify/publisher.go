@@ -111,7 +111,7 @@ func (p *publisher) close() error {
 	return errorpolicy.ToExit(p.own.stop())
 }
 
-// attend starts a bridge in this process if no other has worked for verifyIdle. If that bridge has ended by itself, attend returns its error.
+// attend starts a bridge in this process if no other has worked for unusedAfter. If that bridge has ended by itself, attend returns its error.
 func (p *publisher) attend(ctx context.Context) error {
 	if p.own != nil {
 		return p.own.ended()
@@ -136,7 +136,7 @@ func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error
 		if p.silentSince.IsZero() {
 			p.silentSince = now
 		}
-		return now.Sub(p.silentSince) > verifyIdle, nil
+		return now.Sub(p.silentSince) > unusedAfter, nil
 	}
 
 	srv, err := slot.Inspect(ctx, p.conn, p.verifier.Source.Slot)

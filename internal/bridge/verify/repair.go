@@ -125,7 +125,7 @@ func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions) (*
 	}
 	r.Published = j.done
 
-	o.Each = nil // the caller has seen each finding
+	o.Each = nil // or the caller would see findings twice
 	o.Recent = false
 	if r.After, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
@@ -144,7 +144,7 @@ func (v *Verifier) beginRepair(ctx context.Context, o Options) (*Repaired, error
 
 // excused says which rows of the boundaries count as settled even without a message. Package unsent explains these kinds of rows.
 type excused struct {
-	unsent   bool // rows that are known not to have been sent, and that a recovery has now published
+	unsent   bool // rows that are known not to have been sent, and that a recovery has now published or dismissed
 	unproven bool // rows whose fate is unknown, and about which an operator has decided
 }
 

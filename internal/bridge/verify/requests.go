@@ -30,7 +30,7 @@ type wanted struct{ table, key string }
 // publishedAtOnce is the number of rows in a request, if their keys fit into a message.
 const publishedAtOnce = 10_000
 
-// refusalSize is the room that a row needs in the answer to a request if it is refused.
+// refusalSize is the least room that a row needs in the answer to a request if it is refused.
 const refusalSize = len(`"10000":"refused",`)
 
 // job publishes rows through a series of requests to the bridge. One request is open at a time.

@@ -30,14 +30,14 @@ type Acceptance struct {
 	// KeepsNoRows means that a recovery has nothing to publish again: no outbox keeps its published rows, and no table can be copied.
 	KeepsNoRows bool
 
-	source  *source.Source
-	drift   *drift.Monitor
-	conn    *publish.Conn
-	server  owner.Server
-	found   *publish.Checkpoint // nil if there is none
-	refusal error               // why tidegate accept cannot apply the plan by itself
+	source        *source.Source
+	drift         *drift.Monitor
+	conn          *publish.Conn
+	server        owner.Server
+	oldCheckpoint *publish.Checkpoint // as Read has found it; nil if there was none
+	refusal       error               // why tidegate accept cannot apply the plan by itself
 
-	// The other fields say what Apply writes besides the checkpoint.
+	// The other fields say what Apply or ApplyToRestore writes besides the checkpoint.
 	discard     []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
 	gap         *missing.Gap        // the rows that the slot has not delivered; nil if there are none
 	whole       *missing.Gap        // the same with the rows that the streams have lost, and those after a lost slot

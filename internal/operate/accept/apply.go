@@ -68,9 +68,9 @@ func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) error {
 	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
 }
 
-// openUnchanged opens the checkpoints for writing. It returns an error if a bridge is running, or has run since Read.
+// openUnchanged opens the checkpoints for writing. It returns an error if a bridge is running, or has written a checkpoint since Read.
 func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, error) {
-	srv, err := a.idleSlot(ctx)
+	srv, err := a.readSlotAfterWait(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -82,11 +82,11 @@ func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, e
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	now, err := checkpoints.Load(ctx, a.Source)
+	present, err := checkpoints.Load(ctx, a.sourceName())
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if !isSameCheckpoint(now, a.found) {
+	if !isSameCheckpoint(present, a.oldCheckpoint) {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: %w", errWritten), Hint: stopAll}
 	}
 	return checkpoints, nil
@@ -131,7 +131,7 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 		return err
 	}
 
-	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
+	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.sourceName())...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	return a.store().RecordGap(ctx, gap)

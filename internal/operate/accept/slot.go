@@ -13,7 +13,7 @@ import (
 
 // readServer returns the server's identity, timelines and positions, and puts the state of the slot into the State.
 func (a *Acceptance) readServer(ctx context.Context) (*history.Server, error) {
-	srv, err := a.idleSlot(ctx)
+	srv, err := a.readSlotAfterWait(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -32,8 +32,8 @@ func (a *Acceptance) readServer(ctx context.Context) (*history.Server, error) {
 // noticedWithin is how long the server may take to notice that a process has ended.
 const noticedWithin = 3 * time.Second
 
-// idleSlot is readSlot, after a short wait for the slot to become free. The slot may still be held then.
-func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
+// readSlotAfterWait is readSlot, after a short wait for the slot to become free. The slot may still be held then.
+func (a *Acceptance) readSlotAfterWait(ctx context.Context) (*slot.Server, error) {
 	waiting, cancel := context.WithTimeout(ctx, noticedWithin)
 	defer cancel()
 

@@ -50,7 +50,7 @@ func (a *Acceptance) setSlot(srv *slot.Server) {
 // setCheckpoint notes the phase of the source, and whether a process that holds the slot is something else than its streaming bridge.
 func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
 	s := &a.State
-	a.found = cp
+	a.oldCheckpoint = cp
 	relation := history.Relate(cp, srv)
 	s.Phase = phaseOf(cp, relation)
 
@@ -78,7 +78,7 @@ func phaseOf(cp *publish.Checkpoint, relation history.Relation) incident.Phase {
 	return incident.Streaming // the work was begun in another database
 }
 
-// setDivergences names the incidents behind the findings of the Plan.
+// setDivergences names the incidents behind a.Findings, and counts the published events that the server does not have.
 func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server, streams []history.Stream, drifted *history.Finding) {
 	s := &a.State
 	a.compareCheckpoint(cp, srv)
@@ -97,6 +97,7 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 		a.diverges(incident.PublicationAltered.Incident(drifted.What))
 	}
 
+	// An unfinished first start or replay is an incident already. Otherwise a recovery needs one for findings that nothing above explains.
 	unexplained := len(a.Findings) > 0 && len(s.Divergences) == 0
 	if unexplained && s.Phase == incident.Streaming {
 		a.diverges(incident.HistoryDiverged.Incident(a.Findings[0].What))
@@ -110,7 +111,7 @@ func (a *Acceptance) compareCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 		a.diverges(k.Incident(fmt.Sprintf(format, args...)))
 	}
 	if cp == nil {
-		add(incident.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted+"; if the slot is another environment's, do not go on")
+		add(incident.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.sourceName(), neverStarted+"; if the slot is another environment's, do not go on")
 		return
 	}
 	if a.State.Phase == incident.FirstStart { // the next start begins it again

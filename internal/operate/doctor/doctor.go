@@ -59,7 +59,7 @@ type Finding struct {
 	TimedOut bool `json:"timed_out,omitempty"`
 
 	notable    bool // it is printed although it is ok
-	unmade     bool // the check was not made, because another has to pass first
+	skipped    bool // the check was not made, because another has to pass first
 	bridgeRuns bool // a bridge holds the slot
 }
 
@@ -180,7 +180,7 @@ func ok(format string, args ...any) Finding { return found(OK, fmt.Sprintf(forma
 
 // notChecked returns the finding of a check that cannot be made yet.
 func notChecked(why string) Finding {
-	return Finding{Level: Unknown, Seen: "not checked: " + why, unmade: true}
+	return Finding{Level: Unknown, Seen: "not checked: " + why, skipped: true}
 }
 
 // unseen returns a finding for something that the connection may not read. The steps in right grant access to it.

@@ -12,8 +12,8 @@ import (
 // general lists the checks whose advice applies to nearly every new set-up. Unless they fail, they get no more than a line.
 var general = []string{"postgres-messages", "role-monitor", "nats-login", "stream-puback"}
 
-// Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it prints all findings
-// in full. Checks that were skipped for the same reason share one line.
+// Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it also prints
+// the routine findings, and the fixes of general ones. Checks that were skipped for the same reason share one line.
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count := map[Level]int{}
 	for _, f := range all {
@@ -28,11 +28,11 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	if len(shown) > 0 {
 		out.Break()
 	}
-	for _, f := range mergeUnmade(shown) {
+	for _, f := range mergeSkipped(shown) {
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
 		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), f.name()+"  "+screen.Cause(f.Seen))
 
-		hasAdvice := f.Level != OK && !f.unmade
+		hasAdvice := f.Level != OK && !f.skipped
 		if hasAdvice && (everything || !f.isGeneral()) {
 			f.printFix(out)
 		}
@@ -47,26 +47,26 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	out.Say("%d ok, %d warn, %d fail, %d unknown%s", count[OK], count[Warn], count[Fail], count[Unknown], more)
 }
 
-// mergeUnmade keeps only the first of the checks that were skipped for the same reason, and names it after their number.
-func mergeUnmade(all []Finding) (merged []Finding) {
-	skipped := map[string]int{} // by reason
+// mergeSkipped keeps only the first of the checks that were skipped for the same reason, and names it after their number.
+func mergeSkipped(all []Finding) (merged []Finding) {
+	byReason := map[string]int{}
 	for _, f := range all {
-		if f.unmade {
-			skipped[f.Seen]++
+		if f.skipped {
+			byReason[f.Seen]++
 		}
 	}
 
 	for _, f := range all {
-		if !f.unmade {
+		if !f.skipped {
 			merged = append(merged, f)
 			continue
 		}
 
-		n, isFirst := skipped[f.Seen]
+		n, isFirst := byReason[f.Seen]
 		if !isFirst {
 			continue
 		}
-		delete(skipped, f.Seen)
+		delete(byReason, f.Seen)
 		if n > 1 {
 			f.Check, f.Object = fmt.Sprintf("%d checks", n), ""
 		}
@@ -131,11 +131,11 @@ func (f Finding) isRoutine() bool {
 
 // isGeneral reports whether a finding is advice that nearly every new set-up gets.
 func (f Finding) isGeneral() bool {
-	if !slices.Contains(general, f.Check) || f.TimedOut || f.unmade {
+	if !slices.Contains(general, f.Check) || f.TimedOut || f.skipped {
 		return false
 	}
 	if f.Level == Warn {
-		return f.Object == ""
+		return f.Object == "" // a warning about one table or stream is particular to this set-up
 	}
 	return f.Level == Unknown
 }

@@ -56,10 +56,10 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 		return f.refusedStream(s)
 	}
 
-	if taken := f.taken(ctx, s); taken != "" {
-		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", taken),
-			step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(taken)))
-		finding.Fix = append(finding.Fix, f.moveTo(s.name, taken)...)
+	if other := f.overlappingStream(ctx, s); other != "" {
+		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", other),
+			step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(other)))
+		finding.Fix = append(finding.Fix, f.moveTo(s.name, other)...)
 		return finding
 	}
 	if other := f.inLocalDomain(ctx, s); other != "" {
@@ -118,8 +118,9 @@ func (s *stream) wider() []string {
 	return has.Subjects
 }
 
-// taken returns another stream that already has subjects which this one would be created with or extended by, or "".
-func (f *Facts) taken(ctx context.Context, s *stream) (other string) {
+// overlappingStream returns another stream that already has subjects which this one would be created with or extended by. It returns ""
+// if it finds none. A failed request is no finding, because the bridge needs no permission for it, and its start reports an overlap too.
+func (f *Facts) overlappingStream(ctx context.Context, s *stream) (other string) {
 	if !s.needsNewSubjects() {
 		return ""
 	}

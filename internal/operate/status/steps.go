@@ -48,7 +48,7 @@ func (f *Facts) adviseOnSymptoms(all []Finding) {
 		case stopped != "":
 			found.Hint = stopped
 		case found.Kind == SlotRetains:
-			found.Hint = retainedStep(f.Slot, all)
+			found.Hint = stepForRetainedWAL(f.Slot, all)
 		default:
 			found.Hint = backlogStep(all)
 		}
@@ -66,8 +66,8 @@ func stepOf(all []Finding, kinds ...Kind) string {
 	return ""
 }
 
-// retainedStep returns the step for a slot that is behind, although no bridge is known to have stopped.
-func retainedStep(r *slotmonitor.Report, all []Finding) string {
+// stepForRetainedWAL returns the step for a slot that is behind, although no bridge is known to have stopped.
+func stepForRetainedWAL(r *slotmonitor.Report, all []Finding) string {
 	for _, c := range r.Causes {
 		step, ok := causeSteps[c.Kind]
 		if ok {

@@ -20,7 +20,7 @@ import (
 
 const storedTimeout = 3 * time.Second
 
-// readStored reads from NATS what no bridge has reported.
+// readStored calls read with a connection to NATS, to learn what no bridge has reported.
 func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
 	defer cancel()

@@ -10,21 +10,26 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// countUnsent counts the rows that nothing will publish, in this process. It adds what it can read within storedTimeout.
+// countUnsent counts the rows that nothing will publish, when no bridge has reported them. It adds what it can read within storedTimeout.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
-	s.Uncounted = []string{"rows that nothing publishes cannot be counted without both PostgreSQL and NATS"}
-	s.Facts.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
+	var err error
+	s.Facts.Unsent, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
 		sql, err := src.ConnectSQL(ctx, "unsent")
 		if err != nil {
 			return nil, err
 		}
 		defer source.CloseSQL(ctx, sql)
 
-		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3}
+		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3} // one slow statement leaves time for the others
 		found, err := counter.Count(ctx, sql, conn)
 		s.Skipped = counter.Skipped
 		s.Uncounted = counter.Uncounted
 		s.Verified = counter.Verified
 		return found, err
 	})
+
+	// The counter names each table that it could not count, unless a server is out of reach.
+	if err != nil && len(s.Uncounted) == 0 {
+		s.Uncounted = []string{"rows that nothing publishes cannot be counted without both PostgreSQL and NATS"}
+	}
 }
