@@ -83,9 +83,11 @@ func (p *Plan) count(s *State) {
 				"new events without reporting a lag. Check streams that have it among their sources too", st.Name)
 		}
 	}
-	if s.ForeignEvents > 0 {
-		p.lose("foreign_events", "", s.ForeignEvents, "%s of transactions that the database has lost stay in the streams; tidegate accept --list lists them. "+
-			"A new row with the id of such an event may count as published, so move the sequences past these ids", plural(s.ForeignEvents, "event"))
+	if n := s.ForeignEvents; n > 0 {
+		p.lose("foreign_events", "", n, "%s of %s in the streams; tidegate accept --list lists %s. "+
+			"A new row with the id of such an event may count as published, so move the sequences past %s",
+			plural(n, "event"), agree(n, "a transaction that the database has lost stays", "transactions that the database has lost stay"),
+			them(n), agree(n, "that id", "these ids"))
 	}
 	if s.diverges(BucketLost) {
 		p.lose("parked", "", 0, "the records of parked and discarded rows are lost; such rows count as missing, or as not examined")
@@ -98,30 +100,18 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 	if s.OnlyGap && o.Kept {
 		p.lose("not_compared", o.Table, 0, "not compared yet: the rows of %s from before the gap. The last step compares them", o.Table)
 	}
-	if o.Older > 0 {
-		risk := "No known incident concerns them"
-		if s.lostRecords() {
-			risk = "Some may never have been published, because the records of that are lost"
-		}
-		if o.Suspect != "" {
-			risk = "Some seem to be lost, because " + o.Suspect
-		}
-		if o.UnknownAge {
-			risk = "Nothing shows their age. " + risk
-		}
-		if !st.Trimmed && !st.Consumed && !st.FirstAt.IsZero() {
-			risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, they are missing"
-		}
-		p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, whose messages the stream may have removed. %s; --all publishes them",
-			plural(o.Older, "row"), o.Table, risk)
+	if n := o.Older; n > 0 {
+		p.lose("not_examined", o.Table, n, "not examined: %s of %s, whose %s the stream may have removed. %s; --all publishes %s",
+			plural(n, "row"), o.Table, agree(n, "message", "messages"), riskOfOlder(s, o), them(n))
 	}
-	if o.DoneBefore > 0 && !st.Trimmed {
-		p.lose("done_before", o.Table, o.DoneBefore, "not examined: %s of %s that were marked as done before the first start, at %s. If that was no takeover, "+
-			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %[2]s:ID publishes them, from the row with that id on",
-			plural(o.DoneBefore, "row"), o.Table, o.TakenOver.UTC().Format(time.RFC3339))
+	if n := o.DoneBefore; n > 0 && !st.Trimmed {
+		p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done before the first start, at %s. If that was no takeover, "+
+			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %s:ID publishes %s, from the row with that id on",
+			plural(n, "row"), o.Table, agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), o.Table, them(n))
 	}
 	if o.Extra > 0 && s.ForeignEvents == 0 {
-		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists them", o.Stream, plural(o.Extra, "message"), o.Table)
+		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists %s",
+			o.Stream, plural(o.Extra, "message"), o.Table, them(o.Extra))
 	} else if o.ReusesIDs && s.Slot == Missing && s.ForeignEvents == 0 { // a restore on the same timeline may have left no other trace
 		p.lose("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of %s may have the ids of undone events, and then count as published. "+
 			"tidegate replay --redeliver sends them", o.Table)
@@ -130,11 +120,32 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)
 	}
 	if s.Dismiss && o.Unproven > 0 {
-		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete them", plural(o.Unproven, "old row"), o.Table)
+		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete %s",
+			plural(o.Unproven, "old row"), o.Table, them(o.Unproven))
 	}
 	if o.Unordered && s.toPublish(o) > 1 {
 		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)
 	}
+}
+
+// riskOfOlder says how likely it is that the rows which were not examined are lost.
+func riskOfOlder(s *State, o *Outbox) string {
+	n := o.Older
+	risk := "No known incident concerns " + them(n)
+	if s.lostRecords() {
+		risk = agree(n, "It", "Some") + " may never have been published, because the records of that are lost"
+	}
+	if o.Suspect != "" {
+		risk = agree(n, "It seems", "Some seem") + " to be lost, because " + o.Suspect
+	}
+
+	if o.UnknownAge {
+		risk = "Nothing shows " + agree(n, "its", "their") + " age. " + risk
+	}
+	if st := s.stream(o.Stream); !st.removesMessages() && !st.FirstAt.IsZero() {
+		risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, " + agree(n, "the row is", "they are") + " missing"
+	}
+	return risk
 }
 
 // countTwice adds the rows of an outbox that consumers may receive a second time.
@@ -145,24 +156,32 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", plural(rows, "row"), o.Table, o.underID(), why)})
 		}
 	}
+	doubt := func(rows int64) string {
+		return agree(rows, "it may have been published, and its message removed since", "they may have been published, and their messages removed since")
+	}
+	dismissible := func(rows int64) string { return doubt(rows) + ". --dismiss leaves " + them(rows) + " out" }
+
+	n := s.toPublish(o)
 	switch {
 	case st.Consumed:
-		twice("consumed", s.toPublish(o), "the stream removes consumed messages, so it cannot show which were published")
+		twice("consumed", n, "the stream removes consumed messages, so it cannot show "+agree(n, "whether the row was", "which were")+" published")
 	case st.lostMessages():
-		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
+		twice("lost", n, "consumers may have read "+them(n)+" before the stream lost "+them(n))
 	case s.lostRecords() || s.diverges(SlotAhead) || s.lacksRowsWithoutCause():
-		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
+		twice("lost", n, "NATS may have lost "+agree(n, "its message", "their messages")+" after consumers had read "+them(n))
 	case s.All:
-		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")
+		twice("doubtful", n, doubt(n))
 	case st.InDoubt && !s.Dismiss:
-		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since. --dismiss leaves them out")
+		twice("doubtful", n, dismissible(n))
 	case !s.Dismiss:
-		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
+		twice("doubtful", o.Doubtful, dismissible(o.Doubtful))
 	}
+
 	// Polling sets marks itself, so they point to another relay only if no incident explains the missing messages.
 	if o.Marked > 0 && (s.Slot != Polled || s.lacksRowsWithoutCause()) {
-		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent them, "+
-			"under message ids of its own. --yes publishes them, even with --dismiss", plural(o.Marked, "row"), o.Table)})
+		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent %s, "+
+			"under %s of its own. --yes publishes %s, even with --dismiss",
+			plural(o.Marked, "row"), o.Table, them(o.Marked), agree(o.Marked, "a message id", "message ids"), them(o.Marked))})
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
 	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0
@@ -204,9 +223,18 @@ func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 	}
 }
 
+// plural returns a number with its noun: "1 row", "2 rows".
 func plural(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
+	return fmt.Sprintf("%d %s", n, agree(n, noun, noun+"s"))
+}
+
+// them returns the pronoun for n things, as the object of a sentence.
+func them(n int64) string { return agree(n, "it", "them") }
+
+// agree returns the words that fit a count of n.
+func agree(n int64, one, many string) string {
+	if n == 1 {
+		return one
 	}
-	return fmt.Sprintf("%d %s", n, noun)
+	return many
 }

@@ -1,8 +1,11 @@
 package incident
 
 import (
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 )
 
 // NATS that was restored with its buckets shows no lost message. The slot still sends the changes after its confirmed LSN again.
@@ -13,5 +16,61 @@ func TestChangesOfTablesMayArriveTwiceAfterNATSWasRestored(t *testing.T) {
 	})
 	if !slices.ContainsFunc(p.Twice, func(c Cost) bool { return c.Table == "public.piers" }) {
 		t.Errorf("the plan announces only %+v", p.Twice)
+	}
+}
+
+// The cases reach each sentence that follows a count.
+func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
+	pluralWord := regexp.MustCompile(`(?i)\b(they|them|their|these|those|some|were|stay|rows|messages|events|ids)\b`)
+	lostRecords := []Incident{BucketLost.Incident("")}
+	for name, test := range map[string]struct {
+		state  State
+		stream Stream
+		outbox Outbox
+	}{
+		"skipped by the first start": {state: State{Unused: true}, outbox: Outbox{Older: 1}},
+		"older":                      {outbox: Outbox{Older: 1, UnknownAge: true}, stream: Stream{FirstAt: time.Unix(1, 0)}},
+		"older, without records":     {state: State{Divergences: lostRecords}, outbox: Outbox{Older: 1}},
+		"older, and suspect":         {outbox: Outbox{Older: 1, Suspect: "of evidence"}},
+		"done before":                {outbox: Outbox{DoneBefore: 1}},
+		"without a row":              {outbox: Outbox{Extra: 1}},
+		"undone":                     {state: State{ForeignEvents: 1}},
+		"dismissed":                  {state: State{Dismiss: true}, outbox: Outbox{Doubtful: 1, Unproven: 1}},
+		"consumed":                   {outbox: Outbox{Missing: 1}, stream: Stream{Consumed: true}},
+		"lost":                       {outbox: Outbox{Missing: 1}, stream: Stream{Emptied: true}},
+		"marked, without a cause":    {outbox: Outbox{Missing: 1, Marked: 1}},
+		"of any age":                 {state: State{All: true, Gap: "open"}, outbox: Outbox{Missing: 1}},
+		"in doubt":                   {state: State{Gap: "open"}, outbox: Outbox{Missing: 1}, stream: Stream{InDoubt: true}},
+		"doubtful and unsent":        {outbox: Outbox{Doubtful: 1, Unsent: 1}},
+		"deleted":                    {outbox: Outbox{Deleted: 1}},
+	} {
+		s := test.state
+		s.Slot, s.Counted = Held, true
+		test.stream.Name = "S"
+		test.outbox.Table, test.outbox.Stream, test.outbox.Kept = "t", "S", true
+		s.Streams, s.Outboxes = []Stream{test.stream}, []Outbox{test.outbox}
+		p := Make(&s)
+
+		var texts []string
+		for _, c := range slices.Concat(p.Lost, p.Twice) {
+			if c.Rows == 1 {
+				texts = append(texts, c.What)
+			}
+		}
+		for _, i := range p.Happened {
+			if i.Kind == RowsUnsent {
+				texts = append(texts, strings.TrimPrefix(i.What, i.Kind.Headline()))
+			}
+		}
+
+		if len(texts) == 0 {
+			t.Errorf("%s: the plan counts nothing: %+v", name, p)
+		}
+		for _, text := range texts {
+			aboutRow := strings.Replace(text, "removes consumed messages", "", 1)
+			if word := pluralWord.FindString(aboutRow); word != "" || strings.Contains(text, "%!") {
+				t.Errorf("%s: %q in: %s", name, word, text)
+			}
+		}
 	}
 }

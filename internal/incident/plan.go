@@ -56,7 +56,7 @@ func Make(s *State) *Plan {
 		for _, o := range s.Outboxes {
 			if o.Older > 0 {
 				p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, which slot.snapshot: skip leaves out. "+
-					"If this source has run before, and has lost both its slot and its NATS, --all publishes them", plural(o.Older, "row"), o.Table)
+					"If this source has run before, and has lost both its slot and its NATS, --all publishes %s", plural(o.Older, "row"), o.Table, them(o.Older))
 			}
 		}
 		return p
@@ -108,7 +108,9 @@ func happened(s *State) []Incident {
 	}
 	for _, o := range s.Outboxes {
 		if o.Unsent > 0 {
-			all = append(all, RowsUnsent.Incident(plural(o.Unsent, "row")+" of "+o.Table+", which were requeued, attached, written before the outbox was added, or found missing by the bridge"))
+			details := fmt.Sprintf("%s of %s, which %s requeued, attached, written before the outbox was added, or found missing by the bridge",
+				plural(o.Unsent, "row"), o.Table, agree(o.Unsent, "was", "were"))
+			all = append(all, RowsUnsent.Incident(details))
 		}
 		if o.Unproven > 0 && s.Dismiss {
 			all = append(all, RowsUnproven.Incident(plural(o.Unproven, "row")+" of "+o.Table))
@@ -200,7 +202,9 @@ func (p *Plan) reportDeleted(s *State) {
 			continue
 		}
 		p.Happened = append(p.Happened, RowsDeleted.Incident(o.DeletedText))
-		p.lose("deleted_unpublished", o.Table, int64(o.Deleted), "the events of the deleted rows of %s; write them again if consumers need them", o.Table)
+		n := int64(o.Deleted)
+		p.lose("deleted_unpublished", o.Table, n, "%s of %s; write %s again if consumers need %s",
+			agree(n, "the event of the deleted row", "the events of the deleted rows"), o.Table, them(n), them(n))
 		if s.Dismiss && !p.Has(DismissDeleted) {
 			p.add(DismissDeleted, "end the report of the deleted rows")
 		}
