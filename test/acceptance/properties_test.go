@@ -81,6 +81,7 @@ func TestFeaturesHaveTheirProperties(t *testing.T) {
 			p = start()
 			s.wantProperties(t, 3, earlier, "ok ok "+latest)
 			s.wantOutput(t, "2026-01-02T01:00:00+00:00", "explain", "--full", s.featureIDs(t)[2])
+			s.wantOutput(t, "this shows the feature as it is now", "explain", s.featureIDs(t)[1])
 
 			for i, step := range [][2]string{
 				{`"A note" = repeat('x', 1100000)`, "ok omitted_too_large null"},
