@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -140,7 +141,7 @@ func printRefused(out *screen.Screen, refused map[string]string) {
 		out.Break()
 	}
 	for _, row := range slices.Sorted(maps.Keys(refused)) {
-		out.Labelled(screen.Bad, "refused: ", screen.Printable(row)+": "+refused[row])
+		out.Labelled(screen.Bad, "refused: ", screen.Printable(row)+": "+parking.Readable(refused[row]))
 	}
 }
 

@@ -86,6 +86,28 @@ func TestRowThatCannotBePublishedIsParked(t *testing.T) {
 	}
 }
 
+// The stored reason says "headers and body has", because other releases look for those words. No person has to read them.
+func TestTooLargeMessageIsDescribedInReadableWords(t *testing.T) {
+	t.Parallel()
+	s := sharedSystem(t)
+	p := s.start(t)
+	testkit.Exec(t, s.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'big', 'placed', to_jsonb(repeat('x', 1100000)))")
+	row := s.awaitParked(t, 1)[0]
+	wantReadable := func(what, text string) {
+		t.Helper()
+		if !contains(text, "the message has 1100") || contains(text, "body has") {
+			t.Errorf("%s says:\n%.3000s", what, text)
+		}
+	}
+
+	for _, args := range [][]string{{"explain", row.ID}, {"parked", "retry", "--all"}} {
+		_, output := s.bin.Run(t, time.Minute, testkit.Call{Args: args, Config: s.config})
+		wantReadable(args[0], output)
+	}
+	p.WaitLog(t, time.Minute, "retry failed")
+	wantReadable("the log", p.Log())
+}
+
 // confirmedSlot returns the LSN up to which the slot of a shared system is confirmed.
 func (s *system) confirmedSlot(t *testing.T) decoder.LSN {
 	t.Helper()

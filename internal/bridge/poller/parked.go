@@ -212,7 +212,7 @@ func (p *Poller) park(r *row, now time.Time) {
 	if r.parked == nil && p.room.IsFull(0) && p.isFull() { // the row stays in its table
 		return
 	}
-	log := p.res.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
+	log := p.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
 	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)

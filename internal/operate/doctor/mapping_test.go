@@ -62,6 +62,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 		},
 		{sql: tooLarge, only: "wal", check: "rows", seen: "larger than publish.max_row", key: "publish.max_row"},
 		{sql: tooLarge, only: "poll", check: "rows", seen: "max_payload", key: "that limit in NATS"},
+		{sql: tooLarge, only: "poll", check: "rows", seen: "the message has 1100", key: "that limit in NATS"},
 		{sql: `UPDATE outbox SET "Name" = 'billing.paid'`, check: "rows", seen: `"billing.paid" is outside stream`, key: "streams[].subjects"},
 		{stream: ".invoice.>", check: "rows", seen: `.order.placed" is outside stream`, key: "streams[].subjects"},
 		{sql: `UPDATE outbox SET "Content" = '{'`, check: "rows", seen: "all of the newest", key: "outboxes[0].columns.payload"},

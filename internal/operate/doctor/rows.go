@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -57,10 +58,10 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 	switch {
 	case s.refused > 0 && s.refused == s.rows && s.newest:
-		return found(Fail, fmt.Sprintf("all of the newest rows (%d sampled) would be parked: %s", s.rows, oneLine(s.reason)),
+		return found(Fail, fmt.Sprintf("all of the newest rows (%d sampled) would be parked: %s", s.rows, s.reasonText()),
 			fixOfRefusal(s.reason, outbox, t.Table, t.Binding))
 	case s.refused > 0:
-		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, oneLine(s.reason)),
+		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, s.reasonText()),
 			step(Do, "remove the cause, or leave such rows out with outboxes[%d].only; tidegate explain shows the message of a row", outbox))
 	case s.leftOut.Stopped:
 		finding := found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %d rows; one has %s", outbox, s.leftOut.Newest, s.leftOut.Example),
@@ -75,6 +76,8 @@ func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 	}
 	return ok("rows sampled: %d, all can be published", s.rows)
 }
+
+func (s sample) reasonText() string { return parking.Readable(oneLine(s.reason)) }
 
 func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table, newest bool) (s sample, err error) {
 	if !hasTime(ctx) {

@@ -211,7 +211,7 @@ func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
 		return err
 	}
 	if r.Unpublishable != nil {
-		x.out.Refused = r.Unpublishable.Error()
+		x.out.Refused = parking.Readable(r.Unpublishable.Error())
 	}
 	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) && r.Pub.Msg.Subject != "" {
 		x.out.Message = &r.Pub.Msg

@@ -188,7 +188,8 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		return
 	}
 	if r.Unpublishable != nil {
-		s.session.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
+		s.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
+			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
 	kept := &parkedRow{Row: s.describe(r, q), queue: q}
 	// Writes in one lane are stored in order.

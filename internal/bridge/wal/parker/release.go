@@ -389,7 +389,7 @@ func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(no
 	kept.State, kept.Reason = parking.Waiting, ""
 	refused := parking.RefusedBehindParked
 	if why != nil {
-		s.session.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
+		s.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name)
 		kept.State, kept.Reason = parking.Parked, why.Error()
 		refused = kept.Reason
 	}
