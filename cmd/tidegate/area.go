@@ -81,7 +81,9 @@ func newAreaCmd(s *settings) *cobra.Command {
 // distance formats metres with two significant digits, rounded up.
 func distance(metres float64) string {
 	unit := math.Pow(10, math.Floor(math.Log10(metres))-1)
-	switch metres = math.Ceil(metres/unit) * unit; {
+	metres = math.Ceil(metres/unit) * unit
+
+	switch {
 	case metres < 1000:
 		return fmt.Sprintf("%.0f m", metres)
 	case metres < 10_000:
@@ -167,18 +169,24 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 // choose returns how the table or outbox that the flags select is routed. Without a flag, outboxes of kind feature come first.
 func (f *areaFlags) choose(cfg *config.Config) (*config.Outbox, error) {
 	hasOutbox := slices.ContainsFunc(cfg.Outboxes, func(o config.Outbox) bool { return o.Kind == "feature" })
-	if f.table == "" && (f.outbox != "" || hasOutbox || len(cfg.Tables) == 0) {
+	meansOutbox := f.outbox != "" || hasOutbox || len(cfg.Tables) == 0
+	if f.table == "" && meansOutbox {
 		return f.chooseOutbox(cfg.Outboxes)
 	}
+
 	var names []string
 	var chosen []config.Outbox
 	for _, t := range cfg.Tables {
-		if o := t.Outboxes()[0]; o.Kind == "feature" {
-			if names = append(names, t.Table); f.table == "" || isNamed(t, f.table) {
-				chosen = append(chosen, o)
-			}
+		o := t.Outboxes()[0]
+		if o.Kind != "feature" {
+			continue
+		}
+		names = append(names, t.Table)
+		if f.table == "" || isNamed(t, f.table) {
+			chosen = append(chosen, o)
 		}
 	}
+
 	problem, hint := "--table "+f.table+": the configuration has no such table with a geometry", "choose one with --table: "+strings.Join(names, ", ")
 	switch {
 	case len(chosen) == 1:

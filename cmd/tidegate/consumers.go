@@ -143,19 +143,24 @@ func consumerColumns() []string {
 
 func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []string {
 	bound := func(words string, applies bool) string { return map[bool]string{true: words}[applies] }
-	behind, oldest, expires, failing := "unknown", "-", "-", fmt.Sprint(c.Failing)
+
+	behind := "unknown"
 	if c.Behind != nil {
 		behind = bound("at most ", c.BehindAtMost) + fmt.Sprint(*c.Behind)
 	}
+	oldest := "-"
 	if !c.Oldest.IsZero() {
 		oldest = bound("at most ", c.OldestAtMost) + age(now.Sub(c.Oldest))
 	}
+	expires := "-"
 	if !c.ExpiresAt.IsZero() {
 		expires = bound("at least ", c.OldestAtMost) + age(c.ExpiresAt.Sub(now))
 	}
+	failing := fmt.Sprint(c.Failing)
 	if c.Waiting > 0 {
 		failing += fmt.Sprintf(" (%d waiting)", c.Waiting)
 	}
+
 	kind, problem := c.Kind, c.Problem
 	if withDatabase && c.Database != "" {
 		kind += " in " + c.Database

@@ -88,7 +88,8 @@ func (p *parked) shownRow(r *parking.Row, first uint64) shownRowJSON {
 	}
 	out.ByReference = len(r.Content.Columns) == 0
 	for _, other := range p.rows {
-		if r.Aggregate != "" && other.Aggregate == r.Aggregate && other.State == parking.Waiting && other.Queue > r.Queue {
+		sameAggregate := r.Aggregate != "" && other.Aggregate == r.Aggregate
+		if sameAggregate && other.State == parking.Waiting && other.Queue > r.Queue {
 			out.HoldsUp++
 		}
 	}

@@ -273,11 +273,9 @@ func explainMigration(err error) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: refused, Hint: refused.Hint}
 	}
 	e := &exitcode.Error{Code: exitcode.Postgres, Err: pgsession.OneLine(err)}
-	var (
-		pg      *pgconn.PgError
-		connect *pgconn.ConnectError
-	)
-	switch errors.As(pgsession.Decisive(err), &pg); {
+	pg, _ := errors.AsType[*pgconn.PgError](pgsession.Decisive(err))
+	_, whileConnecting := errors.AsType[*pgconn.ConnectError](err)
+	switch {
 	case errors.Is(err, migrations.ErrNoPostGIS):
 		e.Err, e.Hint = err, installPostGIS
 	case errors.Is(err, migrations.ErrNewer):
@@ -288,7 +286,7 @@ func explainMigration(err error) error {
 		e.Hint = installPostGIS
 	case namesGrant(pg):
 		e.Hint = pg.Hint
-	case pg != nil && pg.Code == "42501" && !errors.As(err, &connect):
+	case pg != nil && pg.Code == "42501" && !whileConnecting:
 		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints"
 	case pg != nil && pg.Code == "55P03":
 		e.Hint = "a long transaction uses the table: run it again later"

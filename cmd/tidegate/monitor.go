@@ -133,7 +133,8 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 		if r.Level == slotmonitor.OK {
 			continue
 		}
-		if troubled = append(troubled, r.Slot); worst != screen.Bad {
+		troubled = append(troubled, r.Slot)
+		if worst != screen.Bad {
 			worst = toneOf(r.Level)
 		}
 		if r.Slot == own && r.Level == slotmonitor.Lost {

@@ -117,7 +117,9 @@ func (f *parkedFilter) addFlags(cmd *cobra.Command) {
 // choose returns the rows that the filter selects and that are in one of the states.
 func (f *parkedFilter) choose(rows []*parking.Row, states ...string) (chosen []*parking.Row) {
 	for _, r := range rows {
-		if slices.Contains(states, string(r.State)) && (f.aggregate == "" || f.aggregate == r.AggregateType+"/"+r.AggregateID) && (f.table == "" || f.table == r.Table) {
+		ofAggregate := f.aggregate == "" || f.aggregate == r.AggregateType+"/"+r.AggregateID
+		ofTable := f.table == "" || f.table == r.Table
+		if ofAggregate && ofTable && slices.Contains(states, string(r.State)) {
 			chosen = append(chosen, r)
 		}
 	}

@@ -182,12 +182,16 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 	if err != nil {
 		return natsError(err)
 	}
-	w, refused, answered := cmd.OutOrStdout(), map[uint64]string{}, outcome.Answered
+
+	refused := map[uint64]string{}
 	for _, r := range rows {
 		if why := outcome.Refused[r.Queue]; why != "" {
 			refused[r.Queue] = screen.Printable(why)
 		}
 	}
+
+	w := cmd.OutOrStdout()
+	answered := outcome.Answered
 	switch {
 	case *q.json && q.action == parking.Forget:
 		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})

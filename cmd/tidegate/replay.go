@@ -80,14 +80,17 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if err := f.checkEmpty(cmd, window, mayRepeat && !f.dryRun); err != nil {
 		return err
 	}
-	if f.redeliver && window == (missing.Window{}) {
+	selectsRows := window != (missing.Window{})
+	if f.redeliver && !selectsRows {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
-	f.leftOut, f.tables, f.gap = append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
+	f.describe(v)
+
 	end := f.settings.working("checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	unfinished := false
-	if err == nil && !needed && !f.dryRun && window == (missing.Window{}) {
+	mayFinishEarlier := !f.dryRun && !selectsRows
+	if err == nil && !needed && mayFinishEarlier {
 		unfinished, err = v.OwesComparison(ctx)
 	}
 	end()

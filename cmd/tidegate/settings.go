@@ -28,7 +28,8 @@ func (s *settings) begin(cmd *cobra.Command) {
 	cmd.SetContext(limitWaits(cmd))
 
 	text := cmd.OutOrStdout()
-	if s.json, _ = cmd.Flags().GetBool("json"); s.json { // false without that flag
+	s.json, _ = cmd.Flags().GetBool("json") // false without that flag
+	if s.json {
 		text = io.Discard
 	}
 	s.out, s.errs, s.progress = screen.New(text, cmd.ErrOrStderr())
@@ -46,7 +47,8 @@ func (s *settings) showProgress(p missing.Progress) { s.progress.Set(p.Doing, p.
 
 // logger returns the log of a command. One that prints a result has none, unless a flag or the level debug asks for it.
 func (s *settings) logger(cmd *cobra.Command, c config.Log) *slog.Logger {
-	if s.json || keepsRunning(cmd) || c.Level == "debug" || cmd.Flags().Changed("log-level") || cmd.Flags().Changed("log-format") {
+	askedFor := c.Level == "debug" || cmd.Flags().Changed("log-level") || cmd.Flags().Changed("log-format")
+	if s.json || keepsRunning(cmd) || askedFor {
 		return newLogger(cmd.ErrOrStderr(), c)
 	}
 	return slog.New(notices{errs: s.errs, progress: s.progress, printed: &sync.Map{}})
@@ -55,7 +57,17 @@ func (s *settings) logger(cmd *cobra.Command, c config.Log) *slog.Logger {
 // keepsRunning reports whether a command runs until it is stopped.
 func keepsRunning(cmd *cobra.Command) bool {
 	changed := cmd.Flags().Changed
-	return cmd.Name() == "run" || cmd.Name() == "deliver" || cmd.Name() == "monitor" && !changed("once") || changed("every") || changed("follow")
+	if changed("every") || changed("follow") {
+		return true
+	}
+
+	switch cmd.Name() {
+	case "run", "deliver":
+		return true
+	case "monitor":
+		return !changed("once")
+	}
+	return false
 }
 
 // addFlags adds the configuration's flags to cmd and its subcommands.
@@ -101,7 +113,7 @@ func newLogger(w io.Writer, c config.Log) *slog.Logger {
 		level = slog.LevelInfo
 	}
 	options := &slog.HandlerOptions{Level: level}
-	if c.Format == "text" || c.Format == "auto" && screen.IsTerminal(w) {
+	if c.Format == "text" || (c.Format == "auto" && screen.IsTerminal(w)) {
 		return slog.New(slog.NewTextHandler(w, options))
 	}
 	return slog.New(slog.NewJSONHandler(screen.Escape(w), options)) // the values stay the same

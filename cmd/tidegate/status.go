@@ -64,7 +64,9 @@ func showReady(ctx context.Context, out *screen.Screen, cfg *config.Config, list
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Found, Err: err}
 	}
-	if printReady(out, &st.Bridge); st.Bridge.Ready {
+
+	printReady(out, &st.Bridge)
+	if st.Bridge.Ready {
 		return nil
 	}
 	return &exitcode.Error{Code: exitcode.Found, Err: errReported}

@@ -94,9 +94,18 @@ func (f *verifyFlags) checkEmpty(cmd *cobra.Command, window missing.Window, mayR
 	return nil
 }
 
+// describe notes what the output says about the source: the tables that are not compared, and the gap.
+func (f *verifyFlags) describe(v *verify.Verifier) {
+	f.tables = v.Source.TableNames()
+	f.leftOut = append(v.Source.LeftOut(), f.tables...)
+	f.gap = v.Gap
+}
+
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
-	f.polls, f.leftOut, f.tables, f.gap = v.Source.Polls(), append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
+	f.polls = v.Source.Polls()
+	f.describe(v)
+
 	r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
@@ -221,7 +230,8 @@ type findings struct {
 const shownFindings = 20
 
 func (k *findings) keep(f *missing.Finding) {
-	if k.count[f.Kind]++; k.all || k.count[f.Kind] <= shownFindings {
+	k.count[f.Kind]++
+	if k.all || k.count[f.Kind] <= shownFindings {
 		k.kept = append(k.kept, *f)
 	}
 }
@@ -234,7 +244,8 @@ func (k *findings) addMissing(found *missing.Found) error {
 			if err != nil {
 				return err
 			}
-			if shown++; !k.all && shown > shownFindings {
+			shown++
+			if !k.all && shown > shownFindings {
 				break
 			}
 			k.kept = append(k.kept, missing.Finding{Kind: missing.Missing, Table: t.Table, ID: event.KeyID(row.Key), Stream: t.Stream})
@@ -253,7 +264,10 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 		out["gap"] = gap.Gap
 	}
 	if f.repair {
-		out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
+		out["published"] = r.Published.Rows
+		out["refused"] = r.Published.Refused
+		out["after"] = r.After.Tables
+		out["clean"] = r.After.Clean()
 	}
 	all := sum(r.After)
 	out["not_compared"] = all.NotCompared()

@@ -26,7 +26,9 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 		}
 		out.Facts(heading, f.countsOf(c))
 	}
-	if len(kept.kept) > 0 && (!repaired || *f.list || !r.After.Clean()) {
+
+	allRepaired := repaired && r.After.Clean()
+	if len(kept.kept) > 0 && (*f.list || !allRepaired) {
 		out.Break()
 		for _, one := range kept.kept {
 			out.Exact(screen.Plain, string(one.Kind)+": ", findingText(one))
