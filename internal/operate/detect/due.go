@@ -20,7 +20,11 @@ func IsMark(column string) bool { return markName.MatchString(fold(column)) }
 // MayDelay reports whether a time could hold a row back. That of a lock or of an expiry cannot.
 func MayDelay(column string) bool {
 	name := fold(column)
-	return dueName.MatchString(name) || retryName.MatchString(name) || !notMarkName.MatchString(name) && !lockName.MatchString(name) && !deadName.MatchString(name)
+	if dueName.MatchString(name) || retryName.MatchString(name) {
+		return true
+	}
+	hasOtherPurpose := notMarkName.MatchString(name) || lockName.MatchString(name) || deadName.MatchString(name)
+	return !hasOtherPurpose
 }
 
 // IsFarAhead returns the condition that a time is further in the future than a short lease, or the difference of two time zones, explains.

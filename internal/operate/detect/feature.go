@@ -34,7 +34,9 @@ func (g *guess) asFeature(all []*relation) bool {
 			continue
 		}
 
-		g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
+		g.id = t.column(c.ID)
+		g.created = t.column(c.CreatedAt)
+		g.version = t.column(c.FeatureVersion)
 		g.setFeature(c, *features)
 		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
 			g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " +
@@ -84,7 +86,9 @@ func (f *Find) setFeature(c event.Columns, features config.Feature) {
 func (g *guess) featureColumns(id, stem string) event.Columns {
 	t := g.t
 	c := event.DefaultColumns(event.KindFeature)
-	c.ID, c.FeatureID, c.FeatureVersion = t.first("id", "event_id", "seq"), id, g.featureVersion(stem)
+	c.ID = t.first("id", "event_id", "seq")
+	c.FeatureID = id
+	c.FeatureVersion = g.featureVersion(stem)
 	c.EventType = t.first("event_type", "type", "action", "operation")
 	c.RoutingKey = t.first("routing_key", "h3", "h3_cell", "cell")
 	c.SchemaVersion = t.first("schema_version")
@@ -156,14 +160,17 @@ func (t *relation) means(other *relation, id *column, stem string) bool {
 // calls reports whether stem is what the table would call a row of another. Django puts the name of the app before those of its tables.
 func (t *relation) calls(other, stem string) bool {
 	app, _, hasApp := strings.Cut(t.bareName(), "_")
-	return isPlural(other, stem) || hasApp && isPlural(other, app+stem)
+	return isPlural(other, stem) || (hasApp && isPlural(other, app+stem))
 }
 
 // isPlural reports whether a table is named after one of its rows, such as parcels after parcel.
 func isPlural(qualified, stem string) bool {
 	_, name, _ := strings.Cut(qualified, ".")
 	name, stem = fold(name), fold(stem)
-	return name == stem || name == stem+"s" || name == stem+"es" || strings.HasSuffix(stem, "y") && name == strings.TrimSuffix(stem, "y")+"ies"
+	if root, endsInY := strings.CutSuffix(stem, "y"); endsInY && name == root+"ies" {
+		return true
+	}
+	return name == stem || name == stem+"s" || name == stem+"es"
 }
 
 // spatial returns how a table's rows are looked up by ids of a column's type; nil if they cannot be.
@@ -179,10 +186,12 @@ func spatial(t *relation, id *column) *config.Feature {
 func lookUp(t *relation, id *column) config.Feature {
 	f := config.Feature{Table: t.Name, Version: cmp.Or(plainVersion(t), lockVersion(t))}
 	for _, c := range t.columns {
+		bothIntegers := c.isInteger() && id.isInteger()
+		fitsID := c.TypeOID == id.TypeOID || bothIntegers
 		switch {
 		case c.Spatial && f.Geometry == "":
 			f.Geometry = c.Name
-		case c.Unique && f.ID == nil && (c.TypeOID == id.TypeOID || c.isInteger() && id.isInteger()):
+		case c.Unique && f.ID == nil && fitsID:
 			f.ID = []string{c.Name}
 		}
 	}

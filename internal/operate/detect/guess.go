@@ -91,7 +91,8 @@ func (g *guess) isStore() bool {
 // remark notes what tidegate cannot do with the table.
 func (g *guess) remark() {
 	t := g.t
-	if g.Unlogged = t.Unlogged; t.Unlogged {
+	g.Unlogged = t.Unlogged
+	if t.Unlogged {
 		g.note("It is unlogged: its rows never reach the WAL. To publish it, run ALTER TABLE ... SET LOGGED.")
 	}
 	if g.id.isCounter() && g.created == nil {
@@ -100,7 +101,9 @@ func (g *guess) remark() {
 	if !g.id.Unique {
 		g.note("Column " + g.id.Name + " has no unique index, but events are identified by it.")
 	}
-	if g.HasRows = len(g.sample(g.id, 1)) > 0; t.unread != nil {
+
+	g.HasRows = len(g.sample(g.id, 1)) > 0 // a failed read sets t.unread
+	if t.unread != nil {
 		g.HasRows = t.HasRows
 		g.note("Its rows could not be read, so only the catalog was used: " + t.unread.Error())
 	}

@@ -94,13 +94,17 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 		ahead := func(zone string) string {
 			return "bool_or(" + in(t.Created, zone) + " BETWEEN now() + interval '10 minutes' AND now() + interval '27 hours')"
 		}
-		contradicts, fitsUTC, seen = ahead(f.zone), "NOT "+ahead("UTC"), t.Created+" is then in the future"
+		contradicts = ahead(f.zone)
+		fitsUTC = "NOT " + ahead("UTC")
+		seen = t.Created + " is then in the future"
 	case f.createdType == "timestamptz" && f.dueType == "timestamp": // most rows are due when they are written
 		near := func(zone string) string {
 			return "count(*) FILTER (WHERE " + in(t.Due, zone) + " BETWEEN " + outboxsql.Column(t.Created) + " - interval '1 minute' AND " +
 				outboxsql.Column(t.Created) + " + interval '1 minute')"
 		}
-		contradicts, fitsUTC, seen = near("UTC")+" > "+near(f.zone), "true", t.Due+" agrees with "+t.Created+" in UTC"
+		contradicts = near("UTC") + " > " + near(f.zone)
+		fitsUTC = "true"
+		seen = t.Due + " agrees with " + t.Created + " in UTC"
 	default:
 		return nil
 	}
@@ -113,7 +117,8 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 		if !outboxsql.IsTrue(row[0]) {
 			return
 		}
-		if d = (&ZoneDoubt{Seen: seen}); outboxsql.IsTrue(row[1]) {
+		d = &ZoneDoubt{Seen: seen}
+		if outboxsql.IsTrue(row[1]) {
 			d.Zone = "UTC"
 		}
 	})

@@ -18,18 +18,29 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	if i < 0 {
 		return nil
 	}
-	a, publish := t.attached[i], rowstate.Publish
+	a := t.attached[i]
+
+	// An early partition was attached before the outbox had a boundary.
 	part, listed := t.boundary.Parts[a.OID]
+	listedAsEarly := part.Early && part.Token == a.Token
+	mayBeEarly := !listed && t.boundary.Unproven.All
+
+	publish := rowstate.Publish
 	var err error
-	if early := part.Early && part.Token == a.Token || !listed && t.boundary.Unproven.All; early && !a.Released {
-		a.Updated, publish = false, "tidegate verify --repair --all" // another relay may have updated its rows, before the first start
+	if (listedAsEarly || mayBeEarly) && !a.Released {
+		publish = "tidegate verify --repair --all"
+		a.Updated = false // another relay may have updated its rows, before the first start
 		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
 	} else {
 		part, err = unsent.Judge(ctx, m.read, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.read))
 	}
-	if err != nil || !part.Unsent && part.StaleUntil == 0 {
+	if err != nil {
 		return err
 	}
+	if !part.Unsent && part.StaleUntil == 0 {
+		return nil
+	}
+
 	comment := fmt.Sprintf("COMMENT ON TABLE %s IS %s", name, pgquote.Literal(a.Token))
 	hint := publish + " publishes them. If they are not wanted, run: " + comment
 	if publish != rowstate.Publish {

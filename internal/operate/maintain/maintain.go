@@ -105,7 +105,8 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 		}
 		var expired []string
 		for _, part := range t.partitions {
-			if part.Name == t.needed || part.To != nil && part.To.After(m.cutoff()) {
+			isYoung := part.To != nil && part.To.After(m.cutoff())
+			if part.Name == t.needed || isYoung {
 				continue
 			}
 			switch err := m.requireSent(ctx, t, part.Name); {

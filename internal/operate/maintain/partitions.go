@@ -189,7 +189,8 @@ func (m *Maintainer) allPublished(ctx context.Context, sql outboxsql.Querier, t 
 		if err := sql.QueryRow(ctx, query, p.parkedIn(t)).Scan(&reasons, &rows); err != nil {
 			return nil, err
 		}
-		if t.keep(reasons, rows); len(reasons) == 0 {
+		t.keep(reasons, rows)
+		if len(reasons) == 0 {
 			published = append(published, name)
 		}
 	}
