@@ -170,11 +170,17 @@ func TestEarlySlotOnGreenStoresNothingTwiceAcrossAKill(t *testing.T) {
 	}
 }
 
-func TestRowOnGreenThatReusesAnIDIsPublished(t *testing.T) {
-	t.Parallel()
+// recurringIDs returns the options for an outbox in which only its content identifies a row.
+func recurringIDs() env.Options {
 	o := env.Options{Setup: `DROP TABLE outbox CASCADE; CREATE TABLE outbox (seq bigint,
 		aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb, created_at timestamptz)`}
 	o.Config = strings.Replace(env.Config, "kind: event", "kind: event, columns: {id: seq}", 1)
+	return o
+}
+
+func TestRowOnGreenThatReusesAnIDIsPublished(t *testing.T) {
+	t.Parallel()
+	o := recurringIDs()
 	blue := env.New(t, o)
 	bridge, green := blue.Start(t), newGreen(t, blue, o)
 	insertNumbers(t, blue, 1, 20)
@@ -187,6 +193,26 @@ func TestRowOnGreenThatReusesAnIDIsPublished(t *testing.T) {
 	acceptGreen(t, green)
 	green.Start(t)
 	requireStored(t, green, 25)
+}
+
+// If such a row were parked, a retry would store it again. Later rows of its aggregate would wait for it.
+func TestPublishedRowOnGreenIsSkippedAfterALimitWasLowered(t *testing.T) {
+	t.Parallel()
+	testkit.Long(t)
+	o := recurringIDs()
+	blue := env.New(t, o)
+	bridge, green := blue.Start(t), newGreen(t, blue, o)
+	testkit.Exec(t, blue.URL, `INSERT INTO outbox (seq, aggregate_type, aggregate_id, event_type, payload)
+		VALUES (1, 'boat', 'b1', 'Moved', to_jsonb(repeat('x', 2000))), (2, 'boat', 'b2', 'Moved', to_jsonb(repeat('x', 200000)))`)
+	requireStored(t, blue, 2)
+	leaveBlue(t, blue, bridge)
+	awaitReplicated(t, green, 2)
+	insertNumbers(t, green, 8, 9) // of the same two aggregates
+
+	acceptGreen(t, green)
+	configureStream(t, green, func(c *jetstream.StreamConfig) { c.MaxMsgSize = 1000 })
+	green.Start(t)
+	requireStored(t, green, 4)
 }
 
 func TestSwitchToGreenLeavesTheNewestEventOfEachSubject(t *testing.T) {

@@ -20,8 +20,8 @@ type Builder struct {
 	// ReadLimits returns the current limits, which may have been raised. It is called before a row is refused for its size, at most
 	// once for each stream in a Build. It may be nil.
 	ReadLimits func(ctx context.Context, known Limits) Limits
-	// Parks means that rows which are Unpublishable will be parked. Their large bodies are then freed at once, and no row keeps its
-	// geometries.
+	// Parks means that rows which are Unpublishable will be parked. Large bodies that were made for them are then freed at once, and
+	// no row keeps its geometries.
 	Parks bool
 
 	batch []*lookup.Row
@@ -60,7 +60,8 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 				return err
 			}
 		}
-		if r.Unpublishable != nil && b.Parks {
+		// A shared body takes no memory of its own, and may yet show that the row was stored before a limit was lowered.
+		if r.Unpublishable != nil && b.Parks && !r.shared {
 			r.dropBodies()
 		}
 		b.takeBack(r)

@@ -119,7 +119,8 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	err := p.Builder.Build(ctx, p.batch)
 	for _, r := range p.batch {
 		p.budget.Grow(r)
-		if err == nil && r.Unpublishable == nil {
+		hasMessage := r.Unpublishable == nil || inflight.IsLimit(r.Unpublishable) // the limit may have been higher when it was stored
+		if err == nil && hasMessage {
 			err = p.skipOverlapping(ctx, r, true)
 		}
 		if r.Pub.First == nil {

@@ -81,6 +81,27 @@ func TestInterruptedBatchIsRecognizedUnderAnotherMapping(t *testing.T) {
 	}
 }
 
+// The row is stored but not marked, and the stream would refuse it now. If it were parked, a retry would store it again.
+func TestInterruptedBatchIsRecognizedAfterALimitWasLowered(t *testing.T) {
+	for _, size := range []int{2_000, 200_000} { // the bridge frees the large messages that it cannot publish
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			e := newPollEnv(t)
+			e.SetMaxMsgSize(-1)
+			e.Insert("a", 1, size)
+			e.interruptCommit(testkit.CommitLost)
+			e.SetMaxMsgSize(1000)
+			e.waitForDuplicateWindow()
+
+			e.start(pollConfig)
+			e.wantUnpublished("")
+			if n := e.count(); n != 1 {
+				t.Errorf("%d messages, want 1", n)
+			}
+		})
+	}
+}
+
 // The stream is recreated during a batch, which stores its row there, at a lower sequence than its batch record has.
 func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
 	t.Parallel()
