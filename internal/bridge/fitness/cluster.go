@@ -27,7 +27,8 @@ const rollCallTimeout = 2 * time.Second
 
 // JetStreamServers returns how many servers of the client's cluster were seen to run JetStream. That is a lower bound: a server may be down
 // or hidden, and the count may stop at SafeReplicas. Behind a leaf node it is 0, because the streams are elsewhere.
-func JetStreamServers(ctx context.Context, conn *publish.Conn) int {
+// mayPublish says whether the user may try a subject, because the server logs each denial as an error.
+func JetStreamServers(ctx context.Context, conn *publish.Conn, mayPublish func(subject string) bool) int {
 	if conn.BehindLeaf() {
 		return 0
 	}
@@ -37,7 +38,7 @@ func JetStreamServers(ctx context.Context, conn *publish.Conn) int {
 
 	// Visits come first, because they need no permission.
 	seen := visitAll(conn.NATS())
-	if len(seen) < SafeReplicas {
+	if len(seen) < SafeReplicas && mayPublish(rollCallSubject) {
 		rollCall(ctx, conn.NATS(), seen)
 	}
 	return len(seen)

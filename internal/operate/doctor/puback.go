@@ -107,7 +107,8 @@ func (f *Facts) mayReplicate() bool {
 // tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.
 func (f *Facts) tooFewCopies(ctx context.Context, s *stream) Finding {
 	var fix []Step
-	if seen := fitness.JetStreamServers(ctx, f.nats); seen < fitness.SafeReplicas {
+	isGranted := func(subject string) bool { return f.grants != nil && f.grants.Publish.Allows(subject) }
+	if seen := fitness.JetStreamServers(ctx, f.nats, isGranted); seen < fitness.SafeReplicas {
 		fix = append(fix, step(Do, "first make sure that the cluster has three servers with JetStream; %d answered", seen))
 	}
 	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), fitness.SafeReplicas))

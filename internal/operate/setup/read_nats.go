@@ -64,7 +64,7 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 		exceeded, _ := account.Reserve(fitness.SafeReplicas, wanted.MaxBytes)
 		n.AccountHasRoom = exceeded == fitness.NoLimit
 	}
-	n.Servers = fitness.JetStreamServers(ctx, conn)
+	n.Servers = fitness.JetStreamServers(ctx, conn, func(string) bool { return true }) // the user's permissions are not known
 	return n
 }
 
