@@ -188,8 +188,8 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	}
 	done.Published, done.Refused = done.Published+repaired.Published.Rows, repaired.Published.Refused
 
-	// The gap's rows are no longer selected, so that none is published again. If limits have removed their messages already, the result must say so.
-	if gapCameFirst && len(done.Refused) == 0 && r.lastReplay.IsPushedOut(repaired.After) {
+	// The gap's rows are no longer selected, so that none is published again. If some have no message, the result must say so.
+	if gapCameFirst && len(done.Refused) == 0 && r.replayLeftRows(repaired.After) {
 		_ = repaired.Close() // only its counts were needed
 		o.Gap, o.Replan = r.lastReplay.Gap, nil
 		if repaired, err = r.verifier.Restore(ctx, o, true); err != nil {
@@ -205,4 +205,10 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 		}
 	}
 	return repaired.Close()
+}
+
+// replayLeftRows reports whether rows of the last replay may have no message at the time of a later comparison: it has parked them, or limits
+// have removed their messages already.
+func (r *Recovery) replayLeftRows(later *missing.Found) bool {
+	return r.lastReplay.Parked > 0 || r.lastReplay.IsPushedOut(later)
 }
