@@ -224,11 +224,16 @@ func TestSecondPollerOfAnOutboxIsRefusedThroughPgBouncer(t *testing.T) {
 	env.Stop(t, sibling)
 
 	other := testkit.NATS(t)
-	for _, name := range []string{"app", "preview"} {
+	wantRefusedAs := func(name string) {
 		p.wantEnd(p.start(strings.Replace(p.elsewhere(other), "name: app", "name: "+name, 1), "run"), 2, "polls the same rows")
 	}
+	wantRefusedAs("app")
+	// A rival can see an answer that was meant for an earlier one, and leave unseen. So it starts again, as under a supervisor.
+	testkit.Eventually(t, timeout, func() bool {
+		wantRefusedAs("preview")
+		return strings.Contains(p.bridge.Log(), contested)
+	}, "the owner reports the rival")
 	wantUntouched(t, other)
-	p.bridge.WaitLog(t, timeout, contested)
 
 	billing := p.start(strings.NewReplacer("name: app", "name: billing", "aggregate_type: order", "aggregate_type: invoice").Replace(p.elsewhere(other)), "run")
 	billing.WaitLog(t, timeout, "another source polls this outbox too")
