@@ -44,7 +44,7 @@ const (
 		claimed AS (INSERT INTO tidegate_inbox.processed (consumer, msg_id) SELECT consumer, $3 FROM active ON CONFLICT DO NOTHING RETURNING 1),
 		parked AS (INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, body, attempts, error, retry_at)
 			SELECT $1, $4, $3, $5, $6::text::jsonb, $7, $8, $9, now() + $10::float8 * interval '1 ms' FROM claimed RETURNING 1)
-	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked)`
+	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked) WHERE ` + limitIdleSQL
 
 	// releasableSQL selects the first parked event of the aggregate $2 if it is due, markers allow it, and $3 has the lease.
 	releasableSQL = `consumer = $1 AND aggregate = $2 AND retry_at <= now()
@@ -60,7 +60,7 @@ const (
 		RETURNING id, msg_id, subject, headers::text, body, attempts`
 
 	failedSQL = `UPDATE tidegate_inbox.parked SET attempts = $4, error = $5, retry_at = now() + $6::float8 * interval '1 ms'
-		WHERE consumer = $1 AND aggregate = $2 AND id = $3 RETURNING id`
+		WHERE consumer = $1 AND aggregate = $2 AND id = $3 AND ` + limitIdleSQL + ` RETURNING id`
 )
 
 // failure is an error of the handler, or of the commit of its work. All other errors are the consumer's own.

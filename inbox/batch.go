@@ -30,7 +30,7 @@ const (
 		parked AS (INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, body)
 			SELECT $1, aggregate, id, subject, headers::jsonb, decode(body, 'base64') FROM e
 			 WHERE (id IN (TABLE claimed)) IS TRUE ORDER BY ordinality RETURNING 1) -- IS TRUE: hash, regardless of the estimate
-	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked), set_config('idle_in_transaction_session_timeout', $4, true)`
+	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked) WHERE ` + limitIdleSQL
 
 	// takeMoreSQL follows takeSQL. It removes up to $4 more events and $5 bytes, as far as the first that has failed, is not due, or
 	// waits for a marker.
@@ -174,7 +174,7 @@ func (s *session) parkAll(ctx context.Context, events []*Event, chosen func(*Eve
 		rows = append(rows, batchRow{ID: e.key, Aggregate: e.aggregate, Subject: subject, Headers: headers, Body: e.Data})
 	}
 	var active, parked int
-	err := query(ctx, s.store, []any{&active, &parked, new(string)}, parkAllSQL, s.cfg.Name, s.lease.holder, toJSON(rows), s.idleTimeout())
+	err := query(ctx, s.store, []any{&active, &parked}, parkAllSQL, s.cfg.Name, s.lease.holder, toJSON(rows))
 	if err != nil {
 		return nil, err
 	}

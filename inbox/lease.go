@@ -33,8 +33,9 @@ type lease struct {
 }
 
 const (
-	firstStartSQL = `INSERT INTO tidegate_inbox.reader (consumer, stream, seq, seen, stored, subjects) VALUES ($1, $2, $3, $3, $4, $5)
-		ON CONFLICT DO NOTHING RETURNING seq`
+	firstStartSQL = `WITH first AS (INSERT INTO tidegate_inbox.reader (consumer, stream, seq, seen, stored, subjects) VALUES ($1, $2, $3, $3, $4, $5)
+			ON CONFLICT DO NOTHING RETURNING seq)
+	SELECT seq FROM first WHERE ` + limitIdleSQL
 
 	knownSQL = `SELECT count(*) FROM tidegate_inbox.reader WHERE consumer = $1`
 
@@ -44,7 +45,7 @@ const (
 			SET holder = gen_random_uuid(), server = pg_postmaster_start_time(), beat = now(), subjects = $3
 			WHERE consumer = $1 AND (beat < now() - $2 * interval '1 ms' OR beat > now() + interval '1 min' OR server <> pg_postmaster_start_time())
 				AND stream = $4 AND coalesce(holder::text, '') = $5 AND NOT ($6 AND ` + receiver.OfferedSQL + `)
-			RETURNING *),
+				AND ` + limitIdleSQL + ` RETURNING *),
 		fence AS (INSERT INTO tidegate_inbox.active SELECT consumer, holder, server FROM taken
 			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
 	SELECT holder::text, stream, seq, stored, seen, (SELECT subjects FROM tidegate_inbox.reader WHERE consumer = $1) FROM taken`
@@ -52,7 +53,7 @@ const (
 	// $7: the instance stops, and another one may take over at once. $9: it goes on, but offers the lease.
 	saveSQL = `UPDATE tidegate_inbox.reader SET stream = $3, seq = $4, stored = $5, seen = $6,
 			beat = CASE WHEN $7 THEN '-infinity' WHEN $9 THEN ` + receiver.OfferSQL + ` ELSE now() END
-		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() AND seq >= $8 RETURNING seq`
+		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() AND ` + limitIdleSQL + ` AND seq >= $8 RETURNING seq`
 
 	parkedSQL = `SELECT count(*), count(error), coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
 		FROM (SELECT aggregate, error, retry_at, id = min(id) OVER (PARTITION BY aggregate)

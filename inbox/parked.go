@@ -37,14 +37,15 @@ const (
 	retrySQL = `WITH due AS (UPDATE tidegate_inbox.parked SET retry_at = CASE WHEN retry_at = ` + receiver.SendingSQL + ` THEN retry_at ELSE now() END
 			WHERE consumer = $1 AND error IS NOT NULL
 			AND ($2 = '[]' OR id IN (SELECT value::bigint FROM json_array_elements_text($2::json))) RETURNING 1)
-		SELECT count(*) FROM due`
+		SELECT count(*) FROM due WHERE ` + limitIdleSQL
 
 	// discardSQL leaves out the events that a running instance is sending. It also counts all events that had these ids at its start.
 	discardSQL = `WITH chosen AS (SELECT value::bigint FROM json_array_elements_text($2::json)),
 		gone AS (DELETE FROM tidegate_inbox.parked WHERE consumer = $1 AND id IN (TABLE chosen)
 			AND (retry_at IS DISTINCT FROM ` + receiver.SendingSQL + `
 				OR NOT EXISTS (SELECT FROM tidegate_inbox.reader WHERE consumer = $1 AND ` + receiver.RunningSQL + `)) RETURNING 1)
-	SELECT (SELECT count(*) FROM gone), (SELECT count(*) FROM tidegate_inbox.parked WHERE consumer = $1 AND id IN (TABLE chosen))`
+	SELECT (SELECT count(*) FROM gone), (SELECT count(*) FROM tidegate_inbox.parked WHERE consumer = $1 AND id IN (TABLE chosen))
+		WHERE ` + limitIdleSQL
 )
 
 // Parked returns the events that have failed, the oldest first. It needs no running consumer, and neither do Retry and Discard.

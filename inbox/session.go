@@ -198,7 +198,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 const removeSQL = `WITH old AS (DELETE FROM tidegate_inbox.processed
 		WHERE consumer = $1 AND at < now() - $2 * interval '1 ms' AND ctid >= $3::text::tid AND ctid < $4::text::tid
 			AND at < (SELECT to_timestamp(stored / 1e9) - interval '1 min' FROM tidegate_inbox.reader WHERE consumer = $1) RETURNING 1)
-	SELECT count(*), pg_relation_size('tidegate_inbox.processed') / current_setting('block_size')::int FROM old`
+	SELECT count(*), pg_relation_size('tidegate_inbox.processed') / current_setting('block_size')::int FROM old WHERE ` + limitIdleSQL
 
 // removeIDs removes old ids from the next part of the table processed, so that a day covers all of it. It waits until the
 // events that a former instance may have applied without saving the position have been read again.

@@ -58,7 +58,12 @@ func (h handler[T]) call(ctx context.Context, tx T, events []*Event) error {
 	return h.one(events[0].Context(ctx), tx, events[0])
 }
 
+// limitIdleSQL is a condition that always holds. It makes the server end the transaction if the next statement takes longer to arrive
+// than a lease lasts. Otherwise an instance that freezes or vanishes before its COMMIT would keep its locks, and block its successor.
+const limitIdleSQL = `(SELECT set_config('idle_in_transaction_session_timeout', '5s', true)) IS NOT NULL`
+
 // query runs one statement in a transaction of its own. The statement returns one row, or the error is sql.ErrNoRows.
+// If it writes, it needs limitIdleSQL.
 func query(ctx context.Context, s Store, dest []any, text string, args ...any) error {
 	tx, err := s.begin(ctx, dest, text, args...)
 	if err != nil {

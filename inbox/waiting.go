@@ -11,7 +11,7 @@ import (
 // showWaitingSQL stores why the events wait. A NULL in $3 removes that.
 const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_for = $3::text::jsonb || jsonb_build_object('at', now())
 		WHERE consumer = $1 AND holder = $2::uuid RETURNING 1)
-	SELECT count(*) FROM shown`
+	SELECT count(*) FROM shown WHERE ` + limitIdleSQL
 
 // renewed is called after each renewal of the lease, with the time at which that began. full means that too many events are parked.
 func (d *sender) renewed(ctx context.Context, conn Store, began time.Time, full bool) {
