@@ -44,9 +44,9 @@ func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 			if got := slices.Sorted(maps.Keys(s.messages(len(c.ids)))); !slices.Equal(got, c.ids) {
 				t.Errorf("published %v, want %v", got, c.ids)
 			}
+			s.command("verify") // it needs the bridge, because other tests write WAL to this server
 			s.stop(bridge)
 			s.messages(len(c.ids))
-			s.command("verify")
 			out = s.command("doctor")
 			if warns := strings.Contains(out, "looks like the time at which a row is due"); strings.Contains(out, "first-start") || warns != (c.flags != nil) {
 				t.Errorf("after the first start, doctor prints:\n%s", out)
