@@ -30,9 +30,15 @@ func delays(t *testing.T, s *env.System, after uint64) (p50, p99 time.Duration, 
 	if err != nil {
 		t.Fatal(err)
 	}
+	messages, err := consumer.Messages() // consumer.Next creates a consumer for each message, and can be slower than the writer
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer messages.Stop()
+
 	var all []time.Duration
 	for seq := after; seq < last; {
-		m, err := consumer.Next()
+		m, err := messages.Next()
 		if err != nil {
 			t.Fatal(err)
 		}
