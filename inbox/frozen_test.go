@@ -33,7 +33,7 @@ func TestStandbyTakesOverFromAnInstanceThatFreezesBeforeACommit(t *testing.T) {
 	e.waitApplied(t, "a", 1, 2)
 }
 
-// recordWrites notes at each commit what was written to the inbox's tables, and whether the server would have waited for ever.
+// recordWrites adds triggers that record each write to the inbox's tables at its commit, and whether its transaction had no idle timeout.
 const recordWrites = `
 	CREATE TABLE written (what text, unlimited bool);
 	CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -79,6 +79,6 @@ func TestNoWriteKeepsItsLocksForAFrozenInstance(t *testing.T) {
 		}
 	}
 	if unlimited := testkit.Column[string](t, e.url, "SELECT DISTINCT what FROM written WHERE unlimited"); len(unlimited) > 0 {
-		t.Errorf("the server would wait for ever for the COMMIT of %q", unlimited)
+		t.Errorf("these writes have no idle timeout: %q", unlimited)
 	}
 }
