@@ -78,6 +78,31 @@ func TestNoWriteKeepsItsLocksForAFrozenInstance(t *testing.T) {
 			t.Errorf("the writes %q lack %s", written, want)
 		}
 	}
+	e.wantIdleTimeouts(t)
+}
+
+func TestNoWriteOfABatchKeepsItsLocksForAFrozenInstance(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t, jetstream.StreamConfig{})
+	testkit.Exec(t, e.url, recordWrites)
+	failFirstOfA := func(_ context.Context, events []*inbox.Event, err error) error {
+		if events[0].AggregateID == "a" && events[0].Version == 1 {
+			return errors.New("it fails")
+		}
+		return err
+	}
+	c := e.consumerOn(t, storeOf(t, "pgx batch", e.pool(t, e.url), failFirstOfA), inbox.Config{Attempts: 1})
+
+	drain(t, c, versions(4, "a", "b")...)
+
+	e.waitApplied(t, "b", 1, 2, 3, 4)
+	e.waitTrue(t, "SELECT count(*) = 4 FROM tidegate_inbox.parked")
+	e.wantIdleTimeouts(t)
+}
+
+// wantIdleTimeouts checks the writes that recordWrites has seen.
+func (e *env) wantIdleTimeouts(t *testing.T) {
+	t.Helper()
 	if unlimited := testkit.Column[string](t, e.url, "SELECT DISTINCT what FROM written WHERE unlimited"); len(unlimited) > 0 {
 		t.Errorf("these writes have no idle timeout: %q", unlimited)
 	}

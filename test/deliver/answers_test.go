@@ -43,6 +43,30 @@ func TestOutageUsesUpNoAttemptAndLeavesTheInstanceReady(t *testing.T) {
 	}
 }
 
+func TestRecordOfAWaitKeepsNoLockForAFrozenInstance(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t)
+	s.start()
+	s.publish("a")
+	s.untilCount(1, "SELECT count(*) FROM tidegate_inbox.processed")
+	testkit.Exec(t, s.url, `
+		CREATE TABLE commits (idle_timeout text);
+		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			INSERT INTO commits VALUES (current_setting('idle_in_transaction_session_timeout'));
+			RETURN NULL;
+		END $$;
+		CREATE CONSTRAINT TRIGGER note AFTER UPDATE OF waits_for ON tidegate_inbox.reader
+			INITIALLY DEFERRED FOR EACH ROW WHEN (NEW.waits_for IS NOT NULL) EXECUTE FUNCTION note()`)
+
+	s.app.behave(http.StatusNoContent, always(http.StatusUnauthorized))
+	s.publish("a")
+	s.until("the wait is recorded", func() bool { return s.count("SELECT count(*) FROM commits") > 0 })
+
+	if n := s.count("SELECT count(*) FROM commits WHERE idle_timeout = '0'"); n > 0 {
+		t.Errorf("%d records of the wait have no idle timeout", n)
+	}
+}
+
 func TestFailingEventsAreNotSlowedByEarlierRefusals(t *testing.T) {
 	t.Parallel()
 	const events = 300 // at the pace of refusals, they would take five minutes
