@@ -55,15 +55,20 @@ func TestInstanceOfAnotherStreamIsRefusedThroughAPoolerAndAcrossARestart(t *test
 		e.waitApplied(t, "a", 1)
 		owner := pooled.consumer(t, cfg, record)
 		cfg.Logger = slog.New(slog.NewTextHandler(&otherLog, nil))
-		refused := refusal(t, other.consumer(t, cfg, record))
+		newcomer := other.consumer(t, cfg, record)
+		newcomer.SetSaveInterval(time.Hour) // it shows itself to the owner for two of these, or until the test interrupts that
+		refused := refusal(t, newcomer)
 		testkit.Eventually(t, 10*time.Second, func() bool { return otherLog.has("belongs to another stream") }, "the newcomer waits")
 		stop()
 		start(t, owner)
+
+		testkit.Eventually(t, time.Minute, func() bool { return owner.Stats().Contested == 1 && ownerLog.has("contested") }, "the owner reports it")
+		e.waitTrue(t, "SELECT count(pg_cancel_backend(pid)) = 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'")
 		stream := testkit.Value[string](t, e.url, "SELECT stream FROM tidegate_inbox.reader")
 		if got := refused(); !strings.Contains(got, "instances that read "+stream) || !strings.Contains(got, "its own database") {
 			t.Errorf("the newcomer ended with: %s", got)
 		}
-		testkit.Eventually(t, 10*time.Second, func() bool { return owner.Stats().Contested == 1 && ownerLog.has("contested") }, "the owner reports it")
+
 		e.publish(t, message("a", 2))
 		e.waitApplied(t, "a", 1, 2)
 		e.waitApplied(t, "x")
