@@ -1,6 +1,7 @@
 package slotmonitor_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func start(t *testing.T, o slotmonitor.Options, each func(slotmonitor.Report)) (
 	if o.Log == nil {
 		o.Log = slog.New(slog.NewTextHandler(w.log, nil))
 	}
-	o.Limits, o.Seen = limits, w.seen
+	o.Limits, o.Seen = cmp.Or(o.Limits, limits), w.seen
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -115,47 +116,43 @@ func TestMonitorFollowsASlotFromCreationToDrop(t *testing.T) {
 	w.await(t, "watched", "no slot again, over a lost connection", func(r slotmonitor.Report) bool { return !r.Exists && r.Level == slotmonitor.Critical })
 }
 
-// WAL is written at a constant rate, and the slot is not read.
+// The slot is not read. Each write waits until the monitor has seen it, so the machine's speed changes nothing.
 func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	set(t, url, "max_slot_wal_keep_size", "64MB")
 	defer set(t, url, "max_slot_wal_keep_size", "-1")
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
 	var (
-		levels                  []slotmonitor.Level
-		warned, exhausted, late slotmonitor.Report
-		forecast                time.Time
+		levels      []slotmonitor.Level
+		first, late slotmonitor.Report
 	)
-	w, stop := start(t, slotmonitor.Options{Connect: connector(url), Slot: "tidegate"}, func(r slotmonitor.Report) {
+	bySize := slotmonitor.Limits{Warn: slotmonitor.Bound{Used: limits.Warn.Used}, Critical: slotmonitor.Bound{Used: limits.Critical.Used}}
+	w, stop := start(t, slotmonitor.Options{Connect: connector(url), Slot: "tidegate", Limits: bySize}, func(r slotmonitor.Report) {
+		if len(levels) == 0 {
+			first = r
+		}
 		if len(levels) == 0 || levels[len(levels)-1] != r.Level {
 			levels = append(levels, r.Level)
 		}
 		if r.Level == slotmonitor.OK && r.Used >= .5 {
 			late = r
 		}
-		if warned.Slot == "" && r.Level != slotmonitor.OK {
-			warned, forecast = r, r.At.Add(time.Duration(float64(r.ETA)*float64(time.Second)))
-		}
-		if exhausted.Slot == "" && r.Safe <= 0 {
-			exhausted = r
-		}
 	})
-	write(t, url, 150*time.Millisecond, func() bool {
-		r, ok := w.report("tidegate")
-		return ok && r.Level == slotmonitor.Lost
-	})
+
+	warned, writesBefore := w.writeUntil(t, url, func(r slotmonitor.Report) bool { return r.Level != slotmonitor.OK })
+	_, writesAfter := w.writeUntil(t, url, func(r slotmonitor.Report) bool { return r.Level == slotmonitor.Lost })
 	stop()
+
 	if want := []slotmonitor.Level{slotmonitor.OK, slotmonitor.Warn, slotmonitor.Critical, slotmonitor.Lost}; !slices.Equal(levels, want) {
 		t.Fatalf("the levels were %v, want %v", levels, want)
 	}
 	if late.Slot != "" || warned.Retained < 24<<20 {
 		t.Errorf("ok with %s retained, warned at %s", units.Size(late.Retained), units.Size(warned.Retained))
 	}
-	real := exhausted.At.Sub(warned.At)
-	if off := forecast.Sub(exhausted.At); math.Abs(off.Seconds()) > .3*real.Seconds() {
-		t.Errorf("at the warning %.2f s were forecast, and it took %s", float64(warned.ETA), real)
-	} else {
-		t.Logf("at the warning (%s retained) %.2f s were forecast, and it took %.2f s", units.Size(warned.Retained), float64(warned.ETA), real.Seconds())
+	secondsPerWrite := warned.At.Sub(first.At).Seconds() / float64(writesBefore)
+	forecast := float64(warned.ETA) / secondsPerWrite
+	if !warned.ETA.Known() || math.Abs(forecast/float64(writesAfter)-1) > .1 {
+		t.Errorf("at the pace so far, the warning left time for %.1f writes, and the slot was lost after %d", forecast, writesAfter)
 	}
 	if len(warned.Causes) == 0 || warned.Causes[0].Kind != slotmonitor.CauseBridgeDown || !strings.HasPrefix(warned.Causes[0].Text, "bridge down") {
 		t.Errorf("the cause is %+v", warned.Causes)
@@ -187,24 +184,26 @@ func set(t *testing.T, url, name, value string) {
 	}, "%s is %q", name, value)
 }
 
-// write writes 1 MiB of WAL every interval, with a checkpoint now and then, until done returns true.
-func write(t *testing.T, url string, interval time.Duration, done func() bool) {
+// writeUntil writes 1 MiB of WAL and a checkpoint, again and again, until the report on the slot tidegate is as wanted.
+func (w *watch) writeUntil(t *testing.T, url string, is func(slotmonitor.Report) bool) (r slotmonitor.Report, writes int) {
 	t.Helper()
+	const most = 200
 	conn := testkit.Connect(t, url)
-	began := time.Now()
-	for n := 0; !done(); n++ {
-		if n > 2000 {
-			t.Fatal("the slot is not lost after 2000 MiB of WAL")
+	for ; writes <= most; writes++ {
+		looks := w.count() + 2 // the next look may have begun before the write
+		testkit.Eventually(t, 20*time.Second, func() bool { return w.count() >= looks }, "the monitor looks again")
+		if r = w.await(t, "tidegate", "the slot", func(r slotmonitor.Report) bool { return r.Exists }); is(r) {
+			return r, writes
 		}
-		sql := "SELECT pg_logical_emit_message(false, 'filler', repeat('x', 1048576))"
-		if n%16 == 15 {
-			sql = "CHECKPOINT"
+
+		for _, sql := range []string{"SELECT pg_logical_emit_message(false, 'filler', repeat('x', 1048576))", "CHECKPOINT"} {
+			if _, err := conn.Exec(t.Context(), sql); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if _, err := conn.Exec(t.Context(), sql); err != nil {
-			t.Fatal(err)
-		}
-		<-time.After(time.Until(began.Add(time.Duration(n) * interval))) // makes up for slow writes
 	}
+	t.Fatalf("after %d MiB of WAL, the report is %+v", most, r)
+	return r, writes
 }
 
 // age makes everything in the view a minute older.
