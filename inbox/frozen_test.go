@@ -72,13 +72,7 @@ func TestNoWriteKeepsItsLocksForAFrozenInstance(t *testing.T) {
 	e.waitApplied(t, "a", 2)
 	e.waitTrue(t, "SELECT count(*) = 0 FROM tidegate_inbox.processed WHERE msg_id = 'old'")
 
-	written := testkit.Column[string](t, e.url, "SELECT DISTINCT what FROM written")
-	for _, want := range []string{"INSERT reader", "UPDATE reader", "INSERT active", "INSERT processed", "DELETE processed", "INSERT parked", "UPDATE parked", "DELETE parked"} {
-		if !slices.Contains(written, want) {
-			t.Errorf("the writes %q lack %s", written, want)
-		}
-	}
-	e.wantIdleTimeouts(t)
+	e.wantIdleTimeouts(t, "INSERT reader", "UPDATE reader", "INSERT active", "INSERT processed", "DELETE processed", "INSERT parked", "UPDATE parked", "DELETE parked")
 }
 
 func TestNoWriteOfABatchKeepsItsLocksForAFrozenInstance(t *testing.T) {
@@ -97,12 +91,18 @@ func TestNoWriteOfABatchKeepsItsLocksForAFrozenInstance(t *testing.T) {
 
 	e.waitApplied(t, "b", 1, 2, 3, 4)
 	e.waitTrue(t, "SELECT count(*) = 4 FROM tidegate_inbox.parked")
-	e.wantIdleTimeouts(t)
+	e.wantIdleTimeouts(t, "INSERT processed", "INSERT parked")
 }
 
-// wantIdleTimeouts checks the writes that recordWrites has seen.
-func (e *env) wantIdleTimeouts(t *testing.T) {
+// wantIdleTimeouts checks that recordWrites has seen at least the given writes, and none without an idle timeout.
+func (e *env) wantIdleTimeouts(t *testing.T, writes ...string) {
 	t.Helper()
+	written := testkit.Column[string](t, e.url, "SELECT DISTINCT what FROM written")
+	for _, want := range writes {
+		if !slices.Contains(written, want) {
+			t.Errorf("the writes %q lack %s", written, want)
+		}
+	}
 	if unlimited := testkit.Column[string](t, e.url, "SELECT DISTINCT what FROM written WHERE unlimited"); len(unlimited) > 0 {
 		t.Errorf("these writes have no idle timeout: %q", unlimited)
 	}
