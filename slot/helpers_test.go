@@ -99,6 +99,8 @@ type recorder struct {
 	messages []string
 	oversize []*TooLargeError
 	commits  int
+	// commitEnd is where the last transaction ends. Progress shows that only a moment after the handler has seen it.
+	commitEnd decoder.LSN
 }
 
 func (rec *recorder) Handle(m *decoder.Message, _ decoder.LSN) error {
@@ -113,6 +115,7 @@ func (rec *recorder) Handle(m *decoder.Message, _ decoder.LSN) error {
 		rec.messages = append(rec.messages, string(m.Logical.Prefix)+"="+string(m.Logical.Content))
 	case decoder.KindCommit:
 		rec.commits++
+		rec.commitEnd = m.Commit.EndLSN
 		if rec.confirms {
 			rec.stream.Confirm(m.Commit.EndLSN)
 		}
@@ -134,6 +137,12 @@ func (rec *recorder) got() []string {
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	return slices.Clone(rec.rows)
+}
+
+func (rec *recorder) lastCommitEnd() decoder.LSN {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	return rec.commitEnd
 }
 
 // oversizeRecorder is a recorder that also accepts oversized rows.

@@ -74,7 +74,7 @@ func TestFailedConfirmLosesNoRow(t *testing.T) {
 			s.run = startSession(t, c, rec)
 			first := insertRows(t, s.direct, 1, 10)
 			wantRows(t, awaitCommits(t, rec, 10), first...)
-			s.target = s.run.Progress().Received
+			s.target = rec.lastCommitEnd()
 			failure.fail(t, s)
 			if err := s.run.wait(t); !Transient(err) {
 				t.Fatalf("Run: %v", err)
