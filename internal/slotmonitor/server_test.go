@@ -1,7 +1,6 @@
 package slotmonitor_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +80,7 @@ func start(t *testing.T, o slotmonitor.Options, each func(slotmonitor.Report)) (
 	if o.Log == nil {
 		o.Log = slog.New(slog.NewTextHandler(w.log, nil))
 	}
-	o.Limits, o.Seen = cmp.Or(o.Limits, limits), w.seen
+	o.Limits, o.Seen = limits, w.seen
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -116,7 +115,7 @@ func TestMonitorFollowsASlotFromCreationToDrop(t *testing.T) {
 	w.await(t, "watched", "no slot again, over a lost connection", func(r slotmonitor.Report) bool { return !r.Exists && r.Level == slotmonitor.Critical })
 }
 
-// The slot is not read. Each write waits until the monitor has seen it, so the machine's speed changes nothing.
+// The slot is not read. Each write waits until the monitor has seen it. In its first minute, the forecast must not raise the level.
 func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	set(t, url, "max_slot_wal_keep_size", "64MB")
@@ -126,8 +125,7 @@ func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
 		levels      []slotmonitor.Level
 		first, late slotmonitor.Report
 	)
-	bySize := slotmonitor.Limits{Warn: slotmonitor.Bound{Used: limits.Warn.Used}, Critical: slotmonitor.Bound{Used: limits.Critical.Used}}
-	w, stop := start(t, slotmonitor.Options{Connect: connector(url), Slot: "tidegate", Limits: bySize}, func(r slotmonitor.Report) {
+	w, stop := start(t, slotmonitor.Options{Connect: connector(url), Slot: "tidegate"}, func(r slotmonitor.Report) {
 		if len(levels) == 0 {
 			first = r
 		}
