@@ -324,7 +324,8 @@ func (c *Conn) Connected() bool { return c.nc.IsConnected() }
 func (c *Conn) PublishMsg(m *nats.Msg) error { return c.nc.PublishMsg(m) }
 
 // Drop closes the connection at once, and the client then reconnects. Messages that are still in a buffer of this process or of the
-// kernel are discarded. Drop does not block, even while a write does.
+// kernel are discarded. Drop does not block, even while a write does. So PublishMsg can still succeed until the client notices the
+// closed connection, and those messages are discarded too. Hooks.Reconnected reports the new connection.
 func (c *Conn) Drop() { c.dialer.drop() }
 
 // Close closes the connection at once, for good. It may be called more than once.

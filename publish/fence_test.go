@@ -12,14 +12,22 @@ import (
 )
 
 func TestFencedMessagesAreNeverSent(t *testing.T) {
+	t.Run("dropped at once", func(t *testing.T) { checkFence(t, false) })
+	t.Run("dropped after a write", func(t *testing.T) { checkFence(t, true) })
+}
+
+// checkFence publishes behind a closed fence, and reconnects. Without afterWrite, Drop usually finds the message still in the client's buffer.
+func checkFence(t *testing.T, afterWrite bool) {
+	t.Helper()
 	s := startServer(t, nil)
-	var closed atomic.Bool
+	var closed, refused, reconnected atomic.Bool
 	conn := connectWith(t, Config{Name: "test", URL: s.URL(), Fence: func() error {
 		if closed.Load() {
+			refused.Store(true)
 			return errors.New("closed")
 		}
 		return nil
-	}}, Hooks{})
+	}}, Hooks{Reconnected: func() { reconnected.Store(true) }})
 	listener := connectWith(t, Config{Name: "listener", URL: s.URL()}, Hooks{})
 	received, err := listener.NATS().SubscribeSync("x.>")
 	if err != nil {
@@ -28,13 +36,22 @@ func TestFencedMessagesAreNeverSent(t *testing.T) {
 	if err := listener.NATS().Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	closed.Store(true)
 	if err := conn.PublishMsg(nats.NewMsg("x.fenced")); err != nil {
 		t.Fatal(err)
 	}
+	if afterWrite {
+		testkit.Eventually(t, 20*time.Second, refused.Load, "the fence refuses the write")
+	}
 	conn.Drop()
 	closed.Store(false)
-	testkit.Eventually(t, 20*time.Second, func() bool { return conn.PublishMsg(nats.NewMsg("x.after")) == nil }, "the connection is back")
+
+	// Until the client notices the closed socket, PublishMsg succeeds, and its message is discarded with the old connection.
+	testkit.Eventually(t, 20*time.Second, reconnected.Load, "the connection is back")
+	if err := conn.PublishMsg(nats.NewMsg("x.after")); err != nil {
+		t.Fatal(err)
+	}
 	m, err := received.NextMsg(testkit.Patience(20 * time.Second))
 	if err != nil || m.Subject != "x.after" {
 		t.Fatalf("received %+v, %v", m, err)
