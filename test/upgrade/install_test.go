@@ -85,8 +85,14 @@ var release070 = release{
 	subjects: []string{partitioned},
 }
 
+// release080 adds a cause of gaps, and the states of tidegate deliver: see release080_test.go.
+var release080 = release{
+	commit: "a3de8b98", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040, release050, release060, release070}
+var ofFormat3 = []release{format3, release030, release040, release050, release060, release070, release080}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {

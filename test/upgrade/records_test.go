@@ -3,7 +3,11 @@
 package upgrade_test
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,7 +18,10 @@ import (
 )
 
 // since060 are the releases that know the records of these tests.
-var since060 = []release{release060, release070}
+var since060 = []release{release060, release070, release080}
+
+// since070 also know of deleted rows, and of outboxes that have returned.
+var since070 = []release{release070, release080}
 
 func TestVerificationContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
@@ -45,15 +52,26 @@ func TestLossOfAConsumerContinuesBetweenReleases(t *testing.T) {
 
 func TestReportOfADeletedRowContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	release070.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-		deleteLostRow(t, first).checkDeletionStaysReported(second)
-	})
+	for _, from := range since070 {
+		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			deleteLostRow(t, first).checkDeletionStaysReported(second)
+		})
+	}
 }
 
 func TestReturnedOutboxContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	release070.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-		lendOutbox(t, first).checkAbsenceIsRespected(second)
+	for _, from := range since070 {
+		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			lendOutbox(t, first).checkAbsenceIsRespected(second)
+		})
+	}
+}
+
+func TestDeliveryContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	release080.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+		interruptDelivery(t, first).checkDeliveryContinues(second)
 	})
 }
 
@@ -152,5 +170,48 @@ func lendOutbox(t *testing.T, p *testkit.Program) *system {
 	s.exec("ALTER PUBLICATION tidegate ADD TABLE relisted")
 	s.configure("wal", s.url, markedConfig)
 	env.Stop(t, s.run(p))
+	return s.system
+}
+
+// interruptDelivery kills tidegate deliver while it sends a parked event, and offers its lease because the application is down.
+func interruptDelivery(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := withSmallStream(t, "poll", fixtureConfig)
+	var hangs, down atomic.Bool
+	held := make(chan struct{}, 1)
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the client has gone
+		switch {
+		case down.Load():
+			w.WriteHeader(http.StatusBadGateway)
+		case r.Header.Get(eventTypeHeader) != "parked":
+			w.WriteHeader(http.StatusNoContent)
+		case hangs.CompareAndSwap(true, false):
+			held <- struct{}{}
+			<-r.Context().Done()
+		default:
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	}))
+	t.Cleanup(app.Close)
+
+	bridge := s.run(p)
+	command := s.deliver(p, app.URL, "--create-tables", "--attempts=1", "--timeout=10m")
+	for _, eventType := range []string{"done", "parked", "behind"} {
+		s.insertSerialRow(eventType, "0")
+	}
+	s.awaitTrue("SELECT to_regclass('tidegate_inbox.parked') IS NOT NULL")
+	s.awaitTrue("SELECT count(*) = 2 FROM tidegate_inbox.parked")
+
+	hangs.Store(true)
+	s.exec("UPDATE tidegate_inbox.parked SET retry_at = now()")
+	testkit.Eventually(t, timeout, func() bool { return len(held) > 0 }, "the parked event is under way")
+
+	down.Store(true)
+	s.exec("INSERT INTO serial_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '2', 'other', '{}')")
+	s.awaitTrue("SELECT waits_for->>'cause' IS NOT NULL AND beat > now() + interval '1 hour' FROM tidegate_inbox.reader")
+	command.Kill(t)
+	s.awaitTrue("SELECT count(*) = 1 FROM tidegate_inbox.parked WHERE retry_at = 'epoch'")
+	env.Stop(t, bridge)
 	return s.system
 }
