@@ -67,11 +67,7 @@ func NewApplication(o Options) (*Application, error) {
 		path, query, _ := strings.Cut(o.HealthPath, "?")
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
-	a.client = &http.Client{
-		// Some servers close an idle connection after 2 s. A request that meets such a close would break off.
-		Transport:     &http.Transport{MaxIdleConnsPerHost: o.Workers + 1, IdleConnTimeout: time.Second},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	a.client = newClient(o)
 
 	_, err = a.currentToken()
 	return a, err
