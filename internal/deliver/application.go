@@ -19,8 +19,8 @@ import (
 
 const (
 	probeTimeout = 5 * time.Second
-	// maxAnswer is how much of an answer's body is read.
-	maxAnswer = 64 << 10
+	// maxAnswer is how much of an answer's body is read. An error page may begin with a long style sheet.
+	maxAnswer = 256 << 10
 )
 
 // Options says how to reach an application.
@@ -183,7 +183,7 @@ func afterColon(text, status string) string {
 	if strings.Contains(status, text) {
 		return ""
 	}
-	return ": " + text
+	return ": " + strings.TrimPrefix(text, status+": ")
 }
 
 // describe returns the text of an error without the URL.

@@ -1,7 +1,6 @@
 package deliver
 
 import (
-	"html"
 	"net/url"
 	"regexp"
 	"strings"
@@ -12,11 +11,6 @@ import (
 const maxExcerpt = 200
 
 var (
-	htmlPage    = regexp.MustCompile(`(?i)^\s*<(!doctype|html|head|body|h1|title)\b`)
-	htmlHeading = regexp.MustCompile(`(?is)<(?:title|h1)\b[^>]*>(.*?)</(?:title|h1)>`)
-	// htmlError matches the message on the error pages of Django and Express.
-	htmlError = regexp.MustCompile(`(?is)<pre\b[^>]*>(.*?)(?:<br|</pre>)`)
-	htmlTag   = regexp.MustCompile(`(?is)<(script|style)\b.*?</(script|style)>|<[^>]*>`)
 	// password matches one in a URL or in a connection string. An application's error may quote that of its database.
 	password = regexp.MustCompile(`(?i)(://[^\s:/@]*:)[^\s@]+(@)|(\bpassword=)(?:'[^']*'|[^\s&]+)`)
 )
@@ -24,9 +18,7 @@ var (
 // excerpt returns the beginning of an answer as one line of plain text, without the secrets that an error page may repeat.
 func excerpt(text string, secrets []string) string {
 	text = hide(text, secrets) // before tags are removed, because a secret may look like one
-	if htmlPage.MatchString(text) {
-		text = hide(html.UnescapeString(gist(text)), secrets)
-	}
+	text = hide(gist(text), secrets)
 
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) {
@@ -40,20 +32,6 @@ func excerpt(text string, secrets []string) string {
 		return string(characters[:maxExcerpt]) + "..."
 	}
 	return string(characters)
-}
-
-// gist returns the title and the message of a page, or else all of its text.
-func gist(page string) string {
-	var parts []string
-	for _, part := range []*regexp.Regexp{htmlHeading, htmlError} {
-		if found := part.FindStringSubmatch(page); found != nil {
-			parts = append(parts, strings.TrimSpace(found[1]))
-		}
-	}
-	if parts != nil {
-		page = strings.Join(parts, ": ")
-	}
-	return htmlTag.ReplaceAllString(page, " ")
 }
 
 func hide(text string, secrets []string) string {
