@@ -73,6 +73,7 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	flags.StringVar(&app.HealthPath, "health-path", "", "path at which a GET gets 2xx while the application is up (default: any answer at --to)")
 	flags.StringVar(&app.Token, "token", "", "bearer token; other users can see a flag, so prefer INBOX_TOKEN")
 	flags.StringVar(&app.TokenFile, "token-file", "", "file with the bearer token, read for each request")
+	flags.StringArrayVarP(&app.Headers, "header", "H", nil, "header for every request, as 'Name: value' or @file; repeatable. Keep secrets in a file")
 	flags.DurationVar(&app.Timeout, "timeout", 30*time.Second, "how long a request may take")
 	flags.IntVar(&app.Workers, "workers", 8, "requests at a time")
 

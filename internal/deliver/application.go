@@ -2,14 +2,17 @@ package deliver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,7 +37,9 @@ type Options struct {
 	Token, TokenFile string
 	Timeout          time.Duration
 	Workers          int
-	// ExampleHeaders selects the headers that examples/http has released.
+	// Headers holds the arguments of --header: "Name: value", or "@path" for a file of such lines.
+	Headers []string
+	// ExampleHeaders selects the headers that examples/http has released. That program has no --header.
 	ExampleHeaders bool
 }
 
@@ -45,6 +50,9 @@ type Application struct {
 	hasHealthPath    bool
 	workers          int
 	client           *http.Client
+	// header is added to every request. No reason may contain one of headerSecrets.
+	header        http.Header
+	headerSecrets []string
 }
 
 // NewApplication checks the options. Its errors name a flag, and contain no secret.
@@ -68,6 +76,11 @@ func NewApplication(o Options) (*Application, error) {
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
 	a.client = newClient(o)
+
+	if a.header, err = o.extraHeader(); err != nil {
+		return nil, err
+	}
+	a.headerSecrets = headerSecrets(a.header)
 
 	_, err = a.currentToken()
 	return a, err
@@ -134,7 +147,8 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 	if token != "" {
 		header.Set("Authorization", "Bearer "+token)
 	}
-	secrets := append(querySecrets(to), token)
+	maps.Copy(header, a.header)
+	secrets := slices.Concat(querySecrets(to), a.headerSecrets, []string{token})
 
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
@@ -143,12 +157,13 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 		return reply{kind: unsent, reason: describe(err, secrets)}
 	}
 	request.Header = header
+	request.Host = cmp.Or(header.Get("Host"), request.Host) // net/http ignores that header
 
 	response, err := a.client.Do(request)
 	switch {
 	case err == nil:
-	case !connected.Load():
-		return reply{kind: unsent, reason: "no connection: " + describe(err, secrets)}
+	case !connected.Load(): // No header was sent, and hiding a value such as 1 would garble the address.
+		return reply{kind: unsent, reason: "no connection: " + describe(err, querySecrets(to))}
 	case errors.Is(err, context.DeadlineExceeded):
 		return reply{kind: broken, late: true, reason: fmt.Sprintf("%s got no answer within %s", method, timeout)}
 	default:
@@ -159,37 +174,7 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 	text, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) // the status decides
 	r := replyTo(response.StatusCode, response.Header.Get("Retry-After"), time.Now())
 	if r.kind != accepted {
-		status := strings.TrimSpace(fmt.Sprint(r.status, " ", http.StatusText(r.status)))
-		r.reason = method + " got " + status + a.advice(r.status, text) + afterColon(excerpt(string(text), secrets), status)
+		r.reason = a.explain(request, response, string(text), secrets)
 	}
 	return r
-}
-
-// advice returns what an operator can do about an answer, in parentheses, or "".
-func (a *Application) advice(status int, body []byte) string {
-	switch {
-	case status == http.StatusForbidden && bytes.Contains(bytes.ToUpper(body), []byte("CSRF")):
-		return " (exempt this route from CSRF protection)"
-	case status == http.StatusForbidden, status == http.StatusUnauthorized:
-		return " (check the token)"
-	case status/100 == 3:
-		return " (no redirect is followed: correct " + a.options.URLFlag + ")"
-	}
-	return ""
-}
-
-// afterColon returns the end of a reason. It leaves out a text that only repeats the status, as the title of an error page does.
-func afterColon(text, status string) string {
-	if strings.Contains(status, text) {
-		return ""
-	}
-	return ": " + strings.TrimPrefix(text, status+": ")
-}
-
-// describe returns the text of an error without the URL.
-func describe(err error, secrets []string) string {
-	if withURL, ok := errors.AsType[*url.Error](err); ok {
-		err = withURL.Err
-	}
-	return excerpt(err.Error(), secrets)
 }

@@ -12,6 +12,7 @@ var (
 	htmlFragment = regexp.MustCompile(`(?i)^\s*<(?:!doctype|h1|h2|p|pre|div|br)[\s/>]`)
 	// htmlUnseen also matches a part whose end was not read.
 	htmlUnseen = regexp.MustCompile(`(?is)<(?:script|style|svg)\b.*?(?:</(?:script|style|svg)>|$)|<!--.*?(?:-->|$)`)
+	htmlEntity = regexp.MustCompile(`&#?\w+;`)
 	htmlTag    = regexp.MustCompile(`<[^>]*>`)
 
 	htmlTitle   = regexp.MustCompile(`(?is)<title\b[^>]*>(.*?)</title>`)
@@ -50,13 +51,13 @@ func phpError(text string) []string {
 	return groupsOf(phpFatal, text)
 }
 
-// gist returns what a page says has failed, or else all of its text. It returns any other answer as it is.
+// gist returns what a page says has failed, or else all of its text. Of any other answer, it only decodes the entities.
 func gist(text string) string {
 	if parts := phpError(text); parts != nil {
 		return joinDistinct(parts)
 	}
 	if !htmlDocument.MatchString(text) && !htmlFragment.MatchString(text) {
-		return text
+		return htmlEntity.ReplaceAllStringFunc(text, html.UnescapeString)
 	}
 
 	for _, layout := range errorLayouts {

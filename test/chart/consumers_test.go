@@ -34,7 +34,7 @@ func TestEachConsumerHasItsOwnValues(t *testing.T) {
 	manifests := render(t, `
 consumers:
   - {name: a, to: "http://a/x?y=$(Z)&w", secret: "1", flags: ["--subjects=a.*,$b.>", "--health-path=/\"#: ["], replicas: 0, resources: {limits: {memory: 1Gi}}}
-  - {name: b, to: "https://b", secret: two}`)
+  - {name: b, to: "https://b", secret: two, flags: ["--header=A: b, c", --header=@/etc/tidegate-secrets/headers]}`)
 	var a, b appsv1.Deployment
 	decode(t, manifests["deliver.yaml"], &a, &corev1.Service{}, &b)
 
@@ -45,7 +45,7 @@ consumers:
 		replicas       int32
 	}{
 		{a, []string{"a", "--to=http://a/x?y=$$(Z)&w", "--subjects=a.*,$$b.>", `--health-path=/"#: [`}, "1", "1Gi", 0},
-		{b, []string{"b", "--to=https://b"}, "two", "256Mi", 1},
+		{b, []string{"b", "--to=https://b", "--header=A: b, c", "--header=@/etc/tidegate-secrets/headers"}, "two", "256Mi", 1},
 	} {
 		pod := c.got.Spec.Template.Spec
 		container := pod.Containers[0]
