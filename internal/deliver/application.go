@@ -53,6 +53,7 @@ type Application struct {
 	// header is added to every request. No reason may contain one of headerSecrets.
 	header        http.Header
 	headerSecrets []string
+	pages         *pageWarner
 }
 
 // NewApplication checks the options. Its errors name a flag, and contain no secret.
@@ -76,6 +77,7 @@ func NewApplication(o Options) (*Application, error) {
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
 	a.client = newClient(o)
+	a.pages = newPageWarner(o.URLFlag)
 
 	if a.header, err = o.extraHeader(); err != nil {
 		return nil, err
@@ -175,6 +177,8 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 	r := replyTo(response.StatusCode, response.Header.Get("Retry-After"), time.Now())
 	if r.kind != accepted {
 		r.reason = a.explain(request, response, string(text), secrets)
+	} else if method == http.MethodPost && isPage(string(text)) {
+		a.pages.add(header.Get("Nats-Msg-Id"), string(text), secrets)
 	}
 	return r
 }

@@ -43,6 +43,7 @@ type Delivery struct {
 
 // New returns a Delivery, which connects when Run is called. cfg.Logger must be set, and cfg.Workers is ignored.
 func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox.Config) (*Delivery, error) {
+	app.pages.log = cfg.Logger.With("consumer", cfg.Name)
 	cfg.Workers = 0
 	consumer, err := inbox.New(js, inbox.Pgx(pool, nil), cfg)
 	if err != nil {
@@ -51,7 +52,7 @@ func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox
 
 	h := newHealth(app.probe, app.hasHealthPath)
 	return &Delivery{
-		Consumer: consumer, log: cfg.Logger.With("consumer", cfg.Name), app: app,
+		Consumer: consumer, log: app.pages.log, app: app,
 		health: h, gate: newGate(app.workers, h), judge: newJudge(), solo: make(chan struct{}, 1),
 	}, nil
 }
