@@ -54,6 +54,7 @@ type Application struct {
 	header        http.Header
 	headerSecrets []string
 	pages         *pageWarner
+	metrics       *RequestMetrics
 }
 
 // NewApplication checks the options. Its errors name a flag, and contain no secret.
@@ -78,6 +79,7 @@ func NewApplication(o Options) (*Application, error) {
 	}
 	a.client = newClient(o)
 	a.pages = newPageWarner(o.URLFlag)
+	a.metrics = NewRequestMetrics()
 
 	if a.header, err = o.extraHeader(); err != nil {
 		return nil, err
@@ -130,7 +132,11 @@ func (a *Application) currentToken() (string, error) {
 func (a *Application) post(ctx context.Context, e *receiver.Event) reply {
 	ctx, cancel := context.WithTimeout(ctx, a.options.Timeout)
 	defer cancel()
-	return a.request(ctx, http.MethodPost, &a.endpoint, requestHeader(e, a.options.ExampleHeaders), e.Body, a.options.Timeout)
+
+	began := time.Now()
+	r := a.request(ctx, http.MethodPost, &a.endpoint, requestHeader(e, a.options.ExampleHeaders), e.Body, a.options.Timeout)
+	a.metrics.record(r, time.Since(began))
+	return r
 }
 
 // probe asks whether the application is up.

@@ -70,7 +70,7 @@ func TestSlotMetricsNameTheSlot(t *testing.T) {
 
 // TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type and consumer, which are capped.
 func TestEveryLabelHasFewValues(t *testing.T) {
-	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name", "stream", "consumer", "server"}
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name", "stream", "consumer", "server", "class"}
 	for _, f := range families(t) {
 		for _, l := range labels(f) {
 			if !slices.Contains(bounded, l) {
@@ -114,6 +114,7 @@ func sampled() *Metrics {
 		Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true, Wait: &consumers.Wait{Cause: "x"},
 	}}})
 	m.Registry.MustRegister(deliver.WaitCollector("x", "x", func() receiver.Wait { return receiver.Wait{Cause: "x"} }))
+	deliver.NewRequestMetrics().Register(m.Registry, "x", "x", func() int { return 1 })
 	m.Registry.MustRegister(everyGauge{inboxprom.NewCollector(new(inbox.Consumer))})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)

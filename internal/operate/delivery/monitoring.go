@@ -55,7 +55,9 @@ func (m *monitoring) serve(ctx context.Context, log *slog.Logger) (stop func(), 
 // follow shows the state of a delivery until stop is called.
 func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func()) {
 	p := d.Consumer.Progress()
-	m.registry.MustRegister(inboxprom.NewCollector(d.Consumer), deliver.WaitCollector(strings.ToValidUTF8(p.Name, "\uFFFD"), p.Stream, d.Waiting))
+	name := strings.ToValidUTF8(p.Name, "\uFFFD")
+	m.registry.MustRegister(inboxprom.NewCollector(d.Consumer), deliver.WaitCollector(name, p.Stream, d.Waiting))
+	d.RequestMetrics().Register(m.registry, name, p.Stream, d.Window)
 	m.delivery.Store(d)
 
 	return inBackground(ctx, func(ctx context.Context) {
