@@ -29,6 +29,8 @@ type inboxCmd struct {
 	reader *consumers.Reader
 	ids    []string
 	events []inboxes.Event
+	// waiting holds the events that are the first of their aggregates, and have not failed. It is empty with --all.
+	waiting []inboxes.Event
 }
 
 func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
@@ -36,7 +38,8 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	show := &cobra.Command{
 		Use: "show NAME [ID...]", Short: "Show the events on which a consumer is stuck", RunE: c.showAny,
 		Long: "Lists the parked events of an inbox, or names the first event that a consumer has not finished. With an ID, it prints a parked event's\n" +
-			"error and payload. An ID is a number from that list, or the event's id. Write a numeric event id as schema.table:id.",
+			"error and payload. An ID is a number from that list, or the event's id. Write a numeric event id as schema.table:id.\n" +
+			"It also lists the oldest events that wait without having failed, such as one that the application refuses. The JSON list omits those.",
 	}
 	retry := &cobra.Command{
 		Use: "retry NAME ID... | NAME --all", Short: "Let an inbox try parked events again", RunE: c.run(c.retry),
@@ -45,7 +48,8 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	}
 	discard := &cobra.Command{
 		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of an inbox: they are never applied", RunE: c.run(c.discard),
-		Long: "Deletes parked events of an inbox. They are never applied, and those that wait behind them are. Without --yes it only prints them.",
+		Long: "Deletes parked events of an inbox. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
+			"An ID may also name a waiting event that is the next of its aggregate. --all covers only failed events.",
 	}
 	retry.Flags().DurationVar(&c.timeout, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
 	discard.Flags().BoolVar(&c.yes, "yes", false, "discard the events")
@@ -85,16 +89,13 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 			return err
 		}
 		defer c.inbox.Close()
-		parked, err := c.inbox.Parked(cmd.Context())
-		if err != nil {
+		if err := c.choose(cmd.Context(), cmd.Name() == "discard"); err != nil {
 			return err
 		}
-		if c.events, err = inboxes.Choose(parked, c.ids, cmd.Name() == "discard"); err != nil {
-			return usage(fmt.Sprintf("inbox %q has %v; nothing was changed", args[0], err),
-				"write schema.table:id, or take a number from the list: "+consumersCommand("show", args[0], *c.urls))
-		}
+
 		if len(c.events) == 0 {
 			c.printNoneFailed(cmd.Name() == "retry")
+			c.listWaiting()
 		} else {
 			err = do(cmd.Context())
 		}
@@ -103,6 +104,25 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 		}
 		return err
 	}
+}
+
+// choose reads the events that the arguments name. strict is that of inboxes.Choose.
+func (c *inboxCmd) choose(ctx context.Context, strict bool) (err error) {
+	if !c.all { // These are read first, so that an event that fails meanwhile is not missed.
+		if c.waiting, err = c.inbox.FirstWaiting(ctx); err != nil {
+			return err
+		}
+	}
+	failed, err := c.inbox.Parked(ctx)
+	if err != nil {
+		return err
+	}
+
+	if c.events, err = inboxes.Choose(failed, c.waiting, c.ids, strict); err != nil {
+		return usage(fmt.Sprintf("inbox %q has %v; nothing was changed", c.inbox.Name, err),
+			"write schema.table:id, or take a number from the list: "+consumersCommand("show", c.inbox.Name, *c.urls))
+	}
+	return nil
 }
 
 // printNoneFailed says that there is no event to choose. Events that the application has put off are in the same table, but have not failed.
@@ -145,26 +165,41 @@ func (c *inboxCmd) show(ctx context.Context) error {
 			out.Break()
 			out.Advice(screen.Plain, "About event "+first+": ", withInboxURLs(explain, *c.urls))
 		}
+		c.listWaiting()
 		out.Next("add an ID to see its payload; " + next)
 		return nil
 	}
+
 	for i := range c.events {
 		e := &c.events[i]
 		if err := c.inbox.ReadBody(ctx, e); err != nil {
 			return err
 		}
-		var facts screen.Facts
-		facts.Add("id", "%d", e.ID)
-		facts.AddValue("event", e.Event)
-		facts.AddValue("subject", e.Subject)
-		facts.Add("parked", "since %s, %s; next attempt: %s", render.Time(e.ParkedAt), pastAttempts(e), nextAttempt(e))
-		facts.Add("waiting", "%s of its aggregate", count(e.Waiting, "later event", "later events"))
-		facts.AddValue("error", e.Error)
-		facts.AddValue("body", bodyText(e.Body, 0))
-		out.Facts("", facts)
+		out.Facts("", inboxEventFacts(e))
+	}
+	if e := &c.events[0]; e.NotFailed {
+		next = c.adviceForWaiting(e)
 	}
 	out.Next(next)
 	return nil
+}
+
+func inboxEventFacts(e *inboxes.Event) (facts screen.Facts) {
+	facts.Add("id", "%d", e.ID)
+	facts.AddValue("event", e.Event)
+	facts.AddValue("subject", e.Subject)
+
+	later := count(e.Waiting, "later event", "later events")
+	if e.NotFailed {
+		facts.Add("waiting", "since %s, with %s of its aggregate; it has not failed", render.Time(e.ParkedAt), later)
+	} else {
+		facts.Add("parked", "since %s, %s; next attempt: %s", render.Time(e.ParkedAt), pastAttempts(e), nextAttempt(e))
+		facts.Add("waiting", "%s of its aggregate", later)
+		facts.AddValue("error", e.Error)
+	}
+
+	facts.AddValue("body", bodyText(e.Body, 0))
+	return facts
 }
 
 // pastAttempts says how often an event has failed. A request that broke off, or was refused, need not count.
@@ -188,12 +223,20 @@ func nextAttempt(e *inboxes.Event) string {
 func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
 	var table [][]string
 	for _, e := range events {
-		parts := strings.SplitN(e.Aggregate, "/", 3) // source, table, and the aggregate
+		problem := screen.Shorten(e.Error, 200)
+		if e.NotFailed {
+			problem = "none: it is waiting, and has not failed"
+		}
 		table = append(table, []string{
-			fmt.Sprint(e.ID), screen.Shorten(parts[len(parts)-1], 60), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), screen.Shorten(e.Error, 200),
+			fmt.Sprint(e.ID), shortAggregate(&e), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), problem,
 		})
 	}
 	out.Table([]string{"ID", "AGGREGATE", "AGE", "ATTEMPTS", "NEXT", "WAITING", "ERROR"}, table)
+}
+
+func shortAggregate(e *inboxes.Event) string {
+	parts := strings.SplitN(e.Aggregate, "/", 3) // source, table, and the aggregate
+	return screen.Shorten(parts[len(parts)-1], 60)
 }
 
 func (c *inboxCmd) with(outcome string) []inboxes.Event {
@@ -201,6 +244,10 @@ func (c *inboxCmd) with(outcome string) []inboxes.Event {
 }
 
 func (c *inboxCmd) retry(ctx context.Context) error {
+	if err := c.refuseRetryOfWaiting(); err != nil {
+		return err
+	}
+
 	later, err := c.inbox.Retry(ctx, c.events, c.timeout)
 	if err != nil {
 		return err

@@ -46,7 +46,15 @@ func newWait(cause string) *Wait {
 }
 
 // Advice returns what an operator should do.
-func (w *Wait) Advice() string { return causes[w.Cause].advice + " Delivery then resumes by itself." }
+func (w *Wait) Advice() string {
+	advice := causes[w.Cause].advice + " Delivery then resumes by itself."
+	switch w.Cause {
+	case receiver.Unauthorized, receiver.Redirected, receiver.Refusing:
+		// While no other event is sent, one refused event looks like a general refusal.
+		advice += " If only one event is refused, as by a firewall, tidegate consumers show lists it, and you can discard it."
+	}
+	return advice
+}
 
 // String returns the problem with its reason. The caller escapes it.
 func (w *Wait) String() string {

@@ -126,7 +126,7 @@ func TestEveryCommandSaysWhyAConsumerWaits(t *testing.T) {
 	}
 	const problem, reason, advice = "waits for its application, which denies access", "POST got 401", "the token that the application expects"
 	listed := s.run(0, "consumers")
-	s.wantText(listed, problem, reason, advice)
+	s.wantText(listed, problem, reason, advice, "If only one event is refused")
 	if strings.Contains(listed, "forget") {
 		t.Errorf("a running consumer is to be removed:\n%s", listed)
 	}

@@ -93,6 +93,8 @@ type Event struct {
 	inbox.Parked
 	Body    []byte `json:"body_base64,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
+	// NotFailed is set if the event only waits. It then has no error.
+	NotFailed bool `json:"not_failed,omitempty"`
 	// MayBeApplied is set if the event was Discarded after a request that the application may still complete.
 	MayBeApplied bool `json:"may_be_applied,omitempty"`
 }
