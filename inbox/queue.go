@@ -10,6 +10,9 @@ import (
 const (
 	maxBytes     = 32 << 20 // the size of all events in memory, unless a single one is larger
 	maxReleasing = 100      // aggregates with parked events that are released at the same time
+	// maxSending replaces maxReleasing for a receiver. That has queues of its own, and needs to see every event that is due: otherwise
+	// events that hang would keep all other retries out.
+	maxSending = 20_000
 )
 
 // streamPlace is a message in a stream. stored distinguishes it from a later message with the same sequence, as in
@@ -39,6 +42,8 @@ type queue struct {
 
 	// max limits the events in memory.
 	max int
+	// maxReleasing limits the length of releasing.
+	maxReleasing int
 
 	mu    sync.Mutex
 	lanes map[string]*lane
@@ -61,7 +66,7 @@ type queue struct {
 
 func newQueue(done streamPlace, limit int) *queue {
 	return &queue{
-		max: limit, ready: make(chan *lane, limit+maxReleasing), freed: make(chan struct{}, 1),
+		max: limit, maxReleasing: maxReleasing, ready: make(chan *lane, limit+maxSending), freed: make(chan struct{}, 1),
 		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, releasing: map[string]bool{}, held: map[string]*lane{}, done: done,
 	}
 }
@@ -234,7 +239,7 @@ func (q *queue) release(due ...string) {
 }
 
 func (q *queue) releaseDue() {
-	for ; len(q.due) > 0 && len(q.releasing) < maxReleasing; q.due = q.due[1:] {
+	for ; len(q.due) > 0 && len(q.releasing) < q.maxReleasing; q.due = q.due[1:] {
 		if aggregate := q.due[0]; !q.releasing[aggregate] {
 			q.releasing[aggregate] = true
 			q.ready <- &lane{aggregate: aggregate, parked: true}

@@ -23,6 +23,8 @@ type sender struct {
 	records together[*Event, struct{}]
 	// sending holds the aggregates whose parked event is under way. Its row may be deleted meanwhile.
 	sending sync.Map
+	// lookingUp is held while the next parked event of an aggregate is read. Thousands may be due, and must leave connections to the rest.
+	lookingUp sync.Mutex
 
 	// leasedAt is when the last renewal of the lease began.
 	leasedAt atomic.Pointer[time.Time]
@@ -138,7 +140,7 @@ func (d *sender) send(e *Event) (parked bool, err error) {
 			return false, err
 		case result.Outcome == receiver.Failed:
 			return true, d.persist(e, func() error { return d.park(d.handling, e, &failure{err: errors.New(result.Reason)}) })
-		case result.Outcome == receiver.Aside, d.refusalsFillMemory():
+		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && d.refusalsFillMemory():
 			return true, d.persist(e, func() error { return d.setAside(e, result) })
 		}
 
@@ -156,7 +158,7 @@ func (d *sender) attempt(e *Event) (receiver.Result, error) {
 		return aside, nil
 	}
 
-	turn, err := d.await(e.key, false)
+	turn, err := d.await(e.key)
 	if errors.Is(err, receiver.ErrAside) {
 		return aside, nil
 	}
@@ -167,9 +169,9 @@ func (d *sender) attempt(e *Event) (receiver.Result, error) {
 }
 
 // await returns the turn of an event, at a time at which the lease cannot have expired.
-func (d *sender) await(key string, parked bool) (receiver.Turn, error) {
+func (d *sender) await(key string) (receiver.Turn, error) {
 	for {
-		turn, err := d.receiver.Await(d.starting, key, parked)
+		turn, err := d.receiver.Await(d.starting, key)
 		if err != nil || time.Since(*d.leasedAt.Load()) < d.expiry {
 			return turn, err
 		}
@@ -188,8 +190,7 @@ func (d *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) 
 // refusalsFillMemory reports whether the application refuses all events in memory, but might accept those that cannot be read meanwhile.
 func (d *sender) refusalsFillMemory() bool {
 	w := d.receiver.Waiting()
-	refuses := w.Cause != "" && !w.Down()
-	return refuses && time.Since(w.Since) > d.patience && d.queue.isFull()
+	return w.Cause != "" && time.Since(w.Since) > d.patience && d.queue.isFull()
 }
 
 // setAside parks an event without counting an attempt.

@@ -44,20 +44,24 @@ func (d *sender) releaseLane(l *lane) error {
 
 // sendParked returns sql.ErrNoRows if no event of the aggregate is due.
 func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
-	var id int64
-	row := batchRow{Aggregate: aggregate}
-	if err := d.statement([]any{&id, &row.ID}, nextParkedSQL, d.cfg.Name, aggregate, d.lease.holder); err != nil {
+	id, key, err := d.nextParked(aggregate)
+	if err != nil {
 		return false, err
 	}
 
 	// The wait may be long. So the row is marked and read only afterwards, and an operator can still discard or correct it.
-	turn, err := d.await(row.ID, true)
+	turn, err := d.await(key)
+	if errors.Is(err, receiver.ErrAside) { // The next beat finds the row again, or its successor if it was discarded.
+		return false, nil
+	}
 	if err != nil {
 		return false, err
 	}
+
 	d.sending.Store(aggregate, true)
 	defer d.sending.Delete(aggregate)
 	var attempts int
+	row := batchRow{Aggregate: aggregate}
 	err = d.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, d.cfg.Name, aggregate, d.lease.holder, id)
 	if err != nil {
 		turn.Cancel()
@@ -78,6 +82,18 @@ func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
 	}
 	d.countHandled(e)
 	return true, nil
+}
+
+// nextParked returns the number and the key of an aggregate's first parked event, or sql.ErrNoRows if that is not due.
+func (d *sender) nextParked(aggregate string) (id int64, key string, err error) {
+	d.lookingUp.Lock()
+	defer d.lookingUp.Unlock()
+	if ended(d.starting) {
+		return 0, "", d.starting.Err()
+	}
+
+	err = d.statement([]any{&id, &key}, nextParkedSQL, d.cfg.Name, aggregate, d.lease.holder)
+	return id, key, err
 }
 
 // postpone stores the result of a request that was not accepted in the row of its event.

@@ -151,6 +151,9 @@ func (s *session) open(ctx context.Context) error {
 	s.lease.stream = streamID(info)
 	s.lease.done = done
 	s.queue = newQueue(done, s.events)
+	if s.receiver != nil {
+		s.queue.maxReleasing = maxSending
+	}
 	return nil
 }
 

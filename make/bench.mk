@@ -45,7 +45,7 @@ bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the
 bench-recover: setup bin/released/$(V0_7)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.7.0 (ONLY=AGap)
 	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
 
-bench-deliver: programs bin/released/$(V0_7)/http ## measure tidegate deliver in turn with the example of 0.7.0, and its memory (ONLY=Memory)
+bench-deliver: programs bin/released/$(V0_8)/tidegate ## measure tidegate deliver in turn with 0.8.0, and its memory (ONLY=Memory)
 	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -tags upgrade -run '^$$' -bench '$(or $(ONLY),.)' -benchtime 1x ./test/deliver $(FLAGS)
 
 bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)

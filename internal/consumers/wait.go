@@ -29,7 +29,7 @@ const (
 
 // causes holds what each cause means for the application, and what to do.
 var causes = map[string]struct{ which, advice string }{
-	receiver.Unreachable:  {"cannot be reached", "Start the application, or correct --to of tidegate deliver."},
+	receiver.Unreachable:  {"cannot be reached", "Start the application, or correct --to of tidegate deliver. If it runs but is too busy to answer, lower --workers."},
 	receiver.Unhealthy:    {"fails its health check", "Repair the application, or correct --to or --health-path of tidegate deliver."},
 	receiver.Unauthorized: {"denies access", "Give tidegate deliver the token that the application expects, and exempt the route from CSRF protection."},
 	receiver.Redirected:   {"answers with a redirect", "Set --to of tidegate deliver to the final URL, or add a --header that the application needs. Exempt the route from any login page."},

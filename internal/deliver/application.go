@@ -47,8 +47,6 @@ type Options struct {
 type Application struct {
 	options          Options
 	endpoint, health url.URL
-	hasHealthPath    bool
-	workers          int
 	client           *http.Client
 	// header is added to every request. No reason may contain one of headerSecrets.
 	header        http.Header
@@ -72,8 +70,8 @@ func NewApplication(o Options) (*Application, error) {
 		return nil, fmt.Errorf("read %s: remove the user and password, and set INBOX_TOKEN", o.URLFlag)
 	}
 
-	a := &Application{options: o, endpoint: *endpoint, health: *endpoint, hasHealthPath: o.HealthPath != "", workers: o.Workers}
-	if a.hasHealthPath {
+	a := &Application{options: o, endpoint: *endpoint, health: *endpoint}
+	if o.HealthPath != "" {
 		path, query, _ := strings.Cut(o.HealthPath, "?")
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
@@ -181,6 +179,7 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 
 	text, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) // the status decides
 	r := replyTo(response.StatusCode, response.Header.Get("Retry-After"), time.Now())
+	r.mediaType, _, _ = strings.Cut(response.Header.Get("Content-Type"), ";")
 	if r.kind != accepted {
 		r.reason = a.explain(request, response, string(text), secrets)
 	} else if method == http.MethodPost && isPage(string(text)) {

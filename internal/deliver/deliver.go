@@ -1,8 +1,3 @@
-// Package deliver posts the events of an inbox to an application, for tidegate deliver and examples/http.
-//
-// It promises that 2xx means done, that no answer drops an event, that a failing event delays only its aggregate, and that an outage
-// of the application uses up no attempts. The inbox keeps the order and the state. This package decides when an event is sent (gate.go,
-// pace.go), whether the application is up (probe.go), and what an answer says about its event (judge.go).
 package deliver
 
 import (
@@ -29,39 +24,30 @@ type Delivery struct {
 	// Consumer has the numbers. Run it only through the Delivery.
 	Consumer *inbox.Consumer
 
-	log    *slog.Logger
-	app    *Application
-	health *health
-	gate   *gate
-	judge  *judge
-	// solo is full while an event is sent that has broken a request before.
-	solo chan struct{}
-	// breaks counts the requests that have broken off.
-	breaks atomic.Int64
-	full   atomic.Bool
+	*controller
+	log  *slog.Logger
+	app  *Application
+	full atomic.Bool
 }
 
 // New returns a Delivery, which connects when Run is called. cfg.Logger must be set, and cfg.Workers is ignored.
 func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox.Config) (*Delivery, error) {
-	app.pages.log = cfg.Logger.With("consumer", cfg.Name)
 	cfg.Workers = 0
 	consumer, err := inbox.New(js, inbox.Pgx(pool, nil), cfg)
 	if err != nil {
 		return nil, err
 	}
 
-	h := newHealth(app.probe, app.hasHealthPath)
-	return &Delivery{
-		Consumer: consumer, log: app.pages.log, app: app,
-		health: h, gate: newGate(app.workers, h), judge: newJudge(), solo: make(chan struct{}, 1),
-	}, nil
+	log := cfg.Logger.With("consumer", cfg.Name)
+	app.pages.log = log
+	return &Delivery{Consumer: consumer, controller: newController(app, app.options), log: log, app: app}, nil
 }
 
 // Run delivers events until ctx ends, and then completes the requests that are under way. Its errors are those of inbox.Consumer.Run.
 func (d *Delivery) Run(ctx context.Context) error {
 	watching, stop := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
-	watchers.Go(func() { d.health.watch(watching) })
+	watchers.Go(func() { d.watch(watching) })
 	watchers.Go(func() { d.logWaits(watching) })
 
 	err := d.Consumer.Run(receiver.With(ctx, d))
@@ -71,30 +57,13 @@ func (d *Delivery) Run(ctx context.Context) error {
 }
 
 // Workers returns how many requests are made at a time.
-func (d *Delivery) Workers() int { return d.app.workers }
+func (d *Delivery) Workers() int { return d.app.options.Workers }
 
 // SetFull records whether the inbox has stopped reading.
 func (d *Delivery) SetFull(full bool) { d.full.Store(full) }
 
 // Full reports whether the inbox has stopped reading, because too many events are parked.
 func (d *Delivery) Full() bool { return d.full.Load() && d.Consumer.Stats().Active }
-
-// offerAfter is how long the application must be down before another instance may try. A shorter outage is probably a restart.
-const offerAfter = 5 * time.Second
-
-// Unable reports whether another instance should take over.
-func (d *Delivery) Unable() bool {
-	outage := d.health.state().outage
-	return outage.Cause != "" && time.Since(outage.Since) > offerAfter
-}
-
-// Waiting returns why all events wait for the application.
-func (d *Delivery) Waiting() receiver.Wait {
-	if outage := d.health.state().outage; outage.Cause != "" && d.gate.inDemand() {
-		return outage
-	}
-	return d.gate.refusals()
-}
 
 // logWaits logs the beginning and the end of each wait, and reminds of it every minute. It also says when the rate is lowered.
 func (d *Delivery) logWaits(ctx context.Context) {
@@ -112,8 +81,8 @@ func (d *Delivery) logWaits(ctx context.Context) {
 			logged = w
 		}
 
-		if reason := d.gate.slowedBy(); reason != "" && w.Cause == "" && time.Since(slowedAt) > time.Minute {
-			d.log.Info("sending more slowly", "reason", reason)
+		if reason := d.slowedBy(); reason != "" && w.Cause == "" && time.Since(slowedAt) > time.Minute {
+			d.log.Info("sending more slowly", "reason", reason, "window", d.Window())
 			slowedAt = time.Now()
 		}
 	}

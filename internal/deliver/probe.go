@@ -3,167 +3,171 @@ package deliver
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
-
-	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
+// The pause between two probes of an outage grows between these bounds, so that probes cannot use up a rate limit.
 const (
-	minProbePause = 100 * time.Millisecond
-	maxProbePause = 2 * time.Second
+	minProbePause = time.Second
+	maxProbePause = 4 * time.Second
 )
 
-// health knows whether the application is up. It asks only after a request has failed, and while the application is down.
+// health holds what probes have shown: rule 1.
 type health struct {
-	probe func(context.Context) reply
-	// fell signals that the application has gone down.
-	fell chan struct{}
+	// hasPath means that the operator has named a path that answers with 2xx.
+	hasPath bool
+	// usual is the answer of the application while it works. Its status is 0 until that is known.
+	usual reply
+	// learnedAt is when usual has last changed, or else the time of the first probe.
+	learnedAt time.Time
+	// alwaysFails means that probes get 500 although events are accepted, as from a handler that expects a body.
+	alwaysFails bool
 
-	// probing is held during a probe, and guards the three fields below.
-	probing  sync.Mutex
-	probedAt time.Time
-	answer   reply
-	usual    usualAnswers
+	// last is the answer to the probe that began at lastBegan. All answers since unchangedSince were like it.
+	last           reply
+	lastBegan      time.Time
+	unchangedSince time.Time
 
-	mu  sync.Mutex
-	now healthState
+	// downAt is when the application last seemed to be down. seemsDown means that nothing has refuted that since.
+	downAt    time.Time
+	seemsDown bool
 }
 
-// healthState is a time during which the application is up, or is down.
-type healthState struct {
-	// outage is zero while it is up.
-	outage receiver.Wait
-	// ended is closed when the next state begins.
-	ended chan struct{}
+// isUp reports whether the last probe has found the application up.
+func (h *health) isUp() bool {
+	if h.usual.status == 0 {
+		return h.last.alive() && !h.hasPath
+	}
+	return h.last.isLike(h.usual)
 }
 
-func (s healthState) down() bool { return s.outage.Cause != "" }
+// isDown reports whether the last probe has found the application down. A probe that has never worked finds it neither up nor down.
+func (h *health) isDown() bool {
+	neverWorked := h.usual.status == 0 && h.alwaysFails && h.last.status == http.StatusInternalServerError
+	return !h.isUp() && !neverWorked
+}
 
-// lasts reports whether no other state has begun.
-func (s healthState) lasts() bool {
+// record stores the answer to a probe. acceptedBegan is when the latest request began that was accepted before the probe.
+func (h *health) record(answer reply, began, acceptedBegan, now time.Time) {
+	if h.lastBegan.IsZero() {
+		h.learnedAt, h.unchangedSince = now, now
+	}
+	if !answer.isLike(h.last) {
+		h.unchangedSince = now
+	}
+	h.last, h.lastBegan = answer, began
+
+	enclosesAcceptance := !acceptedBegan.Before(h.unchangedSince)
+	switch {
+	case answer.isLike(h.usual):
+	case answer.kind == accepted, enclosesAcceptance && h.canBecomeUsual(answer):
+		h.usual, h.learnedAt = answer, now
+	case enclosesAcceptance && answer.status == http.StatusInternalServerError:
+		h.alwaysFails = true
+	}
+
+	switch {
+	case h.isUp():
+		h.seemsDown = false
+	case answer.status != http.StatusTooManyRequests: // A rate limit casts no doubt on other requests.
+		h.markDown(now)
+	}
+}
+
+func (h *health) canBecomeUsual(answer reply) bool {
+	pathWorks := h.hasPath && h.usual.kind == accepted
+	return answer.alive() && !pathWorks
+}
+
+func (h *health) markDown(now time.Time) { h.seemsDown, h.downAt = true, now }
+
+// needsProbe reports whether a probe could teach the usual answer. acceptedBegan is when the latest accepted request began.
+func (h *health) needsProbe(acceptedBegan, now time.Time) bool {
+	switch {
+	case h.last.kind == accepted, !acceptedBegan.After(h.lastBegan):
+		return false
+	case h.canBecomeUsual(h.last) && !h.last.isLike(h.usual):
+		return true
+	case h.last.status == http.StatusInternalServerError && !h.alwaysFails:
+		return true
+	}
+	// What is known may come from a start that was not complete. The longer it holds, the less often it is checked.
+	return now.Sub(h.lastBegan) > max(h.lastBegan.Sub(h.learnedAt), minProbePause)
+}
+
+// probe returns the health after a probe that began later than since. Callers share a probe. The result means nothing if ctx has ended.
+func (c *controller) probe(ctx context.Context, since time.Time) *health {
 	select {
-	case <-s.ended:
-		return false
-	default:
-		return true
-	}
-}
-
-// usualAnswers is what probes have shown about an application that works.
-type usualAnswers struct {
-	// succeeds means that a probe has got 2xx, or is configured to.
-	succeeds bool
-	// routed means that a probe has got an answer other than 404.
-	routed bool
-	// harmless is an answer that seemed to mean an outage, although an event was accepted.
-	harmless *reply
-}
-
-// meansDown reports whether a probe shows an outage.
-func (u *usualAnswers) meansDown(r reply) bool {
-	switch {
-	case r.kind == accepted:
-		return false
-	case u.harmless != nil && r.status == u.harmless.status:
-		return false
-	case !r.alive(), u.succeeds:
-		return true
-	}
-	// A proxy without a route answers 404, and so may an application whose route only takes POST.
-	return r.status == http.StatusNotFound && u.routed
-}
-
-func (u *usualAnswers) learn(r reply) {
-	if r.kind == accepted {
-		u.succeeds, u.harmless = true, nil
-	}
-	if r.alive() && r.status != http.StatusNotFound {
-		u.routed = true
-	}
-}
-
-func newHealth(probe func(context.Context) reply, configured bool) *health {
-	return &health{
-		probe: probe, fell: make(chan struct{}, 1),
-		usual: usualAnswers{succeeds: configured}, now: healthState{ended: make(chan struct{})},
-	}
-}
-
-func (h *health) state() healthState {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.now
-}
-
-// set records an outage, or with a zero one that the application is up. An outage that goes on keeps its beginning.
-func (h *health) set(outage receiver.Wait) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	next := healthState{outage, make(chan struct{})}
-	if next.down() == h.now.down() {
-		h.now.outage.Cause, h.now.outage.Reason = outage.Cause, outage.Reason
-		return
+	case c.probing <- struct{}{}:
+		defer func() { <-c.probing }()
+	case <-ctx.Done():
+		return &health{}
 	}
 
-	close(h.now.ended)
-	h.now = next
-	if next.down() {
-		signal(h.fell)
-	}
-}
-
-// check returns the answer to a probe that began after the call, and updates the state. Callers share a probe.
-func (h *health) check(ctx context.Context) reply {
-	called := time.Now()
-	h.probing.Lock()
-	defer h.probing.Unlock()
-	if h.probedAt.After(called) {
-		return h.answer
+	c.mu.Lock()
+	found, acceptedBegan := c.health, c.history.acceptedBegan
+	c.mu.Unlock()
+	if found.lastBegan.After(since) {
+		return &found
 	}
 
-	h.probeNow(ctx)
-	switch {
-	case ctx.Err() != nil:
-	case h.usual.meansDown(h.answer):
-		h.set(h.answer.asOutage(time.Now()))
-	default:
-		h.set(receiver.Wait{})
+	began := time.Now()
+	answer := c.getPastRateLimit(ctx)
+	if ctx.Err() != nil {
+		return &found
 	}
-	return h.answer
+
+	c.update(func(now time.Time) {
+		c.health.record(answer, began, acceptedBegan, now)
+		if c.stall.isOutage() && !c.health.isDown() {
+			c.endOutage(now)
+		}
+		found = c.health
+	})
+	return &found
 }
 
-// probeNow probes, and learns from the answer. The caller holds h.probing.
-func (h *health) probeNow(ctx context.Context) {
-	h.probedAt = time.Now()
-	h.answer = h.probe(ctx)
-	h.usual.learn(h.answer)
-}
-
-// learn finds out what a probe gets from an application that has just accepted an event. That event overrules the probes before it.
-func (h *health) learn(ctx context.Context) {
-	h.probing.Lock()
-	defer h.probing.Unlock()
-	overruled := h.state().down()
-	before := h.answer
-
-	h.probeNow(ctx)
-	if overruled && h.answer.status == before.status && h.usual.meansDown(h.answer) {
-		h.usual.harmless = new(h.answer)
+// getPastRateLimit sends the GET of a probe, and repeats it a few times at 429. The request before it may have used up a rate limit.
+func (c *controller) getPastRateLimit(ctx context.Context) reply {
+	answer := c.app.probe(ctx)
+	for delay := firstDelay; delay < maxPause && answer.status == http.StatusTooManyRequests; delay *= 3 {
+		if sleep(ctx, delay) {
+			answer = c.app.probe(ctx)
+		}
 	}
-	h.set(receiver.Wait{})
+	return answer
 }
 
-// watch probes during each outage, until ctx ends.
-func (h *health) watch(ctx context.Context) {
+// watch probes during an outage, and to learn the usual answer, until ctx ends.
+func (c *controller) watch(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.fell:
+		case <-c.wakeProber:
+		case <-time.After(minProbePause):
 		}
-		for pause := minProbePause; sleep(ctx, pause) && h.state().down(); pause = min(2*pause, maxProbePause) {
-			h.check(ctx)
+
+		if now := time.Now(); c.probeIsDue(now) {
+			c.probe(ctx, now)
 		}
+	}
+}
+
+func (c *controller) probeIsDue(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.stall.isOutage() {
+		return now.Sub(c.health.lastBegan) >= min(now.Sub(c.stall.outageSince)/4, maxProbePause)
+	}
+	return c.health.needsProbe(c.history.acceptedBegan, now)
+}
+
+// requestProbe lets watch probe at once.
+func (c *controller) requestProbe() {
+	select {
+	case c.wakeProber <- struct{}{}:
+	default: // It has been asked already.
 	}
 }

@@ -17,8 +17,8 @@ const (
 	accepted
 	// rejected is an answer about the event, such as 400 or 500. An application that is down may give it too.
 	rejected
-	// notNow says nothing about the event.
-	notNow
+	// refused is an answer that says nothing about the event, such as 429 or 503.
+	refused
 	// broken is a request that broke off or was late, or a proxy's report of that. The cause may be any request of that moment.
 	broken
 )
@@ -31,6 +31,8 @@ type reply struct {
 	kind kind
 	// status is 0 without an answer.
 	status int
+	// mediaType is the Content-Type without its parameters. It can tell a proxy's answer from the application's.
+	mediaType string
 	// late is set if the request has timed out.
 	late bool
 	// reason holds no secret.
@@ -42,7 +44,7 @@ func replyTo(status int, retryAfter string, now time.Time) reply {
 	r := reply{kind: rejected, status: status, retryAfter: parseRetryAfter(retryAfter, now)}
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		r.kind = notNow
+		r.kind = refused
 	case http.StatusBadGateway:
 		r.kind = broken
 	case http.StatusGatewayTimeout:
@@ -52,7 +54,7 @@ func replyTo(status int, retryAfter string, now time.Time) reply {
 	case 2:
 		r.kind = accepted
 	case 3:
-		r.kind = notNow
+		r.kind = refused
 	}
 	return r
 }
@@ -80,6 +82,10 @@ func (r reply) alive() bool {
 		return false
 	}
 	return r.status < http.StatusInternalServerError || r.status == http.StatusNotImplemented
+}
+
+func (r reply) isLike(other reply) bool {
+	return r.status == other.status && r.mediaType == other.mediaType
 }
 
 // asOutage returns the wait that begins with a failed probe, or with a request that had no connection.

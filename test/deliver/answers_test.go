@@ -180,6 +180,57 @@ func TestParkedEventSurvivesAKillDuringItsRequest(t *testing.T) {
 	s.awaitAll()
 }
 
+func TestParkedEventSurvivesEveryOtherKindOfFailure(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ get, post int }{"outage": {503, 500}, "refusal": {204, 429}, "broken request": {204, 0}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSystem(t)
+			s.app.behave(http.StatusNoContent, always(http.StatusInternalServerError))
+			s.start("--attempts", "1")
+			s.publish("a")
+			s.untilCount(1, failedRows)
+
+			s.app.behave(c.get, func(e event, _ *http.Request) int {
+				if s.app.requestsFor(e) == 2 {
+					return c.post
+				}
+				return http.StatusNoContent
+			})
+			testkit.Exec(t, s.url, "UPDATE tidegate_inbox.parked SET retry_at = now()")
+			s.untilCount(0, parkedRows)
+			if s.app.effectCount() != 1 {
+				t.Error("the event has left the table, but was not accepted")
+			}
+		})
+	}
+}
+
+func TestManyWaitingSuspectsKeepNoOtherRetryOut(t *testing.T) {
+	t.Parallel()
+	const suspects = 130
+	s := newSystem(t)
+	s.app.behave(http.StatusNoContent, func(e event, r *http.Request) int {
+		isFirst := s.app.requestsFor(e) == 1
+		switch {
+		case e.aggregate == "once" && isFirst:
+			return http.StatusInternalServerError
+		case e.aggregate == "once":
+			return http.StatusNoContent
+		case !isFirst:
+			<-r.Context().Done()
+		}
+		return 0
+	})
+	p := s.start("--timeout", "1h")
+	defer p.Kill(t)
+	s.publish(numbered("bad", suspects)...)
+	s.untilCount(suspects, parkedRows)
+
+	s.publish("once")
+	s.until("the retry is accepted", func() bool { return s.app.effectCount() == 1 })
+}
+
 func TestDiscardWaitsForTheRequestOfItsEvent(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t)

@@ -24,14 +24,16 @@ type workload struct {
 	// limit is the requests in a second that nginx allows, or 0.
 	limit int
 	burst int
+	flags []string
 }
 
-// BenchmarkRate delivers each backlog with the command and with the released example, in turn. It reports the slowest of three rounds.
+// BenchmarkRate delivers each backlog with the command and with that of 0.8.0, in turn. It reports the slowest of three rounds.
 func BenchmarkRate(b *testing.B) {
 	for _, w := range []workload{
 		{name: "healthy", aggregates: 1000, events: 30_000},
 		{name: "healthy-one-aggregate", aggregates: 1, events: 10_000},
 		{name: "healthy-10ms", aggregates: 1000, events: 4000, latency: 10 * time.Millisecond},
+		{name: "healthy-100ms-64-workers", aggregates: 1000, events: 4000, latency: 100 * time.Millisecond, flags: []string{"--workers", "64"}},
 		{name: "failing", aggregates: 1000, events: 30_000, failing: 50},
 		{name: "limit-10", aggregates: 100, events: 200, limit: 10},
 		{name: "limit-200", aggregates: 1000, events: 3000, limit: 200, burst: 2},
@@ -39,13 +41,13 @@ func BenchmarkRate(b *testing.B) {
 		b.Run(w.name, func(b *testing.B) {
 			rates := map[string][]float64{}
 			for range 3 {
-				rates["command"] = append(rates["command"], w.measure(b, func(s *system) *testkit.Process { return s.start() }))
-				rates["example"] = append(rates["example"], w.measure(b, func(s *system) *testkit.Process { return s.startExample() }))
+				rates["command"] = append(rates["command"], w.measure(b, func(s *system) *testkit.Process { return s.start(w.flags...) }))
+				rates["release"] = append(rates["release"], w.measure(b, func(s *system) *testkit.Process { return s.startReleased(w.flags...) }))
 			}
 			b.Logf("%.1f", rates["command"])
-			b.Logf("%.1f for the example", rates["example"])
+			b.Logf("%.1f for the release", rates["release"])
 			b.ReportMetric(slices.Min(rates["command"]), "events/s")
-			b.ReportMetric(slices.Min(rates["example"]), "example-events/s")
+			b.ReportMetric(slices.Min(rates["release"]), "release-events/s")
 			b.ReportMetric(0, "ns/op")
 		})
 	}

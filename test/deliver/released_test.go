@@ -3,7 +3,10 @@
 package deliver_test
 
 import (
+	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -13,6 +16,41 @@ import (
 
 // exampleRelease has the last example that is an implementation of its own.
 const exampleRelease = "9bf97ec7"
+
+// commandRelease is the first release with the command.
+const commandRelease = "a3de8b98"
+
+func (s *system) startReleased(flags ...string) *testkit.Process {
+	s.t.Helper()
+	return testkit.ProgramAt(s.t, "../../bin/released/"+commandRelease+"/tidegate").Start(s.t, s.call(append(flags, "--create-tables")...))
+}
+
+// Each program in turn finds the failed, broken, refused and waiting events of the other, and leaves its own.
+func TestDeliveryContinuesBetweenReleasesWithEveryKindOfFailure(t *testing.T) {
+	s := newSystem(t)
+	for round, start := range []func(...string) *testkit.Process{s.startReleased, s.start, s.startReleased, s.start} {
+		bad := numbered(fmt.Sprint("bad", round, "-"), 3)
+		s.app.behave(http.StatusNoContent, func(e event, _ *http.Request) int {
+			if i := slices.Index(bad, e.aggregate); i >= 0 {
+				return []int{http.StatusInternalServerError, http.StatusForbidden, 0}[i]
+			}
+			return http.StatusNoContent
+		})
+
+		s.publish(slices.Sorted(maps.Keys(s.steps))...)
+		p := start()
+		s.awaitAll()
+		s.untilCount(0, parkedRows)
+
+		s.publish(slices.Repeat(bad, 3)...)
+		s.until("all bad events are in the table", func() bool {
+			s.publish("good")
+			return s.count(parkedRows+" WHERE subject LIKE '%.bad%'") == 9
+		})
+		p.Signal(t, syscall.SIGTERM)
+		p.Wait(t, patience)
+	}
+}
 
 func (s *system) startExample(flags ...string) *testkit.Process {
 	s.t.Helper()

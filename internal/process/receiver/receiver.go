@@ -12,9 +12,9 @@ import (
 
 // Receiver sends events to an application, and decides what each answer means. It must be safe for concurrent use.
 type Receiver interface {
-	// Await returns when the event with this id may be sent. It may wait without a limit, until ctx ends. For an event that is not
-	// parked, it may return ErrAside instead.
-	Await(ctx context.Context, id string, parked bool) (Turn, error)
+	// Await returns when the event with this id may be sent. It may wait without a limit, until ctx ends. It may return
+	// ErrAside instead.
+	Await(ctx context.Context, id string) (Turn, error)
 	// Waiting says why events wait for the application.
 	Waiting() Wait
 	// Unable reports whether the application has been down for long enough that another instance should try.
@@ -49,6 +49,7 @@ const (
 	Accepted Outcome = iota
 	Failed           // park it
 	Later            // leave it where it is, and send it again
+	Refused          // like Later, but the application is up: park it if it keeps other events from being read
 	Aside            // like Later, but park it, because it would hold back the position
 )
 
@@ -57,7 +58,7 @@ type Result struct {
 	Outcome Outcome
 	// Reason is the error of the parked event. With Aside, an event without one does not count as failing.
 	Reason string
-	// After is the pause before the next request, with Later and Aside.
+	// After is the pause before the next request, with Later, Refused and Aside.
 	After time.Duration
 }
 

@@ -1,0 +1,229 @@
+package deliver
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+const (
+	// firstDelay and maxDelay bound the time after which an event is sent again without using up an attempt.
+	firstDelay = 100 * time.Millisecond
+	maxDelay   = time.Minute
+	// maxWaitInMemory is how long a failing event may wait in memory, where it holds back the position.
+	maxWaitInMemory = 5 * time.Second
+
+	// An event that is refused so long and so often moves to the table, where an operator can discard it. If many events are refused,
+	// each is sent rarely, and so they stay in the stream.
+	discardableAfter    = 15 * time.Second
+	discardableRefusals = 8
+	// failingAfter is how long an event is refused by its own fault until it is reported as failing.
+	failingAfter = 3 * time.Minute
+	// excusedBreaks is how many requests an event may break before it uses up attempts. A restart can hit it by chance.
+	excusedBreaks = 1
+)
+
+// fail decides whose fault a failed request is, and returns what becomes of its event: rule 2.
+func (c *controller) fail(r *request, now time.Time) (result receiver.Result) {
+	f := r.earlier
+	f.queue = max(f.queue, postponed)
+
+	switch r.kind {
+	case unsent:
+		c.health.markDown(now)
+		result = c.blameApplication(r, now)
+	case rejected:
+		result = c.blameRejection(r, &f, now)
+	case broken:
+		result = c.blameBreak(r, &f, now)
+	default:
+		result = c.blameByComparison(r, &f, now)
+	}
+
+	r.blamed = f.own > r.earlier.own
+	f.count++
+	f.last = r.ended
+	f.refusedWith = 0
+	if r.kind == refused {
+		f.refusedWith = r.status
+	}
+	c.history.store(r.id, f)
+	return result
+}
+
+// blameRejection counts an attempt if the application was up from before the request until the probe after it.
+func (c *controller) blameRejection(r *request, f *failures, now time.Time) receiver.Result {
+	stayedUp := r.upBefore && r.after.isUp() && r.after.downAt.Before(r.began)
+	if !stayedUp {
+		return c.blameByComparison(r, f, now)
+	}
+
+	c.noteHandled(r, now)
+	*f = failures{queue: retries, own: f.own + 1}
+	return receiver.Result{Outcome: receiver.Failed, Reason: r.reason}
+}
+
+// blameBreak makes the event of a broken request a suspect. It blames one that was a suspect already, and cannot be another's victim.
+func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver.Result {
+	f.queue = suspects
+	c.protectFromBreak(r, now)
+	if r.isTrial || c.mayBeHiddenOutage(r) {
+		return c.blameByComparison(r, f, now)
+	}
+
+	wasSuspect := r.earlier.queue == suspects
+	isOwn := wasSuspect && (c.scheduler.wasOnlySuspect(r) || r.hangsHarmlessly())
+	f.needsIsolation = wasSuspect && !isOwn
+	if isOwn {
+		f.own++
+	}
+	if c.waitedInQueue(r) {
+		return c.blameByComparison(r, f, now)
+	}
+
+	result := receiver.Result{Outcome: receiver.Aside, Reason: r.reason}
+	switch {
+	case r.downAfter():
+		result = c.blameApplication(r, now)
+	case r.late:
+		f.breaksWhileUp++
+	default:
+		f.breaksWhileUp++
+		c.noteHandled(r, now)
+	}
+
+	if isOwn {
+		f.provenBreaks++
+	}
+	if !isOwn || f.provenBreaks <= excusedBreaks {
+		return result
+	}
+	return receiver.Result{Outcome: receiver.Failed, Reason: "the event crashes or hangs the application, which is otherwise up: " + r.reason}
+}
+
+// hangsHarmlessly reports whether a request was late while the application went on serving others.
+func (r *request) hangsHarmlessly() bool { return r.late && r.overtaken && r.runsAfter() }
+
+// waitedInQueue reports whether a request was probably late because the application is overloaded.
+func (c *controller) waitedInQueue(r *request) bool {
+	return r.late && !r.overtaken && c.window.nearTimeout()
+}
+
+// mayBeHiddenOutage reports whether a proxy's 502 or 504 may mean an outage that the probe misses. A probe that does not get 2xx may
+// have been answered by the proxy itself.
+func (c *controller) mayBeHiddenOutage(r *request) bool {
+	if r.status == 0 || r.downAfter() || r.after.last.kind == accepted {
+		return false
+	}
+	if r.earlier.queue == fresh {
+		return c.history.acceptedAt.Before(r.began)
+	}
+	return !c.history.acceptedSince(r.earlier.last)
+}
+
+// protectFromBreak adjusts the window and the places of suspects after a broken request.
+func (c *controller) protectFromBreak(r *request, now time.Time) {
+	if r.hangsHarmlessly() {
+		return
+	}
+
+	c.scheduler.queues[suspects].extraPlaces = 0
+	switch {
+	case r.earlier.queue != suspects:
+	case r.isTrial:
+		c.stall.nextSuspectTrial = now.Add(min(now.Sub(c.stall.Since), maxDelay))
+	case r.downAfter():
+		c.stall.suspectSentAt = r.began
+	case r.late:
+		c.scheduler.coolDown(now.Sub(r.began), now)
+	}
+
+	switch {
+	case !r.late || r.overtaken || r.earlier.provenBreaks > 0:
+	case !c.scheduler.ranAlone(r):
+		c.window.halve(r.began, now)
+		c.stall.Reason = r.reason
+	case r.runsAfter():
+		c.window.reopen()
+	}
+}
+
+// blameByComparison handles a refusal, and any other failure that a probe cannot lay on the event. It never counts an attempt.
+func (c *controller) blameByComparison(r *request, f *failures, now time.Time) receiver.Result {
+	same := c.history.addRepeat(f, r.status, r.ended)
+	lasted := r.ended.Sub(same.first)
+
+	if c.history.limited(now) && c.history.hitsOnlyBadEvents(r.status, now) { // It has passed the limit, and must not use that up.
+		c.history.lift(r)
+		f.queue = max(f.queue, retries)
+	}
+
+	if !same.own {
+		result := c.blameApplication(r, now)
+		isStuck := lasted >= discardableAfter && same.count >= discardableRefusals
+		if r.runsAfter() && (isStuck || result.After > maxWaitInMemory) {
+			result.Outcome = receiver.Aside
+		}
+		return result
+	}
+
+	result := receiver.Result{Outcome: receiver.Aside, After: max(delayAfter(f.own), r.retryAfter)}
+	f.own++
+	f.queue = max(f.queue, retries)
+	switch {
+	case r.kind == rejected:
+		result.Reason = r.reason
+	case result.After < maxPause: // It may be the first victim of a limit.
+		result.Outcome = receiver.Later
+	case r.kind == broken:
+		result.Reason = r.reason
+	case lasted >= failingAfter:
+		result.Reason = "the application keeps refusing this event, and has accepted others: " + r.reason
+	}
+	return result
+}
+
+// delayAfter returns how long an event waits that has failed so many times before by its own fault.
+func delayAfter(failures int) time.Duration {
+	return min(firstDelay<<(2*min(failures, 5)), maxDelay)
+}
+
+// blameApplication slows down all events, and leaves this one where it is.
+func (c *controller) blameApplication(r *request, now time.Time) receiver.Result {
+	result := receiver.Result{Outcome: receiver.Later, After: r.retryAfter}
+	if r.runsAfter() {
+		result.Outcome = receiver.Refused
+	}
+	isLimit := r.kind == refused && c.history.hitsGoodEvents(r.status, now)
+	if !isLimit { // Under a limit, the pause alone sets the rate.
+		result.After = max(result.After, min(firstDelay*time.Duration(r.earlier.count+1), maxPause))
+	}
+	c.stall.eventsWaitUntil = latest(c.stall.eventsWaitUntil, now.Add(result.After+maxWaitInMemory))
+
+	if c.history.acceptedAt.After(r.ended) { // The trouble has ended during the probe.
+		return result
+	}
+
+	c.stall.add(r.asWait())
+	if !c.history.hitsOnlyBadEvents(r.status, now) {
+		c.pause.fail(r.began, now, c.isFairSample(r))
+	}
+	if r.status == http.StatusTooManyRequests && c.pause.failedInRow >= longRow {
+		c.pause.retryAfterEnds = r.ended.Add(min(r.retryAfter, maxGeneralRetryAfter))
+	}
+	return result
+}
+
+// asWait returns why events wait if all fail like this request.
+func (r *request) asWait() receiver.Wait {
+	// A wrong token or a rate limit also hits the probe, and another instance would fare no better.
+	explainsItself := r.kind == refused && r.status != http.StatusServiceUnavailable
+	switch {
+	case r.kind == unsent:
+		return r.asOutage(r.ended)
+	case r.downAfter() && !explainsItself:
+		return r.after.last.asOutage(r.ended)
+	}
+	return r.asRefusal(r.ended)
+}
