@@ -207,6 +207,7 @@ COSTLY := \
 	TestEachHostIsAskedWithTheClientCertificate \
 	TestConnectionsToDifferentServersAreRefused \
 	TestWatchReportsEachShutdownOnce \
+	TestHolderKeepsItsSubjectsThroughOutagesOfBothServers \
 	TestTwoBridgesServeTwoDatabases \
 	TestABridgeLeavesTheProcessAlone
 any_of = "^($$(echo $(1) | tr ' ' '|'))$$"

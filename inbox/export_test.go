@@ -5,7 +5,7 @@ import "time"
 // UseShortIntervals shortens the intervals of a consumer's background work, and lets it hold only 100 events in memory.
 func (c *Consumer) UseShortIntervals() *Consumer {
 	c.tuning = tuning{
-		beat: 50 * time.Millisecond, expiry: time.Second, standby: 20 * time.Millisecond, notice: 500 * time.Millisecond,
+		beat: 50 * time.Millisecond, expiry: time.Second, standby: 20 * time.Millisecond, notice: 500 * time.Millisecond, grace: 3 * time.Second,
 		watch: 50 * time.Millisecond, clean: 50 * time.Millisecond, pause: 20 * time.Millisecond, silence: time.Second, patience: 100 * time.Millisecond, events: 100,
 	}
 	return c
@@ -16,3 +16,6 @@ func (c *Consumer) SetExpiry(after time.Duration) { c.expiry = after }
 
 // SetSaveInterval sets how often a consumer saves its position and renews its lease.
 func (c *Consumer) SetSaveInterval(interval time.Duration) { c.beat = interval }
+
+// SetGrace sets how long a holder with other subjects has to return.
+func (c *Consumer) SetGrace(d time.Duration) { c.grace = d }

@@ -23,6 +23,8 @@ type group struct {
 	holder string
 	// subjects is Config.Subjects as the table reader has it.
 	subjects string
+	// interrupted means that a member leaves because of an error, and will try again.
+	interrupted bool
 	// now is the database's time when the group was read.
 	now time.Time
 }
@@ -47,7 +49,8 @@ const (
 
 	saveGroupSQL = `WITH saved AS (UPDATE tidegate_inbox.reader
 			SET holder = coalesce(nullif($2::text, '')::uuid, gen_random_uuid()), server = pg_postmaster_start_time(), subjects = $3,
-				stream = $4, seq = $5, stored = $6, seen = $7, beat = CASE WHEN $8 THEN '-infinity' ELSE clock_timestamp() END
+				stream = $4, seq = $5, stored = $6, seen = $7,
+				beat = CASE WHEN $8 AND $10 THEN ` + interruptedSQL + ` WHEN $8 THEN '-infinity' ELSE clock_timestamp() END
 			WHERE consumer = $1 RETURNING *),
 		fence AS (INSERT INTO tidegate_inbox.active SELECT consumer, holder, server FROM saved WHERE $2 = ''
 			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
@@ -84,8 +87,9 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 		return nil, errOtherStream
 	}
 	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects
+	mayTake := g.subjects == c.subjects || c.admitted == tenure{at.Stream, g.holder}
 	switch {
-	case !alive || !sameServer:
+	case (!alive || !sameServer) && mayTake:
 		g.holder = ""
 		g.remove(func(member) bool { return true })
 		if !agree || earliest(g.Partitions).Seq != at.Seq { // an operator may have set the position
@@ -105,7 +109,7 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	}
 	at = earliest(g.Partitions)
 	err = tx.row(ctx, []any{&g.holder}, saveGroupSQL,
-		c.cfg.Name, g.holder, c.subjects, at.Stream, at.Seq, at.Stored, at.Seen, len(g.Members) == 0, string(state))
+		c.cfg.Name, g.holder, c.subjects, at.Stream, at.Seq, at.Stored, at.Seen, len(g.Members) == 0, string(state), g.interrupted)
 	if err != nil {
 		return nil, err
 	}

@@ -99,6 +99,13 @@ type Consumer struct {
 	charset  charset
 	// subjects is Config.Subjects as the table reader has it.
 	subjects string
+	// mayNote means that the role may write the notes of package inboxnote.
+	mayNote bool
+	// firstStart is zero unless this instance has begun the consumer. lastSeq is the stream's last sequence at that time.
+	firstStart struct {
+		at      time.Time
+		lastSeq uint64
+	}
 	// sweepPause belongs to the goroutine that reads the stream.
 	sweepPause sweepPause
 }
@@ -113,6 +120,8 @@ type tuning struct {
 	standby time.Duration
 	// notice is how long an active instance may take to notice another stream. The waits of admit are multiples of it.
 	notice time.Duration
+	// grace is how long a holder with other subjects has to return after its lease has expired.
+	grace time.Duration
 	// watch is how often the stream is looked at.
 	watch time.Duration
 	// clean is how often old ids are removed.
@@ -183,6 +192,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 			expiry:   5 * time.Second,
 			standby:  500 * time.Millisecond,
 			notice:   5 * time.Second,
+			grace:    30 * time.Second,
 			watch:    5 * time.Second,
 			clean:    time.Minute,
 			pause:    time.Second,

@@ -3,7 +3,6 @@ package inbox
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
@@ -30,6 +29,8 @@ type lease struct {
 	saved uint64
 	// offered makes save keep the lease only until another instance takes it.
 	offered bool
+	// interrupted means that the instance gives up the lease because of an error, and will try again.
+	interrupted bool
 }
 
 const (
@@ -50,15 +51,17 @@ const (
 			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
 	SELECT holder::text, stream, seq, stored, seen, (SELECT subjects FROM tidegate_inbox.reader WHERE consumer = $1) FROM taken`
 
-	// $7: the instance stops, and another one may take over at once. $9: it goes on, but offers the lease.
+	// $7: the instance stops, and another one may take over at once. $9: it goes on, but offers the lease. $10 is lease.interrupted.
 	saveSQL = `UPDATE tidegate_inbox.reader SET stream = $3, seq = $4, stored = $5, seen = $6,
-			beat = CASE WHEN $7 THEN '-infinity' WHEN $9 THEN ` + receiver.OfferSQL + ` ELSE now() END
+			beat = CASE WHEN $7 AND $10 THEN ` + interruptedSQL + ` WHEN $7 THEN '-infinity' WHEN $9 THEN ` + receiver.OfferSQL + ` ELSE now() END
 		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() AND ` + limitIdleSQL + ` AND seq >= $8 RETURNING seq`
 
-	parkedSQL = `SELECT count(*), count(error), coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
-		FROM (SELECT aggregate, error, retry_at, id = min(id) OVER (PARTITION BY aggregate)
+	parkedSQL = `SELECT count(error), count(*) - count(error), bool_or(first AND error IS NULL) IS TRUE,
+			coalesce(1000 * extract(epoch FROM min(parked_at) FILTER (WHERE error IS NULL AND isfinite(parked_at))), 0)::bigint,
+			coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
+		FROM (SELECT aggregate, error, retry_at, parked_at, id = min(id) OVER (PARTITION BY aggregate)
 		             AND (id = min(id) OVER earlier OR bool_or(aggregate = markers) OVER earlier IS NOT TRUE) AS first
-		        FROM (SELECT id, aggregate, error, retry_at, ` + markersSQL + ` AS markers FROM tidegate_inbox.parked WHERE consumer = $1) AS r
+		        FROM (SELECT id, aggregate, error, retry_at, parked_at, ` + markersSQL + ` AS markers FROM tidegate_inbox.parked WHERE consumer = $1) AS r
 		      WINDOW earlier AS (PARTITION BY markers ORDER BY id)) AS p`
 )
 
@@ -78,7 +81,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 		c.clearProblem()
 		if !warned && c.shared(ctx, conn) {
 			warned = true
-			c.log.Warn("standing by until the active instances stop: they have other partitions; give all the same Config.Partitions")
+			c.log.Warn("standing by until the active instances stop: they have other partitions; give all the same number")
 		}
 		if !wait(ctx, c.standby) {
 			return nil, ctx.Err()
@@ -93,7 +96,7 @@ func (c *Consumer) unable() bool { return c.receiver != nil && c.receiver.Unable
 // releases the lease.
 func (l *lease) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	var seq uint64
-	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved, l.offered)
+	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved, l.offered, l.interrupted)
 	if err == nil {
 		l.saved = seq
 	}
@@ -103,12 +106,18 @@ func (l *lease) save(ctx context.Context, conn Store, done streamPlace, seen uin
 	return err
 }
 
-// parked returns how many events are parked and wait, and the aggregates whose first event is to be tried now.
-func (l *lease) parked(ctx context.Context, conn Store) (all, failed int64, due []string, err error) {
-	var list string
-	if err := query(ctx, conn, []any{&all, &failed, &list}, parkedSQL, l.consumer); err != nil {
-		return 0, 0, nil, err
-	}
-	err = json.Unmarshal([]byte(list), &due)
-	return all, failed, due, err
+// parkedTable is what the table parked holds for a consumer.
+type parkedTable struct {
+	failed, waiting int64
+	// drains means that some of the waiting events are not behind a failed one.
+	drains bool
+	// oldestWaiting is when the first waiting event entered the table, in ms since 1970, or 0.
+	oldestWaiting int64
+	// due holds the aggregates whose first event is to be tried now.
+	due []string
+}
+
+func (l *lease) parked(ctx context.Context, conn Store) (t parkedTable, err error) {
+	err = query(ctx, conn, []any{&t.failed, &t.waiting, &t.drains, &t.oldestWaiting, fromJSON{&t.due}}, parkedSQL, l.consumer)
+	return t, err
 }

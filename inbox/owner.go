@@ -31,9 +31,27 @@ const (
 		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`
 )
 
-// admit waits until this instance may compete for the lease, and stores in c.admitted what it found. It writes nothing. It returns
-// a configError if instances that read another stream stay active.
+// admit waits until this instance may compete for the lease, and stores in c.admitted what it found.
 func (c *Consumer) admit(ctx context.Context, conn Store) error {
+	for {
+		if err := c.outwaitOtherStream(ctx, conn); err != nil {
+			return err
+		}
+		holder, err := c.outwaitOtherSubjects(ctx, conn)
+		if err == nil && holder == c.admitted.holder {
+			return nil
+		}
+
+		c.admitted = tenure{}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// outwaitOtherStream waits while the position belongs to another stream, and sets c.admitted. It writes nothing. It returns a
+// configError if instances that read another stream stay active.
+func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 	var before tenure
 	var beatBefore string
 	var began, changed time.Time
@@ -118,7 +136,7 @@ func (s *session) reportContest(ctx context.Context, conn Store) {
 	}
 	if contested && !s.contested {
 		s.stats.contested.Add(1)
-		s.log.Warn("contested by an instance with this name and database that reads another stream; it was refused: give it its own database or Config.Name",
+		s.log.Warn("contested by an instance with this name and database that reads another stream; it was refused: give it its own database or consumer name",
 			"stream", s.lease.stream)
 	}
 	s.contested = contested

@@ -15,6 +15,8 @@ type Progress struct {
 	ReadUntil time.Time
 	// MaxAge is the stream's max_age. It is 0 if there is no limit, or if it is not known yet.
 	MaxAge time.Duration
+	// OldestWaiting is when the oldest event of Stats.Waiting moved to the table, where it cannot expire. It is zero if none is known.
+	OldestWaiting time.Time
 }
 
 // Progress returns how far this instance has read.
@@ -22,6 +24,9 @@ func (c *Consumer) Progress() Progress {
 	p := Progress{Name: c.cfg.Name, Stream: c.cfg.Stream, MaxAge: time.Duration(c.stats.maxAge.Load())}
 	if until := c.stats.readUntil.Load(); until > 0 && c.stats.active.Load() {
 		p.ReadUntil = time.Unix(0, until)
+	}
+	if oldest := c.stats.oldestWaiting.Load(); oldest > 0 && c.stats.active.Load() && c.stats.parkedRead.Load() {
+		p.OldestWaiting = time.UnixMilli(oldest)
 	}
 	return p
 }

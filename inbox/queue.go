@@ -118,14 +118,19 @@ func (q *queue) isFull() bool {
 	return q.full()
 }
 
-// pause stops or resumes adding. It reports whether that is a change.
-func (q *queue) pause(paused bool) bool {
+// isClosed reports whether add has to wait.
+func (q *queue) isClosed() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	changed := q.paused != paused
+	return q.paused || q.full()
+}
+
+// pause stops or resumes adding.
+func (q *queue) pause(paused bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.paused = paused
 	q.signal()
-	return changed
 }
 
 func (q *queue) signal() {

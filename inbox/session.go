@@ -34,6 +34,11 @@ type session struct {
 	seen atomic.Uint64
 	// reported is stats.missed as it was last logged.
 	reported uint64
+	// gaps holds what the stream has dropped, until noteGaps has recorded it.
+	gaps   []gap
+	gapsMu sync.Mutex
+	// blocked means that failed events filled the table at the last beat.
+	blocked bool
 	// contested is set if another instance was being refused at the last beat.
 	contested bool
 	// sender is nil unless the events go to a receiver.
@@ -67,19 +72,19 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 
 	s := &session{Consumer: c, lease: l, share: sh, reported: c.stats.missed.Load(), block: rand.Int64N(1 << 20)}
 	done, seen := l.done, l.seen
-	if err = s.open(ctx); err == nil {
+	if err = s.begin(ctx, conn); err == nil {
 		c.log.Info("consumer active", "stream", c.cfg.Stream, "sequence", l.done.seq, "workers", c.cfg.Workers)
-		if c.subjects != l.subjects {
-			c.log.Warn("the subjects were changed: older events of an added subject are skipped; to read them, use another Config.Name",
-				"subjects", c.subjects, "subjects_before", l.subjects, "sequence", l.done.seq)
-		}
 		err = s.run(ctx, conn)
 		s.reportMissed()
+	}
+	if s.queue != nil {
 		done, seen = s.queue.position(), s.seen.Load()
 	}
 	if errors.Is(err, errTakenOver) && sh == nil { // a member may still have its partitions
 		return err
 	}
+
+	l.interrupted = !ended(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
 	saveErr := s.save(ctx, conn, done, seen, true)
@@ -87,6 +92,17 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 		err = saveErr
 	}
 	return err
+}
+
+// begin opens the stream, and records what has changed since the last session.
+func (s *session) begin(ctx context.Context, conn Store) error {
+	if err := s.reportChangedSubjects(ctx, conn); err != nil { // first, because the table no longer has the former ones
+		return err
+	}
+	if err := s.open(ctx); err != nil {
+		return err
+	}
+	return s.noteStart(ctx, conn)
 }
 
 // connect prepares a session, and reserves a connection: the lease must not depend on whether the workers leave one.
@@ -160,37 +176,51 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	if err := s.save(ctx, conn, s.queue.position(), s.seen.Load(), false); err != nil {
 		return err
 	}
-	all, failed, due, err := s.lease.parked(ctx, conn)
+	table, err := s.lease.parked(ctx, conn)
 	if err != nil {
 		return err
 	}
 	s.reportContest(ctx, conn)
+
+	var counted parkedTable
 	if s.share.counts() {
-		s.stats.parked.Store(failed)
-		s.stats.waiting.Store(all - failed)
-	} else {
-		s.stats.parked.Store(0)
-		s.stats.waiting.Store(0)
+		counted = table
 	}
+	s.stats.parked.Store(counted.failed)
+	s.stats.waiting.Store(counted.waiting)
+	s.stats.oldestWaiting.Store(counted.oldestWaiting)
 	read = true
-	s.queue.release(slices.DeleteFunc(due, s.share.foreign)...)
-	full := all >= int64(s.cfg.MaxParked)
+
+	s.queue.release(slices.DeleteFunc(table.due, s.share.foreign)...)
+	s.limitReading(table)
 	if s.sender != nil {
-		s.sender.renewed(ctx, conn, began, full)
+		s.sender.renewed(ctx, conn, began)
 	}
-	if full {
+	return nil
+}
+
+// limitReading stops reading while the table is full. That is a problem only if failed events hold up all of it: a backlog drains by itself.
+func (s *session) limitReading(table parkedTable) {
+	full := table.failed+table.waiting >= int64(s.cfg.MaxParked)
+	s.queue.pause(full)
+
+	wasBlocked := s.blocked
+	s.blocked = full && !table.drains
+	if s.receiver != nil {
+		s.receiver.SetFull(s.blocked)
+	}
+	if s.blocked {
 		s.setProblem("too many parked events")
 	} else if s.reader.Load() != nil {
 		s.clearProblem()
 	}
-	if s.queue.pause(full) {
-		if full {
-			s.log.Error("too many parked events: reading stops until some are retried or discarded", "parked", failed, "waiting", all-failed)
-		} else {
-			s.log.Info("reading continues", "parked", failed, "waiting", all-failed)
-		}
+
+	switch {
+	case s.blocked && !wasBlocked:
+		s.log.Error("too many parked events: reading stops until some are retried or discarded", "parked", table.failed, "waiting", table.waiting)
+	case wasBlocked && !s.blocked:
+		s.log.Info("reading continues", "parked", table.failed, "waiting", table.waiting)
 	}
-	return nil
 }
 
 // removeSQL deletes old ids from a range of blocks, so it needs no index that every event would have to maintain. It keeps those of

@@ -31,7 +31,10 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 	defer func() {
 		c.stats.partitions.Store(0)
 		// If this fails, the others take over as from a killed instance.
-		_, _ = c.updateGroup(ctx, conn, id, func(g *group) { g.leave(id) })
+		_, _ = c.updateGroup(ctx, conn, id, func(g *group) {
+			g.leave(id)
+			g.interrupted = !ended(ctx)
+		})
 	}()
 	var reported time.Time
 	for !ended(ctx) {
@@ -46,7 +49,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 		case errors.Is(err, errDisagree):
 			if time.Since(reported) > time.Minute {
 				reported = time.Now()
-				c.log.Warn("standing by until the active instances stop: give all the same Config.Partitions and Config.Subjects",
+				c.log.Warn("standing by until the active instances stop: give all the same partitions and subjects",
 					"error", err, "partitions", c.cfg.Partitions, "subjects", c.subjects)
 			}
 		case err != nil:
@@ -80,6 +83,10 @@ func (c *Consumer) serveShare(ctx context.Context, conn Store, g *group, id stri
 
 // save is lease.save for a session with or without partitions. It ends a session whose share is to change.
 func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
+	if err := s.noteGaps(ctx, conn); err != nil {
+		return err
+	}
+
 	sh := s.share
 	if sh == nil {
 		s.lease.offered = s.unable()

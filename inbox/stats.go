@@ -21,7 +21,7 @@ type Stats struct {
 	Missed uint64
 	// Parked is the number of events that failed, and wait for the next attempt or an operator.
 	Parked int64
-	// Waiting is the number of events that wait behind parked ones.
+	// Waiting is the number of events that wait in the table without having failed: behind parked ones, or as the backlog of a slow aggregate.
 	Waiting int64
 	// Lag is the number of messages in the stream that are neither applied nor parked. While a consumer with several Subjects
 	// catches up, it can include messages of other subjects that were stored meanwhile.
@@ -77,6 +77,6 @@ type stats struct {
 	parkedRead, lagRead                          atomic.Bool
 	handled, duplicates, stale, failures, missed atomic.Uint64
 	parked, waiting, delay, stalled, partitions  atomic.Int64
-	readUntil, maxAge                            atomic.Int64
+	readUntil, maxAge, oldestWaiting             atomic.Int64
 	lag, contested                               atomic.Uint64
 }

@@ -45,6 +45,9 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if err := query(ctx, c.store, []any{&known}, knownSQL, c.cfg.Name); err != nil {
 		return err
 	}
+	if err := query(ctx, c.store, []any{&c.mayNote}, mayNoteSQL); err != nil {
+		return err
+	}
 	var unicode bool
 	err := query(ctx, c.store, []any{&unicode}, unicodeSQL)
 	if err != nil {
@@ -66,6 +69,12 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if known > 0 {
 		return nil
 	}
+
+	c.firstStart.at, c.firstStart.lastSeq = time.Now(), info.State.LastSeq
+	if err := c.clearNotes(ctx); err != nil {
+		return err
+	}
+
 	before := max(c.cfg.StartSequence, 1) - 1
 	switch {
 	case c.cfg.StartSequence == StartAtEnd:
@@ -143,8 +152,6 @@ func (s *session) open(ctx context.Context) error {
 			"stream", streamID(info), "stream_before", s.lease.stream, "sequence", done.seq, "sequence_before", before.seq)
 	}
 	s.seen.Store(max(done.seq, min(seen, info.State.LastSeq)))
-	s.missed(0, dropped(info))
-	s.reportMissed()
 	s.streams[streamID(info)] = true
 	// A group has no single stream while it follows a new one. It must keep its members meanwhile.
 	s.streams[""] = true
@@ -154,6 +161,9 @@ func (s *session) open(ctx context.Context) error {
 	if s.receiver != nil {
 		s.queue.maxReleasing = maxSending
 	}
+
+	s.missed(0, dropped(info))
+	s.reportMissed()
 	return nil
 }
 
@@ -201,6 +211,8 @@ type reader struct {
 	reached atomic.Uint64
 	// pending is how many messages NATS had for it behind last.
 	pending uint64
+	// delivered is the last stream sequence that NATS was seen to have sent. It belongs to lookAtStream.
+	delivered uint64
 	// sweep is nil if NATS selects the messages.
 	sweep *sweep
 }
@@ -389,15 +401,6 @@ func (s *session) accept(ctx context.Context, m *nats.Msg, at streamPlace) error
 	return s.queue.add(ctx, e)
 }
 
-// missed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
-func (s *session) missed(last, upTo uint64) {
-	last = max(last, s.seen.Load())
-	if upTo > last {
-		s.stats.missed.Add(upTo - last)
-		s.seen.Store(upTo)
-	}
-}
-
 // lookAtStream updates the statistics, and ends the session if the stream was created again.
 func (s *session) lookAtStream(ctx context.Context) error {
 	read := false
@@ -418,10 +421,16 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	if streamID(stream) != s.lease.stream {
 		return errChanged
 	}
+
 	consumer, err := r.Info(ctx)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) && s.queue.isClosed() {
+		read = s.lookWithoutReader(ctx, stream, r)
+	}
 	if err != nil {
 		return nil // read creates another one
 	}
+	r.delivered = consumer.Delivered.Stream
+
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
 	s.stats.lag.Store(s.share.part(r.sweep.lag(consumer.NumPending+onTheWay)) + uint64(s.queue.length()))
@@ -439,10 +448,17 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	return nil
 }
 
-func (s *session) reportMissed() {
-	if missed := s.stats.missed.Load(); missed > s.reported {
-		s.log.Error("the stream has dropped messages before they were read: give it a longer max_age, or this consumer more workers",
-			"at_most", missed-s.reported, "stream", s.cfg.Stream)
-		s.reported = missed
+// lookWithoutReader updates the statistics after NATS has removed r, because the queue has been full for long. It reports whether it could.
+func (s *session) lookWithoutReader(ctx context.Context, stream *jetstream.StreamInfo, r *reader) bool {
+	counter, err := s.newReader(ctx, s.stream, streamPlace{seq: r.reached.Load()}, s.cfg.Subjects)
+	if err != nil {
+		return false
 	}
+	deleteReader(ctx, s.stream, counter)
+
+	s.stats.lag.Store(s.share.part(counter.pending) + uint64(s.queue.length()))
+	s.noteProgress(stream, counter.pending)
+	s.missed(max(r.delivered, r.reached.Load()), dropped(stream))
+	s.reportMissed()
+	return true
 }

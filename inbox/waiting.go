@@ -13,10 +13,9 @@ const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_fo
 		WHERE consumer = $1 AND holder = $2::uuid RETURNING 1)
 	SELECT count(*) FROM shown WHERE ` + limitIdleSQL
 
-// renewed is called after each renewal of the lease, with the time at which that began. full means that too many events are parked.
-func (d *sender) renewed(ctx context.Context, conn Store, began time.Time, full bool) {
+// renewed is called after each renewal of the lease, with the time at which that began.
+func (d *sender) renewed(ctx context.Context, conn Store, began time.Time) {
 	d.leasedAt.Store(&began)
-	d.receiver.SetFull(full)
 
 	w := d.receiver.Waiting()
 	waits := w.Cause != ""

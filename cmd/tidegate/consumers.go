@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,9 +25,9 @@ func newConsumersCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consumers",
 		Short: "Show how far each consumer is, and retry the events that it has failed on",
-		Long: "Lists who reads the source's streams, and how far each is behind. It covers durable JetStream consumers, and those of the Go package\n" +
-			"inbox, also while they are stopped. It finds an inbox in the source's database, or in one that --inbox-url names.\n" +
-			"It changes no consumer.\n\n" +
+		Long: "Lists who reads the source's streams, and how far each is behind. It covers durable JetStream consumers, tidegate deliver and the Go\n" +
+			"package inbox, also while they are stopped. The last two are judged by their tables, in the source's database or in one that\n" +
+			"--inbox-url names. Consumers of a mirror, or of a stream that sources from these streams, are not seen. It changes no consumer.\n\n" +
 			"Exit code 0: the level is ok, warn or unknown. 3: it is critical, because unread events are past 80 % of max_age, or were dropped.\n" +
 			"5 or 6: no consumer is listed, because PostgreSQL or NATS could not be read.",
 		Example: "  tidegate consumers\n  tidegate consumers --inbox-url postgres://billing@127.0.0.1/billing --json",
@@ -63,7 +64,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 const otherInboxes = "if a consumer keeps its position in its own database, name that with --inbox-url"
 
 func addInboxURLs(cmd *cobra.Command) *[]string {
-	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database of a consumer that uses the package inbox; may be repeated")
+	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database in which a consumer keeps the schema tidegate_inbox; may be repeated")
 }
 
 func checkInboxURLs(urls []string) error {
@@ -114,26 +115,25 @@ func printLevel(out *screen.Screen, level consumers.Level, summary string) {
 
 func printConsumers(out *screen.Screen, r *consumers.Report, urls []string) {
 	printLevel(out, r.Level, r.Summary)
+	all := slices.Concat(r.Consumers, r.OnlyInNATS)
 	var table [][]string
-	for _, c := range r.Consumers {
+	for _, c := range all {
 		table = append(table, consumerRow(c, r.At, len(urls) > 1))
 	}
 	if len(table) > 0 {
 		out.Table(consumerColumns(), table)
 	}
 	printUnseen(out, r.Unseen)
-	out.Say("Consumers of a mirror, or of a stream that sources from these streams, are not seen.")
-	suggestURL := len(urls) == 0 && len(r.Unseen) == 0
+
+	advised := slices.IndexFunc(all, func(c *consumers.Consumer) bool { return c.Advice != "" })
 	switch {
-	case len(r.Consumers) > 0 && r.Consumers[0].Advice != "":
-		worst := r.Consumers[0]
+	case advised >= 0:
+		worst := all[advised]
 		out.Break()
 		out.Advice(screen.Plain, "", screen.InLine(worst.Name+": "+worst.Advice))
 		out.Next(worst.Next)
-	case suggestURL && len(r.Consumers) == 0:
+	case len(all)+len(urls)+len(r.Unseen) == 0:
 		out.Next(otherInboxes)
-	case suggestURL:
-		out.Say("An inbox in another database is seen only with --inbox-url.")
 	}
 }
 
@@ -149,19 +149,22 @@ func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []stri
 		behind = bound("at most ", c.BehindAtMost) + fmt.Sprint(*c.Behind)
 	}
 	oldest := "-"
-	if !c.Oldest.IsZero() {
-		oldest = bound("at most ", c.OldestAtMost) + age(now.Sub(c.Oldest))
+	if since := c.OldestUnfinished(); !since.IsZero() {
+		oldest = bound("at most ", c.OldestAtMost && since.Equal(c.Oldest)) + age(now.Sub(since))
 	}
 	expires := "-"
 	if !c.ExpiresAt.IsZero() {
 		expires = bound("at least ", c.OldestAtMost) + age(c.ExpiresAt.Sub(now))
 	}
 	failing := fmt.Sprint(c.Failing)
-	if c.Waiting > 0 {
+	if c.Failing > 0 && c.Waiting > 0 {
 		failing += fmt.Sprintf(" (%d waiting)", c.Waiting)
 	}
 
-	kind, problem := c.Kind, c.Problem
+	kind, problem := c.Program(), c.Problem
+	if c.State == consumers.Reading { // NATS does not even show whether it is tidegate deliver.
+		kind, failing = "unknown", "unknown"
+	}
 	if withDatabase && c.Database != "" {
 		kind += " in " + c.Database
 	}

@@ -57,7 +57,7 @@ func (c *inboxCmd) showPosition(ctx context.Context, name string, kinds ...strin
 	report := c.reader.Read(ctx, conn)
 	found := slices.DeleteFunc(report.Consumers, func(one *consumers.Consumer) bool { return one.Name != name || !slices.Contains(kinds, one.Kind) })
 	if len(found) == 0 {
-		return nil, noConsumer(name, report.Unseen)
+		return nil, noConsumer(name, report)
 	}
 	events := []*consumers.Unfinished{}
 	for _, one := range found {
@@ -73,8 +73,11 @@ func (c *inboxCmd) showPosition(ctx context.Context, name string, kinds ...strin
 	return events, nil
 }
 
-func noConsumer(name string, unseen []consumers.Unseen) error {
-	for _, u := range unseen {
+func noConsumer(name string, report *consumers.Report) error {
+	if slices.ContainsFunc(report.OnlyInNATS, func(c *consumers.Consumer) bool { return c.Name == name }) {
+		return usage(fmt.Sprintf("consumer %q is reading, but its tables were not found", name), "name its database with --inbox-url")
+	}
+	for _, u := range report.Unseen {
 		if u.Kind == consumers.Durable {
 			return &exitcode.Error{Code: exitcode.NATS, Err: fmt.Errorf("look for consumer %q: %s", name, u.What), Hint: u.Hint}
 		}

@@ -119,7 +119,7 @@ func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes [
 	var table [][]string
 	for _, f := range x.Consumers {
 		if full || len(table) < shownFates {
-			table = append(table, []string{f.Name, f.Kind, spaced(f.State), fateDetail(&f)})
+			table = append(table, []string{f.Name, f.Program(), spaced(f.State), fateDetail(&f)})
 		}
 	}
 	if len(table) > 0 {

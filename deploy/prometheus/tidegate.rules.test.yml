@@ -1800,3 +1800,34 @@ tests:
       - eval_time: 90m
         expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[2h]))
         exp_samples: []
+
+  - name: events that wait in the table can stall, but do not expire
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_oldest_waiting_timestamp_seconds{stream="S",job="tidegate",consumer="stuck",kind="inbox"}'
+        values: '1x60'
+      - series: 'tidegate_consumer_max_age_seconds{stream="S",job="tidegate",consumer="stuck",kind="inbox"}'
+        values: '600x60'
+      - series: 'tidegate_inbox_oldest_waiting_timestamp_seconds{stream="S",job="app",consumer="stuck",instance="a"}'
+        values: '1x60'
+      - series: 'tidegate_consumer_oldest_waiting_timestamp_seconds{stream="S",job="tidegate",consumer="draining",kind="inbox"}'
+        values: '1+1x60'
+      - series: 'tidegate_inbox_oldest_waiting_timestamp_seconds{stream="S",job="app",consumer="own",instance="a"}'
+        values: '1x60'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{stream="S",job="app",consumer="own",instance="a"}'
+        values: '1+60x60'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: TidegateUnreadEventsAgeing
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: TidegateConsumerStalled
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
+            exp_annotations:
+              summary: 'Consumer stuck of S is not moving on'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
+          - exp_labels: {job: app, stream: S, consumer: own, severity: warning}
+            exp_annotations:
+              summary: 'Consumer own of S is not moving on'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing

@@ -51,8 +51,11 @@ func (c collector) each(send func(*prometheus.Desc, prometheus.ValueType, float6
 	add("missed_total", float64(s.Missed), "Messages that the stream dropped before they were read; with subjects an upper bound.")
 	add("contested_total", float64(s.Contested), "Refused instances that read another stream.")
 	add("parked_events", unless(s.ParkedUnknown, float64(s.Parked)), "Events that have failed. Absent if unknown.")
-	add("waiting_events", unless(s.ParkedUnknown, float64(s.Waiting)), "Events behind parked ones. Absent if unknown.")
-	add("behind_events", unless(s.LagUnknown, float64(s.Lag)), "Messages that are neither applied nor parked; with partitions an estimate. Absent if unknown.")
+	add("waiting_events", unless(s.ParkedUnknown, float64(s.Waiting)), "Events that wait in the table, and have not failed. Absent if unknown.")
+	add("behind_events", unless(s.LagUnknown || s.ParkedUnknown, float64(s.Lag)+float64(s.Waiting)),
+		"Events that are not applied and have not failed, including the waiting ones; with partitions an estimate. Absent if unknown.")
+	add("oldest_waiting_timestamp_seconds", unless(p.OldestWaiting.IsZero(), float64(p.OldestWaiting.UnixMilli())/1000),
+		"When the oldest waiting event moved to the table. Absent if there is none.")
 	add("stalled_handlers", float64(s.Stalled), "Handlers that run beyond their timeout.")
 	add("delay_seconds", unless(s.Delay == 0, s.Delay.Seconds()), "From the producer's commit of the last event to the consumer's. Absent before the first.")
 	add("read_until_timestamp_seconds", float64(max(p.ReadUntil.UnixMilli(), 0))/1000, "Every event stored before this time is finished; 0 unless the instance is active.")

@@ -9,8 +9,11 @@ import (
 // TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API. The packages of
 // this module that it imports are held to the same list.
 func TestInboxImportsFewModules(t *testing.T) {
-	helpers := []string{"internal/process/natsreply", "internal/process/receiver"}
-	allowed := []string{module + "/" + helpers[0], module + "/" + helpers[1], "github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
+	helpers := []string{"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/pg/pgquote"}
+	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
+	for _, helper := range helpers {
+		allowed = append(allowed, module+"/"+helper)
+	}
 	files := 0
 	for _, f := range source(t) {
 		if f.pkg != "inbox" && !slices.Contains(helpers, f.pkg) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/spelling"
 )
 
 // Problem is one thing that is wrong with a configuration. Secrets are masked.
@@ -147,8 +148,8 @@ func nearest(word string, candidates []string) string {
 	}
 	best, bestDistance := "", len(word)/3+2
 	for _, c := range candidates {
-		d := editDistance(word, c)
-		if name := editDistance(last(word), last(c)); name <= len(c)/8 {
+		d := spelling.Distance(word, c)
+		if name := spelling.Distance(last(word), last(c)); name <= len(c)/8 {
 			d = min(d, name+2)
 		}
 		if d < bestDistance {
@@ -156,30 +157,4 @@ func nearest(word string, candidates []string) string {
 		}
 	}
 	return best
-}
-
-// editDistance returns the number of insertions, deletions, replacements and swaps of adjacent bytes between a and b.
-func editDistance(a, b string) int {
-	d := make([][]int, len(a)+1) // between the first i bytes of a and the first j bytes of b
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		for j := range d[i] {
-			switch {
-			case i == 0 || j == 0:
-				d[i][j] = i + j
-			case a[i-1] == b[j-1]:
-				d[i][j] = d[i-1][j-1]
-			default:
-				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
-			}
-			if i < 2 || j < 2 {
-				continue
-			}
-			isSwap := a[i-1] == b[j-2] && a[i-2] == b[j-1]
-			if isSwap {
-				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -29,7 +30,7 @@ type origin struct {
 
 // advise sets the next step of each consumer in trouble.
 func (s *survey) advise() {
-	for _, c := range s.Consumers {
+	for _, c := range slices.Concat(s.Consumers, s.OnlyInNATS) {
 		if c.Level == Warn || c.Level == Critical {
 			c.Advice, c.Next = c.nextStep(s.originOf(c.Stream), s.At)
 		}
@@ -80,13 +81,21 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 		sentences = append(sentences, readAgain)
 	}
 	givenUpAndGone := c.GivenUp > 0 && !givenUpInStream
-	command = c.command("show")
+	if c.State != Reading {
+		command = c.command("show")
+	}
 	switch {
 	case c.Lost || c.Dropped > 0 || givenUpAndGone:
 		if len(sentences) == 0 {
 			sentences = append(sentences, "First make sure that the consumer works.")
 		}
 		advice, command = from.restore(c.LostSince)
+	case c.wasSkipped():
+		advice = "Give each set of subjects its own consumer name. " + inboxnote.RewindAdvice(c.Name, uint64(max(c.notes[inboxnote.SkippedAfter], 0)))
+		command = ""
+	case c.hasRival():
+		advice = "Unless this is a rolling update, give each set of subjects its own consumer name."
+		command = ""
 	case c.mismatch != "":
 		advice = "Correct the consumer's filter, or the outbox's subject in the configuration. Stored messages keep their subjects."
 	case c.used(now) > warnAt:

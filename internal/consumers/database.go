@@ -147,7 +147,7 @@ func (db *Database) denied() error {
 }
 
 func unreadable(database string, err error) Unseen {
-	return Unseen{Inbox, "the inboxes of database " + database + ": " + strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " "), exitcode.Hint(err)}
+	return Unseen{Inbox, "the consumers in database " + database + ": " + strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " "), exitcode.Hint(err)}
 }
 
 // storedForms returns the texts under which an inbox may have stored a message id: itself, and its hash.

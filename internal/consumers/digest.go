@@ -1,6 +1,9 @@
 package consumers
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // mostNamed bounds the size of a Digest.
 const mostNamed = 3
@@ -28,8 +31,9 @@ type Trouble struct {
 
 // Digest returns the short form of the report.
 func (r *Report) Digest() *Digest {
-	d := &Digest{Level: r.Level, At: r.At, Total: len(r.Consumers), Incomplete: len(r.Unseen) > 0}
-	for _, c := range r.Consumers {
+	all := slices.Concat(r.Consumers, r.OnlyInNATS)
+	d := &Digest{Level: r.Level, At: r.At, Total: len(all), Incomplete: len(r.Unseen) > 0}
+	for _, c := range all {
 		switch c.Level {
 		case Warn, Critical:
 			d.InTrouble++

@@ -70,6 +70,7 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
+		s.addReaders(p.Consumers)
 		for _, c := range p.consumers(info) {
 			if !seen[c.Name] {
 				seen[c.Name], s.Consumers = true, append(s.Consumers, c)
@@ -101,11 +102,15 @@ func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
 	return all
 }
 
-func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
-	c.durable, c.Subjects = info, info.Config.FilterSubjects
+func filtersOf(info *jetstream.ConsumerInfo) []string {
 	if info.Config.FilterSubject != "" {
-		c.Subjects = []string{info.Config.FilterSubject}
+		return []string{info.Config.FilterSubject}
 	}
+	return info.Config.FilterSubjects
+}
+
+func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
+	c.durable, c.Subjects = info, filtersOf(info)
 	c.Behind = new(info.NumPending + uint64(info.NumAckPending))
 	c.Failing = int64(min(info.NumRedelivered, info.NumAckPending)) // NATS goes on counting those that it no longer redelivers
 	if info.Config.MaxDeliver > 0 {

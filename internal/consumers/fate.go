@@ -68,6 +68,10 @@ func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 			f.Wait = c.Wait
 		}
 	}
+	for _, c := range s.OnlyInNATS {
+		fates = append(fates, Fate{Identity: c.Identity, State: undecided, Detail: Reading + "; " + moreWithURL})
+	}
+
 	order := []string{Parked, Waiting, undecided, Done, NotSubscribed}
 	slices.SortStableFunc(fates, func(a, b Fate) int {
 		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Name, b.Name))
@@ -125,6 +129,8 @@ func (c *Consumer) describeQueued(ctx context.Context, id int64) string {
 	err := c.db.Conn.QueryRow(ctx, queuedSQL, c.Name, id).Scan(&behind, &sending, &due)
 	switch {
 	case err != nil: // It may have been finished meanwhile.
+	case behind && c.Failing == 0:
+		return "behind an earlier event, which has not failed"
 	case behind:
 		return "behind a parked event"
 	case c.State != Running:

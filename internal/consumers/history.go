@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 )
 
 // RememberedFor is how long a loss is reported after its last evidence.
-const RememberedFor = 6 * time.Hour
+const RememberedFor = inboxnote.ReportedFor
 
 // history is what earlier looks have shown of one consumer.
 type history struct {
@@ -45,18 +47,13 @@ type givenUp struct {
 	Count int64     `json:"count"`
 }
 
-// patience returns how long a new consumer may go without gaining on its backlog.
-func patience(maxAge time.Duration) time.Duration {
-	return min(cmp.Or(maxAge/5, stalledAfter), stalledAfter)
-}
-
 func (s start) isRecent(now time.Time, maxAge time.Duration) bool {
-	return now.Sub(s.At) < patience(maxAge)
+	return now.Sub(s.At) < inboxnote.StartGrace(maxAge)
 }
 
 // isGaining turns false before a consumer that has stopped has used up its lead over the expiry.
 func (s start) isGaining(now time.Time, maxAge time.Duration) bool {
-	allowed := patience(maxAge)
+	allowed := inboxnote.StartGrace(maxAge)
 	if maxAge > 0 {
 		allowed = min(allowed, (maxAge-s.Lag)/2)
 	}

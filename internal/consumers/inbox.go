@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -23,11 +24,12 @@ type inboxRow struct {
 	stored  int64
 }
 
-// inboxesSQL is a format. Its argument is the expression for the id of the oldest failing event.
-const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), subjects, ` + receiver.RunningSQL + `, failing, waiting,
+// inboxesSQL is a format. Its arguments are the expressions for the id of an event, and for the time at which it was parked.
+const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), subjects, ` + receiver.RunningSQL + `, failing, waiting, oldest,
 		coalesce((SELECT left(error, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), ''),
-		coalesce((SELECT left(%s, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), '')
+		coalesce((SELECT left(%[1]s, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), '')
 	FROM tidegate_inbox.reader AS r, LATERAL (SELECT count(error) AS failing, count(*) - count(error) AS waiting,
+		min(%[2]s) FILTER (WHERE error IS NULL AND isfinite(%[2]s)) AS oldest,
 		min(id) FILTER (WHERE error IS NOT NULL) AS first FROM tidegate_inbox.parked WHERE consumer = r.consumer) AS parked`
 
 func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
@@ -42,12 +44,19 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 	if db.reads("parked.msg_id") {
 		failingID = "msg_id"
 	}
-	rows, _ := db.Conn.Query(ctx, fmt.Sprintf(inboxesSQL, failingID)) // CollectRows returns the error
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (inboxRow, error) {
+	parkedAt := "NULL::timestamptz"
+	if db.reads("parked.parked_at") {
+		parkedAt = "parked_at"
+	}
+
+	rows, _ := db.Conn.Query(ctx, fmt.Sprintf(inboxesSQL, failingID, parkedAt)) // CollectRows returns the error
+	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (inboxRow, error) {
 		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name, ByURL: db.Named}, State: Stopped, db: db}}
 		var stream, subjects string
 		var running bool
-		err := row.Scan(&r.Name, &stream, &r.finished, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error, &r.FailingEvent)
+		var oldest pgtype.Timestamptz
+		err := row.Scan(&r.Name, &stream, &r.finished, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &oldest, &r.Error, &r.FailingEvent)
+		r.OldestWaiting = oldest.Time.UTC()
 		if at := strings.LastIndex(stream, "@"); at >= 0 {
 			r.Stream, r.created = stream[:at], stream[at+1:]
 		}
@@ -59,6 +68,10 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 		}
 		return r, err
 	})
+	if err != nil {
+		return nil, err
+	}
+	return all, db.readNotes(ctx, all)
 }
 
 // Find returns the inbox of a name without its position, or nil.
@@ -111,6 +124,7 @@ func (s *survey) countInboxes(ctx context.Context) {
 		dropped := max(stream.State.FirstSeq, 1) - 1
 		if c.after < dropped {
 			c.Dropped, c.Lost, c.after = dropped-c.after, c.takesAll(stream), dropped
+			c.unnoted = c.Dropped
 		}
 		c.Behind = new(min(stream.State.LastSeq-c.after, stream.State.Msgs))
 		c.BehindAtMost = *c.Behind > 0
@@ -118,6 +132,15 @@ func (s *survey) countInboxes(ctx context.Context) {
 		harmless := stream.Config.Retention == jetstream.LimitsPolicy && !crowded
 		if c.BehindAtMost && harmless && !s.reader.Background {
 			_ = s.count(ctx, c, stream) // after an error, the upper bound stays
+		}
+	}
+}
+
+// addWaiting adds the backlog in the tables of the inboxes to that in the streams.
+func (s *survey) addWaiting() {
+	for _, c := range s.Consumers {
+		if c.Behind != nil {
+			c.Behind = new(*c.Behind + uint64(c.Waiting))
 		}
 	}
 }

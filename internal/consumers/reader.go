@@ -25,9 +25,10 @@ type Reader struct {
 	// Records makes each Read store what it has seen in NATS, where every other Reader finds it. Only the active bridge sets it.
 	Records bool
 
-	memory   memory
-	oldest   map[unread]position
-	deniedAt map[string]time.Time // by stream: when the list of its consumers was denied
+	memory         memory
+	oldest         map[unread]position
+	checkedFilters map[streamFilter]checkedFilter
+	deniedAt       map[string]time.Time // by stream: when the list of its consumers was denied
 }
 
 // survey is the work on one Report.
@@ -57,10 +58,14 @@ func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	defer Close(ctx, s.databases)
 	s.countInboxes(ctx)
 	s.findOldest(ctx)
+	s.addWaiting()
 	s.dropIdleWaits()
 	s.checkFilters(ctx)
+	s.checkSpelling(ctx)
+
 	s.At = time.Now().UTC()
 	after := s.compare(before)
+	s.addNotedLosses()
 	s.judge()
 	recalled := err == nil // a record that could not be read must not be replaced
 	if r.Background && recalled {
@@ -96,5 +101,6 @@ func (r *Reader) list(ctx context.Context, conn *publish.Conn, streams ...string
 			s.addInbox(ctx, row)
 		}
 	}
+	s.dropKnownReaders()
 	return s
 }

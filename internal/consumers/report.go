@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 )
 
 // Level says how urgent the state of a consumer is.
@@ -37,6 +39,8 @@ const (
 	Stopped = "stopped"
 	Silent  = "silent"
 	Paused  = "paused"
+	// Reading is the state of an inbox that is seen only in NATS.
+	Reading = "reading"
 )
 
 // The alert rules have the same thresholds.
@@ -53,6 +57,8 @@ type Identity struct {
 	Stream   string `json:"stream"`
 	Database string `json:"database,omitempty"` // of an inbox
 	ByURL    bool   `json:"needs_inbox_url,omitempty"`
+
+	delivers bool
 }
 
 // Consumer is how far one consumer is.
@@ -63,7 +69,7 @@ type Consumer struct {
 	Level    Level    `json:"level"`
 	Problem  string   `json:"problem,omitempty"` // why the level is not OK
 
-	Behind       *uint64   `json:"behind"` // messages that are neither finished nor parked; nil: unknown
+	Behind       *uint64   `json:"behind"` // unfinished events, without those that an inbox has parked as failed; nil: unknown
 	BehindAtMost bool      `json:"behind_at_most"`
 	Oldest       time.Time `json:"oldest_unread_at,omitzero"`
 	OldestAtMost bool      `json:"oldest_unread_is_estimate,omitempty"` // it may be younger
@@ -72,9 +78,11 @@ type Consumer struct {
 	Lost         bool      `json:"lost,omitempty"`            // they had its subjects
 
 	Failing int64  `json:"failing"`         // parked by an inbox, or redelivered by NATS
-	Waiting int64  `json:"waiting"`         // behind parked events, or for their next request
+	Waiting int64  `json:"waiting"`         // in the table of an inbox, without having failed; a part of Behind
 	Error   string `json:"error,omitempty"` // of the oldest parked event
 
+	// OldestWaiting is when the first of the Waiting events moved to the table. Unlike unread ones, they cannot expire.
+	OldestWaiting time.Time `json:"oldest_waiting_at,omitzero"`
 	// FailingEvent is the message id of the event that has that Error.
 	FailingEvent string `json:"failing_msg_id,omitempty"`
 	// Wait is set while an inbox runs, and all of its events wait for its application.
@@ -106,8 +114,11 @@ type Consumer struct {
 	mismatch string
 	// finished is the sequence of the last message that an inbox has applied or parked.
 	finished uint64
-	durable  *jetstream.ConsumerInfo
-	db       *Database
+	// unnoted counts the dropped messages beyond the position of an inbox.
+	unnoted uint64
+	notes   inboxnote.Notes
+	durable *jetstream.ConsumerInfo
+	db      *Database
 }
 
 // Unseen is a place whose consumers could not be listed.
@@ -124,10 +135,20 @@ type Report struct {
 	At        time.Time   `json:"at"`
 	Consumers []*Consumer `json:"consumers"` // the worst first
 	Unseen    []Unseen    `json:"unseen"`
+	// OnlyInNATS holds the running inboxes whose tables are in none of the databases. Their progress is not judged.
+	OnlyInNATS []*Consumer `json:"only_in_nats,omitempty"`
 	// Unrecorded is why a Reader with Records could not store what it has seen.
 	Unrecorded error `json:"-"`
 	// MaxAge is the shortest max_age of the streams, or 0.
 	MaxAge time.Duration `json:"-"`
+}
+
+// OldestUnfinished returns since when the oldest event of Behind has been there, or zero.
+func (c *Consumer) OldestUnfinished() time.Time {
+	if !c.Oldest.IsZero() && c.Oldest.Before(c.OldestWaiting) {
+		return c.Oldest
+	}
+	return cmp.Or(c.OldestWaiting, c.Oldest)
 }
 
 // used returns which part of max_age the oldest unread message has lived.
@@ -162,6 +183,10 @@ func (c *Consumer) judgeLoss(now time.Time) (Level, string) {
 		return Critical, "unread events will expire before its pause ends"
 	case c.used(now) > criticalAt && !c.CatchingUp:
 		return Critical, "unread events are about to expire"
+	case c.wasSkipped():
+		return Warn, "an instance with its name and other subjects has passed over some of its events"
+	case c.hasRival():
+		return Warn, "an instance with its name and other subjects stands by, and gets no events"
 	case c.mismatch != "":
 		return Warn, c.mismatch
 	case c.GivenUp > 0:
@@ -186,6 +211,8 @@ func (c *Consumer) judgeProgress(now time.Time) (Level, string) {
 		return Warn, "events were delivered again, and not acknowledged"
 	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter && !expectedToLag:
 		return Warn, "events have been unread for more than 15 minutes"
+	case !c.OldestWaiting.IsZero() && now.Sub(c.OldestWaiting) > stalledAfter && !expectedToLag:
+		return Warn, "events have been waiting for more than 15 minutes"
 	case !c.Oldest.IsZero() && c.State == Stopped:
 		return Warn, "it is not running, and has unread events"
 	case c.Waiting > 0 && c.State == Stopped:
@@ -218,36 +245,22 @@ func (c *Consumer) describeDropped() string {
 
 // judge sets the levels, and sorts the consumers.
 func (r *Report) judge() {
-	troubled := 0
 	for _, c := range r.Consumers {
 		if !c.Oldest.IsZero() && c.MaxAge > 0 {
 			c.ExpiresAt = c.Oldest.Add(c.MaxAge)
 		}
 		c.Level, c.Problem = c.judge(r.At)
-		if c.Level != OK {
-			troubled++
-		}
 	}
-	levels := Levels()
+	for _, c := range r.OnlyInNATS {
+		c.Level, c.Problem = c.judgeReader()
+	}
+
 	slices.SortStableFunc(r.Consumers, func(a, b *Consumer) int {
-		worse := slices.Index(levels, a.Level) - slices.Index(levels, b.Level)
+		worse := compareLevels(a, b)
 		if a.Level != OK {
 			worse = cmp.Or(worse, cmp.Compare(b.used(r.At), a.used(r.At)))
 		}
 		return cmp.Or(worse, cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
-	switch {
-	case troubled > 0:
-		worst := r.Consumers[0]
-		r.Level, r.Summary = worst.Level, worst.Name+": "+worst.Problem
-		if troubled > 1 {
-			r.Summary += fmt.Sprintf(" (%d of %d consumers need a look)", troubled, len(r.Consumers))
-		}
-	case len(r.Unseen) > 0:
-		r.Level, r.Summary = Unknown, "not all consumers can be seen"
-	case len(r.Consumers) == 0:
-		r.Level, r.Summary = Unknown, "no consumer was found"
-	default:
-		r.Level, r.Summary = OK, "no consumer is late or failing"
-	}
+	r.summarize()
 }

@@ -94,7 +94,7 @@ var Schema = inbox.Schema + "\n-- Why tidegate deliver waits for its application
 // CreateTables runs Schema. If the tables exist but the optional column cannot be added now, it only logs that.
 func CreateTables(ctx context.Context, pool *pgxpool.Pool, log *slog.Logger) error {
 	if _, err := pool.Exec(ctx, inbox.Schema); err != nil {
-		return fmt.Errorf("create the inbox's tables: %w", err)
+		return fmt.Errorf("create the tables of tidegate_inbox: %w", err)
 	}
 
 	var exists bool

@@ -683,10 +683,22 @@ spec:
                   unless tidegate:consumer_read_until:timestamp - tidegate:consumer_read_until:timestamp offset 5m <= 330
               )
   
+        # Events that wait in the table of an inbox are unfinished too, although they cannot expire.
+        - record: tidegate:consumer_finished_until:timestamp
+          expr: |
+            min by (namespace, job, stream, consumer) (
+              tidegate:consumer_read_until:timestamp
+                or tidegate_consumer_oldest_waiting_timestamp_seconds
+                or (
+                  tidegate_inbox_oldest_waiting_timestamp_seconds
+                    unless on (namespace, stream, consumer) tidegate_consumer_oldest_waiting_timestamp_seconds
+                )
+            )
+
         - alert: TidegateConsumerStalled
           expr: |
-            time() - tidegate:consumer_read_until:timestamp > 60 * 15 # consumerStalledMinutes
-              and tidegate:consumer_read_until:timestamp == tidegate:consumer_read_until:timestamp offset 10m
+            time() - tidegate:consumer_finished_until:timestamp > 60 * 15 # consumerStalledMinutes
+              and tidegate:consumer_finished_until:timestamp == tidegate:consumer_finished_until:timestamp offset 10m
               unless max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_paused_until_timestamp_seconds[5m])) > time() - 300
           labels: {severity: warning}
           annotations:

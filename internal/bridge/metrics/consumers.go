@@ -23,13 +23,14 @@ func consumerDesc(name, help string, moreLabels ...string) *prometheus.Desc {
 var (
 	consumerLevels  = prometheus.NewDesc("tidegate_consumers", "Consumers by level. Only the 100 worst have `tidegate_consumer_…` series.", []string{"level"}, nil)
 	consumersUnseen = prometheus.NewDesc("tidegate_consumers_unseen", "Streams and databases whose consumers cannot be listed; `tidegate consumers` says why.", nil, nil)
-	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound, which includes other subjects.")
+	consumerBehind  = consumerDesc("behind_events", "Events that a consumer has not finished. For an inbox it is an upper bound, which includes other subjects and waiting events.")
 	consumerFailing = consumerDesc("failing_events", "Events that an inbox has parked, or that NATS has delivered again.")
 	consumerLost    = consumerDesc("lost_events", "At most this many messages were removed before they were finished. Present for six hours after a certain or probable loss.")
 	consumerGivenUp = consumerDesc("given_up_events", "At least this many events have reached `max_deliver`. Absent if none is known.")
 	consumerPaused  = consumerDesc("paused_until_timestamp_seconds", "When the consumer's pause ends. Absent without one.")
 	consumerNew     = consumerDesc("catching_up", "1 while a new consumer gains on older events; otherwise absent.")
 	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")
+	consumerInTable = consumerDesc("oldest_waiting_timestamp_seconds", "When the oldest event that has not failed moved to the table of an inbox. Absent if there is none.")
 	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
 	consumerWaiting = consumerDesc("waiting", "1 while a running inbox waits for its application, by [cause](alerts.md#tidegateconsumerwaiting); otherwise absent.", "cause")
 )
@@ -44,7 +45,7 @@ func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
 func (c *Consumers) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerLost,
-		consumerGivenUp, consumerPaused, consumerNew, consumerOldest, consumerMaxAge, consumerWaiting,
+		consumerGivenUp, consumerPaused, consumerNew, consumerOldest, consumerInTable, consumerMaxAge, consumerWaiting,
 	} {
 		out <- d
 	}
@@ -85,6 +86,9 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 		}
 		if one.Behind != nil {
 			gauge(consumerBehind, float64(*one.Behind), labels...)
+		}
+		if !one.OldestWaiting.IsZero() {
+			gauge(consumerInTable, float64(one.OldestWaiting.UnixMilli())/1000, labels...)
 		}
 		if !one.Oldest.IsZero() {
 			gauge(consumerOldest, float64(one.Oldest.UnixMilli())/1000, labels...)

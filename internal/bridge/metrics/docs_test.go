@@ -111,7 +111,7 @@ func sampled() *Metrics {
 	m.Verified.Set([]records.Verification{{Table: "x", Reason: "x", UpTo: time.Now(), NotCompared: 1}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
 	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{
-		Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true, Wait: &consumers.Wait{Cause: "x"},
+		Behind: new(uint64), Oldest: time.Now(), OldestWaiting: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true, Wait: &consumers.Wait{Cause: "x"},
 	}}})
 	m.Registry.MustRegister(deliver.WaitCollector("x", "x", func() receiver.Wait { return receiver.Wait{Cause: "x"} }))
 	deliver.NewRequestMetrics().Register(m.Registry, "x", "x", func() int { return 1 })

@@ -1,0 +1,74 @@
+package inbox
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+)
+
+const (
+	writeNotesSQL = `WITH written AS (INSERT INTO tidegate_inbox.version (consumer, aggregate, version)
+			SELECT $1, key, value::bigint FROM jsonb_each_text($2::text::jsonb)
+			ON CONFLICT (consumer, aggregate) DO UPDATE SET version = excluded.version RETURNING 1)
+		SELECT count(*) FROM written WHERE ` + limitIdleSQL
+
+	clearNotesSQL = `WITH cleared AS (DELETE FROM tidegate_inbox.version WHERE consumer = $1 AND aggregate ~ '^note [^/]*$' RETURNING 1)
+		SELECT count(*) FROM cleared WHERE ` + limitIdleSQL
+
+	// mayNoteSQL exists because a consumer without Config.DiscardStale has never needed that table.
+	mayNoteSQL = `SELECT bool_and(has_table_privilege(to_regclass('tidegate_inbox.version'), privilege)) IS TRUE
+		FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS privilege`
+)
+
+// readNotes returns the consumer's notes, and those with some more names. They are empty if it may keep none.
+func (c *Consumer) readNotes(ctx context.Context, conn Store, more ...string) (notes inboxnote.Notes, err error) {
+	if c.mayNote {
+		err = c.queryReserved(ctx, conn, []any{fromJSON{&notes}}, inboxnote.ReadSQL, c.cfg.Name, toJSON(append(inboxnote.Names(), more...)))
+	}
+	return notes, err
+}
+
+// writeNotes stores some notes, and leaves the others as they are.
+func (c *Consumer) writeNotes(ctx context.Context, conn Store, notes inboxnote.Notes) error {
+	if !c.mayNote || len(notes) == 0 {
+		return nil
+	}
+	return c.queryReserved(ctx, conn, []any{new(int)}, writeNotesSQL, c.cfg.Name, toJSON(notes))
+}
+
+// queryReserved is query on the connection of the lease. A cancelled statement would close that, and the lease could not be released.
+func (c *Consumer) queryReserved(ctx context.Context, conn Store, dest []any, text string, args ...any) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
+	defer cancel()
+	return query(ctx, conn, dest, text, args...)
+}
+
+// clearNotes removes the notes that a forgotten consumer of this name has left.
+func (c *Consumer) clearNotes(ctx context.Context) error {
+	if !c.mayNote {
+		return nil
+	}
+	return query(ctx, c.store, []any{new(int)}, clearNotesSQL, c.cfg.Name)
+}
+
+// noteStart updates the notes at the beginning of a session.
+func (s *session) noteStart(ctx context.Context, conn Store) error {
+	notes, err := s.readNotes(ctx, conn, leftNote(s.subjects))
+	if err != nil {
+		return err
+	}
+
+	changes, err := s.findSkipped(ctx, notes)
+	if err != nil {
+		return err
+	}
+
+	var delivers int64
+	if s.receiver != nil {
+		delivers = 1
+	}
+	if notes[inboxnote.Deliver] != delivers {
+		changes[inboxnote.Deliver] = delivers
+	}
+	return s.writeNotes(ctx, conn, changes)
+}

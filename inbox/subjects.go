@@ -1,0 +1,171 @@
+package inbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+)
+
+// A name has one position, so an active instance passes over the events of all subjects but its own. Two sets of subjects under one
+// name are a rollout or a mistake, and an instance cannot tell which. So it takes over from other subjects only if they have ended.
+
+const (
+	// interruptedSQL is the beat of an instance that has given up its lease because of an error, and will try again. It has expired.
+	interruptedSQL = `now() - interval '1 hour'`
+
+	// holderSQL returns the lease's holder and subjects, whether it was released at a stop, and whether its holder runs.
+	holderSQL = `SELECT coalesce(holder::text, ''), subjects, beat = '-infinity', (server = pg_postmaster_start_time()
+			AND (beat BETWEEN now() - $2 * interval '1 ms' AND now() + interval '1 min' OR ` + receiver.OfferedSQL + `)) IS TRUE
+		FROM tidegate_inbox.reader WHERE consumer = $1`
+)
+
+// outwaitOtherSubjects waits while the lease belongs to an instance with other subjects that runs, or may return. It returns the
+// holder that it has seen last, early if that is not the admitted one.
+func (c *Consumer) outwaitOtherSubjects(ctx context.Context, conn Store) (holder string, err error) {
+	seenRunning := time.Now()
+	var warned, noted time.Time
+	for {
+		var subjects string
+		var released, runs bool
+		if err := query(ctx, conn, []any{&holder, &subjects, &released, &runs}, holderSQL, c.cfg.Name, c.expiry.Milliseconds()); err != nil {
+			return "", err
+		}
+		if subjects == c.subjects || released || holder != c.admitted.holder {
+			return holder, nil
+		}
+
+		if runs {
+			seenRunning = time.Now()
+		} else if _, _, err := c.lookUp(ctx); err != nil { // The holder cannot return without NATS, so the wait begins anew.
+			return "", err
+		}
+		if time.Since(seenRunning) > c.grace && !runs {
+			return holder, nil
+		}
+
+		c.clearProblem()
+		if time.Since(warned) > time.Minute {
+			warned = time.Now()
+			c.log.Warn("standing by until the active instances stop: they have other subjects, and pass over events that only this one reads",
+				"subjects", c.subjects, "active_subjects", subjects, "hint", "unless this is a rolling update, give each set of subjects its own consumer name")
+		}
+		if time.Since(noted) > 2*c.beat {
+			noted = time.Now()
+			if err := c.noteRival(ctx, conn); err != nil {
+				return "", err
+			}
+		}
+		if !wait(ctx, c.standby) {
+			return "", ctx.Err()
+		}
+	}
+}
+
+func (c *Consumer) noteRival(ctx context.Context, conn Store) error {
+	notes, err := c.readNotes(ctx, conn)
+	if err != nil {
+		return err
+	}
+	return c.writeNotes(ctx, conn, inboxnote.Notes{inboxnote.RivalAt: notes[inboxnote.Now]})
+}
+
+// leftNote returns the name of the note that says where some subjects were left. Its value is that stream sequence plus 1.
+func leftNote(subjects string) string { return inboxnote.LeftPrefix + hashed(subjects) }
+
+// reportChangedSubjects says what a takeover from other subjects means for their events, and for its own.
+func (s *session) reportChangedSubjects(ctx context.Context, conn Store) error {
+	before, at := s.lease.subjects, s.lease.done.seq
+	if before == s.subjects {
+		return nil
+	}
+	log := s.log.With("subjects", s.subjects, "subjects_before", before, "sequence", at)
+	changes := inboxnote.Notes{inboxnote.RivalAt: 0}
+
+	if added := uncovered(s.subjects, before); len(added) > 0 {
+		log.Warn("the subjects were changed: events of an added subject are read after this sequence", "added", strings.Join(added, " "),
+			"hint", "if it has earlier ones, another consumer name gets those too")
+	}
+	if removed := uncovered(before, s.subjects); len(removed) > 0 {
+		log.Warn("the subjects were changed: events of a removed subject are no longer read", "removed", strings.Join(removed, " "),
+			"hint", "if they are still needed, give this instance another consumer name. "+inboxnote.RewindAdvice(s.cfg.Name, at))
+		changes[leftNote(before)] = int64(at) + 1
+	}
+	return s.writeNotes(ctx, conn, changes)
+}
+
+// uncovered returns the filters of one list that select more than any filter of another. Both lists are as the table reader has them.
+func uncovered(filters, others string) []string {
+	split := func(list string) []string { return strings.Fields(cmp.Or(list, ">")) }
+	return slices.DeleteFunc(split(filters), func(filter string) bool {
+		// A final ">" stands for one token or for more, and a wildcard of another filter must match both.
+		rest, isOpen := strings.CutSuffix(filter, ">")
+		if isOpen {
+			return selects(split(others), rest+"*") && selects(split(others), rest+strings.Repeat("*.", len(others))+"*")
+		}
+		return selects(split(others), filter)
+	})
+}
+
+// findSkipped finds out whether an instance with other subjects has passed over events since this instance's subjects were last
+// active. It returns the notes that change.
+func (s *session) findSkipped(ctx context.Context, notes inboxnote.Notes) (inboxnote.Notes, error) {
+	changes := inboxnote.Notes{}
+	skippedAfter, isReported := notes[inboxnote.SkippedAfter], notes.Within(inboxnote.SkippedAt, inboxnote.ReportedFor)
+	if isReported && int64(s.lease.done.seq) <= skippedAfter { // An operator has set the position back.
+		changes[inboxnote.SkippedAt] = 0
+	}
+
+	left := notes[leftNote(s.subjects)] - 1
+	if left < 0 {
+		return changes, nil
+	}
+	changes[leftNote(s.subjects)] = 0
+
+	skipped, err := s.hasMessagesSince(ctx, uint64(left))
+	if !skipped {
+		return changes, err
+	}
+	if isReported {
+		left = min(left, skippedAfter)
+	}
+	changes[inboxnote.SkippedAt] = notes[inboxnote.Now]
+	changes[inboxnote.SkippedAfter] = left
+	s.log.Warn("an instance with other subjects has passed over events of this one", "hint", inboxnote.RewindAdvice(s.cfg.Name, uint64(left)))
+	return changes, nil
+}
+
+// hasMessagesSince reports whether the stream has a message between a sequence and the position that the former holder did not read.
+func (s *session) hasMessagesSince(ctx context.Context, after uint64) (bool, error) {
+	filters := uncovered(s.subjects, s.lease.subjects)
+	if s.subjects == s.lease.subjects { // A start has failed in between, so the former subjects are not known.
+		filters = strings.Fields(cmp.Or(s.subjects, ">"))
+	}
+
+	for _, filter := range filters {
+		cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: after + 1}
+		switch { // NATS' permissions tell these forms apart, so it is that of newReader.
+		case len(s.cfg.Subjects) == 1:
+			cfg.FilterSubject = filter
+		case len(s.cfg.Subjects) > 1:
+			cfg.FilterSubjects = []string{filter}
+		}
+
+		next, err := s.first(ctx, s.stream, cfg)
+		switch {
+		case errors.Is(err, jetstream.ErrMsgNotFound):
+		case err != nil:
+			return false, err
+		case next.Sequence.Stream <= s.lease.done.seq:
+			return true, nil
+		}
+	}
+	return false, nil
+}
