@@ -23,8 +23,8 @@ func (c *Consumer) Drain(ctx context.Context, messages []*nats.Msg) error {
 		e.seq = uint64(i + 1)
 		s.queue.tryAdd(e)
 	}
-	_, _, due, err := l.parked(ctx, c.store)
-	for s.queue.release(due...); err == nil && len(s.queue.ready) > 0; {
+	table, err := l.parked(ctx, c.store)
+	for s.queue.release(table.due...); err == nil && len(s.queue.ready) > 0; {
 		err = s.turn(ctx, ctx, <-s.queue.ready)
 	}
 	if err != nil {

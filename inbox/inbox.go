@@ -234,7 +234,12 @@ func (c *Consumer) Run(ctx context.Context) error {
 		c.setProblem(notRunning)
 		return nil
 	}
-	err = fmt.Errorf("inbox %s: %w", c.cfg.Name, err)
+
+	what := "inbox"
+	if c.receiver != nil { // Its user has started a command, and does not know this package.
+		what = "consumer"
+	}
+	err = fmt.Errorf("%s %s: %w", what, c.cfg.Name, err)
 	c.setProblem(err.Error())
 	return err
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // createConsumer creates an ephemeral consumer without acknowledgements. At max_consumers it deletes those of this inbox from which
 // nobody pulls, as killed instances leave them. An instance that was only busy creates another one.
 func (c *Consumer) createConsumer(ctx context.Context, stream jetstream.Stream, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
-	cfg.Description = inboxnote.ReaderDescription + c.cfg.Name
+	cfg.Description = pinned.InboxReader + c.cfg.Name
 	cfg.InactiveThreshold = inactiveThreshold(stream)
 	cfg.AckPolicy = jetstream.AckNonePolicy
 	cfg.MemoryStorage = true

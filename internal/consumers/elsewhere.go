@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 const moreWithURL = "for more, add --inbox-url"
@@ -16,7 +16,7 @@ const moreWithURL = "for more, add --inbox-url"
 // when it stops, and after some idle minutes.
 func (s *survey) addReaders(all []*jetstream.ConsumerInfo) {
 	for _, info := range all {
-		name, isInbox := strings.CutPrefix(info.Config.Description, inboxnote.ReaderDescription)
+		name, isInbox := strings.CutPrefix(info.Config.Description, pinned.InboxReader)
 		c := &Consumer{Identity: Identity{Name: name, Kind: Inbox, Stream: info.Stream, ByURL: true}, State: Reading, Subjects: filtersOf(info)}
 		if isInbox && info.Config.Durable == "" && !slices.ContainsFunc(s.OnlyInNATS, c.isSame) {
 			s.OnlyInNATS = append(s.OnlyInNATS, c)

@@ -124,7 +124,7 @@ func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error 
 	case sqlState(err) != "":
 		return errorpolicy.ToExit(r.explainDatabase(ctx, pool, err))
 	}
-	return &exitcode.Error{Code: exitcode.Usage, Err: r.inFlags(err)}
+	return &exitcode.Error{Code: exitcode.Usage, Err: inFlags(err)}
 }
 
 // explainDatabase adds the statements for a missing grant or table.

@@ -117,7 +117,7 @@ func (r *run) deliver(ctx context.Context) error {
 
 	d, err := deliver.New(conn.JetStream(), pool, r.app, r.Inbox)
 	if err != nil {
-		return usage(r.inFlags(err))
+		return usage(inFlags(err))
 	}
 	defer r.monitoring.follow(ctx, d)()
 
@@ -182,7 +182,4 @@ var flagNames = strings.NewReplacer(
 )
 
 // inFlags returns an error of the inbox in the words of the command.
-func (r *run) inFlags(err error) error {
-	name := strings.NewReplacer("inbox "+r.Inbox.Name+":", "consumer "+r.Inbox.Name+":")
-	return errors.New(flagNames.Replace(name.Replace(err.Error())))
-}
+func inFlags(err error) error { return errors.New(flagNames.Replace(err.Error())) }

@@ -11,9 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// ReaderDescription and the name of an inbox describe its temporary consumer in JetStream.
-const ReaderDescription = "tidegate inbox "
-
 // The names of the notes. They are stored, so they never change.
 const (
 	// Deliver is 1 if the last active instance was tidegate deliver.

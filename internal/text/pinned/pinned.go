@@ -15,6 +15,9 @@ const (
 // OfRow returns how the reason of a row begins that does not fit its mapping. event.PoisonError writes it, and cannot import this package.
 func OfRow(id, table string) string { return "publish row " + id + " of " + table + ": " }
 
+// InboxReader and the name of an inbox are the description of its temporary consumer in JetStream.
+const InboxReader = "tidegate inbox "
+
 // TableAddedWhen begins the problem of a published table that needs no fix. It is stored in the checkpoint.
 const TableAddedWhen = "it is added when "
 

@@ -17,6 +17,7 @@ func TestWordsAreThoseOfTheReleases(t *testing.T) {
 		{pinned.CheckMessage + pinned.WholeMessage + pinned.HasSize, "check message: headers and body has "},
 		{pinned.OfRow("7", "public.outbox"), "publish row 7 of public.outbox: "},
 		{pinned.TableAddedWhen, "it is added when "},
+		{pinned.InboxReader, "tidegate inbox "},
 		{pinned.CommitWaits, "commit of xid"},
 		{pinned.OpenSQL, "open SQL connection: "},
 		{pinned.OpenReplication, "open replication connection: "},
