@@ -54,7 +54,7 @@ func (e *env) awaitRival(t *testing.T, r *reading) {
 	}
 }
 
-func withAndWithoutPartitions(t *testing.T, test func(t *testing.T, partitions int)) {
+func forPartitionCounts(t *testing.T, test func(t *testing.T, partitions int)) {
 	t.Parallel()
 	for _, partitions := range []int{0, 4} {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
@@ -65,7 +65,7 @@ func withAndWithoutPartitions(t *testing.T, test func(t *testing.T, partitions i
 }
 
 func TestOtherSubjectsLeaveALeaseToAHolderThatMayReturn(t *testing.T) {
-	withAndWithoutPartitions(t, func(t *testing.T, partitions int) {
+	forPartitionCounts(t, func(t *testing.T, partitions int) {
 		e := newEnv(t, jetstream.StreamConfig{})
 		e.partitions = partitions
 		first := e.read(t, orders, time.Hour)
@@ -84,7 +84,7 @@ func TestOtherSubjectsLeaveALeaseToAHolderThatMayReturn(t *testing.T) {
 }
 
 func TestHolderKeepsItsSubjectsThroughOutagesOfBothServers(t *testing.T) {
-	withAndWithoutPartitions(t, func(t *testing.T, partitions int) {
+	forPartitionCounts(t, func(t *testing.T, partitions int) {
 		pg := testkit.Postgres(t)
 		e := newEnvOn(t, pg, natstest.Start(t, nil), jetstream.StreamConfig{})
 		e.partitions = partitions
@@ -112,7 +112,7 @@ func TestHolderKeepsItsSubjectsThroughOutagesOfBothServers(t *testing.T) {
 }
 
 func TestAdviceAfterATakeoverByOtherSubjectsBringsTheSkippedEvents(t *testing.T) {
-	withAndWithoutPartitions(t, func(t *testing.T, partitions int) {
+	forPartitionCounts(t, func(t *testing.T, partitions int) {
 		e := newEnv(t, jetstream.StreamConfig{})
 		e.partitions = partitions
 		awaitEffects := func(n int) {
