@@ -36,6 +36,11 @@ func (c *Consumer) problem() string {
 	}
 }
 
+// triesAgain reports whether another session will follow one that ends now.
+func (c *Consumer) triesAgain(ctx context.Context) bool {
+	return !ended(ctx) && !c.js.Conn().IsClosed()
+}
+
 // watchConnection returns an error when the NATS connection is closed for good, or nil when ctx ends. A standby sends nothing, so no
 // request would fail. It polls, because the connection's callbacks belong to the application.
 func (c *Consumer) watchConnection(ctx context.Context) error {

@@ -84,7 +84,7 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 		return err
 	}
 
-	l.interrupted = !ended(ctx)
+	l.interrupted = c.triesAgain(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
 	saveErr := s.save(ctx, conn, done, seen, true)
