@@ -23,7 +23,7 @@ import (
 // SEED is the first seed, and PROGRAM another program to test.
 func TestALossStaysRedAndItsAdviceHarmsNoOne(t *testing.T) {
 	t.Parallel()
-	first := must(strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64))
+	first := firstSeed()
 	seeds := uint64(8)
 	if testing.Short() {
 		seeds = 1
@@ -44,6 +44,8 @@ func TestALossStaysRedAndItsAdviceHarmsNoOne(t *testing.T) {
 		})
 	}
 }
+
+func firstSeed() uint64 { return must(strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64)) }
 
 // aggregateTypes are those of all events. A consumer of all of them has no filter.
 var aggregateTypes = []string{"a", "b", "c"}
@@ -71,8 +73,8 @@ outboxes:
 nats: {url: "{{.NATS}}"}
 `
 
-func newHistory(t *testing.T, mode env.Mode, seed uint64) *history {
-	o := env.Options{Mode: mode, Config: pacedConfig, Setup: "CREATE TABLE pace (LIKE outbox INCLUDING ALL);"}
+func newHistory(t *testing.T, mode env.Mode, seed uint64, nats ...testkit.NATSOption) *history {
+	o := env.Options{Mode: mode, NATS: nats, Config: pacedConfig, Setup: "CREATE TABLE pace (LIKE outbox INCLUDING ALL);"}
 	if path := os.Getenv("PROGRAM"); path != "" {
 		o.Program = testkit.ProgramAt(t, path)
 	}

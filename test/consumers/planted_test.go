@@ -1,7 +1,9 @@
 package consumers_test
 
 import (
+	"cmp"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -63,6 +65,34 @@ func TestOracleOfJudgementsFails(t *testing.T) {
 	} {
 		if want, met := c.actor.deserves(c.level, c.fired); met != c.met {
 			t.Errorf("%s: %q is met: %v", name, want, met)
+		}
+	}
+}
+
+func TestOracleOfClaimsFails(t *testing.T) {
+	at := time.Unix(1, 0)
+	for _, c := range []struct {
+		truth truth
+		claim claim
+		want  string
+	}{
+		{truth{behind: 2}, claim{Level: "ok", Behind: 2, Waiting: 2, OldestWaiting: at}, ""},
+		{truth{lost: 2, filtered: true}, claim{Level: "warn", Dropped: 3}, ""},
+		{truth{}, claim{}, "it is not listed"},
+		{truth{lost: 1}, claim{Level: "ok"}, "a loss is called OK"},
+		{truth{skipped: 1}, claim{Level: "ok"}, "a loss is called OK"},
+		{truth{behind: 1}, claim{Level: "warn", Failing: 1}, "healthy events are called failed"},
+		{truth{}, claim{Level: "warn", Dropped: 1}, "a loss is invented"},
+		{truth{behind: 2}, claim{Level: "ok", Waiting: 2}, "behind is wrong"},
+		{truth{failed: 1}, claim{Level: "warn", Failing: 2}, "failing is wrong"},
+		{truth{lost: 2}, claim{Level: "critical", Lost: true, Dropped: 4}, "the loss is wrong"},
+		{truth{behind: 2}, claim{Level: "ok", Behind: 2, Waiting: 2}, "the age is wrong"},
+		{truth{behind: 2}, claim{Level: "ok", Behind: 2, Waiting: 2, OldestWaiting: at, OldestUnread: at}, "events in the table are said to expire"},
+		{truth{lost: 2}, claim{Level: "warn", Lost: true, Dropped: 2}, "the level is wrong"},
+		{truth{warning: "Order"}, claim{Level: "warn"}, "the mistake is not named"},
+	} {
+		if got := cmp.Or(c.truth.forbids(c.claim), c.truth.disputes(c.claim)); got != c.want {
+			t.Errorf("%+v about %+v: got %q, want %q", c.claim, c.truth, got, c.want)
 		}
 	}
 }

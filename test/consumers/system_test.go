@@ -116,6 +116,13 @@ func (s *system) inbox(c inbox.Config) (_ *inbox.Consumer, stop func()) {
 		}
 		return err
 	}), c))
+	stop = s.runInbox(consumer, pool)
+	testkit.Eventually(s, timeout, func() bool { return consumer.Stats().Active }, "%s becomes active", c.Name)
+	return consumer, stop
+}
+
+// runInbox runs a consumer until stop is called, or the test ends. It then closes the pool.
+func (s *system) runInbox(consumer *inbox.Consumer, pool *pgxpool.Pool) (stop func()) {
 	ctx, cancel := context.WithCancel(s.Context())
 	var running sync.WaitGroup
 	running.Go(func() { must(0, consumer.Run(ctx)) })
@@ -125,8 +132,7 @@ func (s *system) inbox(c inbox.Config) (_ *inbox.Consumer, stop func()) {
 		pool.Close()
 	}
 	s.Cleanup(stop)
-	testkit.Eventually(s, timeout, func() bool { return consumer.Stats().Active }, "%s becomes active", c.Name)
-	return consumer, stop
+	return stop
 }
 
 func (s *system) durable(c jetstream.ConsumerConfig) jetstream.Consumer {

@@ -283,9 +283,10 @@ func TestEachStateOfAParkedRowIsNamed(t *testing.T) {
 	set("retry_at = " + receiver.SendingSQL)
 	s.wantText(s.run(0, "explain", id), "is under way")
 	set("aggregate = 'app/t/$all' WHERE msg_id = 'other'")
-	s.wantText(s.run(0, "explain", id), "behind a parked event")
+	s.wantText(s.run(0, "explain", id), "behind an earlier event, which has not failed")
 
 	set("error = 'POST broke off' WHERE msg_id = 'other'")
+	s.wantText(s.run(0, "explain", id), "behind a parked event")
 	s.wantText(s.run(0, "consumers", "show", "shipping", "1"), "without using up an attempt; next attempt: now")
 	s.wantText(s.run(0, "consumers", "--json"), `"failing_msg_id": "other"`)
 }
