@@ -43,8 +43,8 @@ func followQuickStart(t *testing.T, flags string) {
 	addresses := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address(), "127.0.0.1:8080", sh.saveEndpoint())
 	page := addresses.Replace(read(t, "../README.md"))
 	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(page, -1)
-	if len(commands) != 6 {
-		t.Fatalf("want six commands: %q", commands)
+	if len(commands) != 8 {
+		t.Fatalf("want eight commands: %q", commands)
 	}
 	grants := commands[1][1]
 	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*says which\n$`)
@@ -75,6 +75,8 @@ func followQuickStart(t *testing.T, flags string) {
 	if endpoint.Log() != arrival {
 		t.Errorf("the endpoint prints %q, not %q", endpoint.Log(), arrival)
 	}
+	sh.want(commands[6][1], 0, `^$`)
+	sh.want(commands[7][1], 0, `(?m)^printer +\w+ +OUTBOX +running `)
 
 	sh.want("ls -l tidegate.password; cat tidegate.yaml", 0, `^-rw-------`)
 	if password := strings.TrimSpace(read(t, filepath.Join(sh.dir, "tidegate.password"))); strings.Contains(sh.printed+bridge.Log()+deliver.Log()+pg.Log(), password) {
