@@ -37,18 +37,18 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	c := &inboxCmd{settings: s, urls: urls}
 	show := &cobra.Command{
 		Use: "show NAME [ID...]", Short: "Show the events on which a consumer is stuck", RunE: c.showAny,
-		Long: "Lists the parked events of an inbox, or names the first event that a consumer has not finished. With an ID, it prints a parked event's\n" +
+		Long: "Lists the parked events of a consumer, or names the first event that it has not finished. With an ID, it prints a parked event's\n" +
 			"error and payload. An ID is a number from that list, or the event's id. Write a numeric event id as schema.table:id.\n" +
 			"It also lists the oldest events that wait without having failed, such as one that the application refuses. The JSON list omits those.",
 	}
 	retry := &cobra.Command{
-		Use: "retry NAME ID... | NAME --all", Short: "Let an inbox try parked events again", RunE: c.run(c.retry),
-		Long: "Lets an inbox try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
+		Use: "retry NAME ID... | NAME --all", Short: "Let a consumer try parked events again", RunE: c.run(c.retry),
+		Long: "Lets a consumer try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
 			"next start. Exit code 3: one of them has failed, or was not finished in time.",
 	}
 	discard := &cobra.Command{
-		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of an inbox: they are never applied", RunE: c.run(c.discard),
-		Long: "Deletes parked events of an inbox. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
+		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of a consumer: they are never applied", RunE: c.run(c.discard),
+		Long: "Deletes parked events of a consumer. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
 			"An ID may also name a waiting event that is the next of its aggregate. --all covers only failed events.",
 	}
 	retry.Flags().DurationVar(&c.timeout, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
@@ -58,7 +58,7 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 		addJSON(cmd)
 		cmd.Args = c.parse
 		if cmd != show {
-			cmd.Flags().BoolVar(&c.all, "all", false, "all failed events of the inbox")
+			cmd.Flags().BoolVar(&c.all, "all", false, "all failed events of the consumer")
 		}
 	}
 	return append(all, c.newForgetCmd())
@@ -119,7 +119,7 @@ func (c *inboxCmd) choose(ctx context.Context, strict bool) (err error) {
 	}
 
 	if c.events, err = inboxes.Choose(failed, c.waiting, c.ids, strict); err != nil {
-		return usage(fmt.Sprintf("inbox %q has %v; nothing was changed", c.inbox.Name, err),
+		return usage(fmt.Sprintf("consumer %q has %v; nothing was changed", c.inbox.Name, err),
 			"write schema.table:id, or take a number from the list: "+consumersCommand("show", c.inbox.Name, *c.urls))
 	}
 	return nil
@@ -157,7 +157,7 @@ func (c *inboxCmd) show(ctx context.Context) error {
 	out, first := c.settings.out, fmt.Sprint(c.events[0].ID)
 	next := "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, *c.urls, first)
 	if c.inbox.RetryDenied(ctx) {
-		next = "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, nil, first) + " --inbox-url URL # of a role that may write the inbox's tables"
+		next = "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, nil, first) + " --inbox-url URL # of a role that may write the consumer's tables"
 	}
 	if len(c.ids) == 0 {
 		printInboxEvents(out, c.events)

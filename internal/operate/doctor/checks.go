@@ -261,7 +261,7 @@ func tableChecks() []check {
 			checkCapture,
 		},
 		{
-			"inboxes", "whether the bridge may read `tidegate_inbox`, if it exists", "the bridge's alerts miss an inbox that fails or falls behind",
+			"inboxes", "whether the bridge may read `tidegate_inbox`, if it exists", "the bridge's alerts miss a consumer that fails or falls behind",
 			[]need{withInboxes()},
 			checkInboxes,
 		},

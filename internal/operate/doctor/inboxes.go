@@ -14,15 +14,15 @@ func checkInboxes(ctx context.Context, f *Facts) []Finding {
 	exist, readable, err := consumers.InboxTables(ctx, f.sql)
 	switch {
 	case err != nil:
-		return one(unseen("whether inboxes can be read", err))
+		return one(unseen("whether tidegate_inbox can be read", err))
 	case !exist:
 		return nil
 	case readable:
-		return one(ok("the bridge watches the inboxes of this database, but none in other databases"))
+		return one(ok("the bridge watches the consumers whose tables are in this database"))
 	}
 	var fix []Step
 	for _, grant := range consumers.Grants(f.database.role) {
 		fix = append(fix, step(SQL, "%s", grant))
 	}
-	return one(found(Warn, "role "+f.database.role+" may not read tidegate_inbox, so the bridge cannot watch the inboxes", fix...))
+	return one(found(Warn, "role "+f.database.role+" may not read tidegate_inbox, so the bridge cannot watch the consumers that use it", fix...))
 }

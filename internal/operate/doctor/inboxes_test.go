@@ -11,7 +11,7 @@ import (
 func TestProposedSQLLetsTheBridgeWatchInboxes(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "inboxes", true, []fixCase{{
 		name: "no grants", own: true,
-		want: expected{check: "inboxes", level: doctor.Warn, seen: "may not read tidegate_inbox"},
+		want: expected{check: "inboxes", level: doctor.Warn, seen: "may not read tidegate_inbox, so the bridge cannot watch the consumers"},
 		do: func(s *setup) {
 			s.admin(inbox.Schema)
 			s.useInitRole()

@@ -35,7 +35,7 @@ func (in *Inbox) RequireStopped() error {
 		state += ", and " + in.Wait.Problem
 	}
 	return &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("inbox %q is %s; nothing was changed", in.Name, state),
+		Code: exitcode.Usage, Err: fmt.Errorf("consumer %q is %s; nothing was changed", in.Name, state),
 		Hint: "stop all of its instances first",
 	}
 }

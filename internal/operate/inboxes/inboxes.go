@@ -18,7 +18,7 @@ import (
 )
 
 // ErrNotFound means that every database was read, and none has the inbox.
-var ErrNotFound = errors.New("there is no inbox")
+var ErrNotFound = errors.New("no known database has a consumer")
 
 // Inbox is an open consumer. Errors are *exitcode.Error.
 type Inbox struct {
@@ -61,9 +61,9 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 	case len(found) == 1:
 		return in, in.connect(ctx, found[0])
 	case len(found) > 1:
-		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("both %s and %s have an inbox %q", found[0].Name, found[1].Name, name), Hint: "give only one --inbox-url"}
+		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("both %s and %s have a consumer %q", found[0].Name, found[1].Name, name), Hint: "give only one --inbox-url"}
 	case len(unseen) > 0:
-		return nil, &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("look for inbox %q: %s", name, unseen[0].What), Hint: unseen[0].Hint}
+		return nil, &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("look for consumer %q: %s", name, unseen[0].What), Hint: unseen[0].Hint}
 	}
 	return nil, &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("%w %q", ErrNotFound, name),
@@ -163,7 +163,7 @@ func (in *Inbox) explain(err error, action string) error {
 	}
 	role := in.pool.Config().ConnConfig.User
 	return &exitcode.Error{
-		Code: exitcode.Postgres, Err: fmt.Errorf("role %s may not %s inbox %q", role, action, in.Name),
+		Code: exitcode.Postgres, Err: fmt.Errorf("role %s may not %s consumer %q", role, action, in.Name),
 		Hint: consumers.GrantHint(role),
 	}
 }
