@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
@@ -22,6 +23,17 @@ func (in *Inbox) Forget(ctx context.Context) (discarded int64, err error) {
 	}
 	in.Running = !stopped
 	return discarded, in.RequireStopped()
+}
+
+// SeenByBridge reports whether the source's role is known to find the inbox in the source's database, which is the only place where
+// a bridge looks.
+func (in *Inbox) SeenByBridge(ctx context.Context) bool {
+	seen, err := Open(ctx, &consumers.Reader{Source: in.reader.Source}, in.Name)
+	if err != nil {
+		return false
+	}
+	defer seen.Close()
+	return seen.Stream == in.Stream
 }
 
 // RequireStopped returns an error if an instance is active.

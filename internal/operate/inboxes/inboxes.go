@@ -23,6 +23,7 @@ var ErrNotFound = errors.New("no known database has a consumer")
 // Inbox is an open consumer. Errors are *exitcode.Error.
 type Inbox struct {
 	Name     string
+	Stream   string
 	Database string
 	Running  bool
 	// Unapplied counts the parked and the waiting events.
@@ -30,6 +31,7 @@ type Inbox struct {
 	// Wait is set if the inbox was waiting for its application when it was opened.
 	Wait *consumers.Wait
 
+	reader   *consumers.Reader
 	consumer *inbox.Consumer
 	pool     *pgxpool.Pool
 }
@@ -39,7 +41,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 	databases, unseen := r.Connect(ctx)
 	defer consumers.Close(ctx, databases)
 	var found []*consumers.Database
-	in := &Inbox{Name: name}
+	in := &Inbox{Name: name, reader: r}
 	for _, db := range databases {
 		meantAnother := len(found) > 0 || len(unseen) > 0
 		if !db.Named && meantAnother {
@@ -51,7 +53,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 		}
 		if c != nil {
 			found = append(found, db)
-			in.Database = db.Name
+			in.Stream, in.Database = c.Stream, db.Name
 			in.Running = c.State == consumers.Running
 			in.Unapplied = c.Failing + c.Waiting
 			in.Wait = c.Wait
