@@ -23,7 +23,7 @@ type inboxCmd struct {
 	settings *settings
 	urls     *[]string
 	all, yes bool
-	timeout  time.Duration
+	timeout  inboxes.Timeout
 
 	inbox  *inboxes.Inbox
 	reader *consumers.Reader
@@ -44,14 +44,17 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	retry := &cobra.Command{
 		Use: "retry NAME ID... | NAME --all", Short: "Let a consumer try parked events again", RunE: c.run(c.retry),
 		Long: "Lets a consumer try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
-			"next start. Exit code 3: one of them has failed, or was not finished in time.",
+			"next start. Without --timeout, the command waits beyond the default while retried events remain, the consumer moves on, and none fails.\n\n" +
+			"Exit code 0: the retried events have succeeded, and the consumer has finished those behind them, or is working them off.\n" +
+			"3: an event has failed, a retried one was not finished in time, or those behind them do not move.",
+		PreRun: func(cmd *cobra.Command, _ []string) { c.timeout.Extend = !cmd.Flags().Changed("timeout") },
 	}
 	discard := &cobra.Command{
 		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of a consumer: they are never applied", RunE: c.run(c.discard),
 		Long: "Deletes parked events of a consumer. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
 			"An ID may also name a waiting event that is the next of its aggregate. --all covers only failed events.",
 	}
-	retry.Flags().DurationVar(&c.timeout, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
+	retry.Flags().DurationVar(&c.timeout.Duration, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
 	discard.Flags().BoolVar(&c.yes, "yes", false, "discard the events")
 	all := []*cobra.Command{show, retry, discard}
 	for _, cmd := range all {
@@ -254,9 +257,17 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 	}
 	out := c.settings.out
 	again := c.with(inboxes.Failed)
-	open := len(c.with(inboxes.Requested)) + later.Untried
+	requested := len(c.with(inboxes.Requested))
+	open := requested + later.Untried
 	c.events = append(c.events, later.Failed...)
 	failed := c.with(inboxes.Failed)
+	if later.Draining && len(failed)+requested == 0 {
+		out.Verdict(screen.Good, "", count(len(c.events), "event is", "events are")+" no longer parked.")
+		out.Say("The consumer is working off %s. None has failed so far.", count(later.Untried, "later event", "later events"))
+		out.Next(withInboxURLs("tidegate consumers", *c.urls))
+		return nil
+	}
+
 	tone := screen.Good
 	if len(failed)+open > 0 {
 		tone = screen.Plain
@@ -279,8 +290,10 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 	case len(failed) > 0:
 		printInboxEvents(out, failed)
 		found.Hint = "fix the cause and retry, or give the event up: " + consumersCommand("discard", c.inbox.Name, *c.urls, fmt.Sprint(failed[0].ID))
-	case open == 0 || c.timeout == 0:
+	case open == 0 || c.timeout.Duration == 0:
 		return nil
+	case later.Draining:
+		found.Hint = "the consumer is working them off, and none has failed so far; " + consumersCommand("show", c.inbox.Name, *c.urls) + " shows the outcome later"
 	case c.inbox.Running:
 		found.Hint = consumersCommand("show", c.inbox.Name, *c.urls) + " shows the outcome later"
 	default:

@@ -14,11 +14,13 @@ type Successors struct {
 	Failed []Event
 	// Untried counts those that the consumer has not reached yet.
 	Untried int
+	// Draining is set if the time has run out while the consumer was working off the retried events or their successors.
+	Draining bool
 }
 
-// Retry makes events due, and sets their outcomes. If the consumer runs, it waits for at most a time until they and their successors
-// have been tried.
-func (in *Inbox) Retry(ctx context.Context, events []Event, wait time.Duration) (Successors, error) {
+// Retry makes events due, and sets their outcomes. If the consumer runs, it waits until they and their successors have been tried, or
+// the time is over. In the latter case it updates Running and Wait.
+func (in *Inbox) Retry(ctx context.Context, events []Event, timeout Timeout) (Successors, error) {
 	const newestSQL = "SELECT coalesce(max(id), 0) FROM tidegate_inbox.parked WHERE consumer = $1"
 	var newest int64 // a busy aggregate keeps getting later ones
 	if err := in.pool.QueryRow(ctx, newestSQL, in.Name).Scan(&newest); err != nil {
@@ -27,7 +29,7 @@ func (in *Inbox) Retry(ctx context.Context, events []Event, wait time.Duration) 
 	if _, err := in.consumer.Retry(ctx, idsOf(events)...); err != nil {
 		return Successors{}, in.explain(err, "retry the parked events of")
 	}
-	for end := time.Now().Add(wait); ; {
+	for watch := newProgress(timeout, time.Now(), len(events)); ; {
 		left, err := in.countLeft(ctx, newest)
 		if err != nil {
 			return Successors{}, err
@@ -38,15 +40,35 @@ func (in *Inbox) Retry(ctx context.Context, events []Event, wait time.Duration) 
 		}
 		open := updateOutcomes(events, failed)
 		later := successors(events, failed, left)
-		settled := !open && later.Untried == 0
-		hopeful := in.Running && time.Now().Before(end)
-		if settled || !hopeful {
+		if open+later.Untried == 0 || !in.Running || timeout.Duration <= 0 {
 			return later, nil
+		}
+
+		now := time.Now()
+		if len(later.Failed) > 0 || slices.ContainsFunc(events, func(e Event) bool { return e.Outcome == Failed }) {
+			watch.Extend = false // The retry can no longer succeed.
+		}
+		watch.record(now, open, later.Untried)
+		if watch.expired(now) {
+			err := in.refresh(ctx)
+			later.Draining = watch.moving(now) && in.Running && in.Wait == nil
+			return later, err
 		}
 		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return later, err
 		}
 	}
+}
+
+// refresh reads Running and Wait again.
+func (in *Inbox) refresh(ctx context.Context) error {
+	now, err := Open(ctx, in.reader, in.Name)
+	if err != nil {
+		return err
+	}
+	defer now.Close()
+	in.Running, in.Wait = now.Running, now.Wait
+	return nil
 }
 
 // countLeft counts the waiting events up to an id, by aggregate.
@@ -57,7 +79,8 @@ func (in *Inbox) countLeft(ctx context.Context, newest int64) (left map[string]i
 	return left, in.explain(err, "read the parked events of")
 }
 
-func updateOutcomes(events, failed []Event) (open bool) {
+// updateOutcomes sets the outcomes of the retried events, and returns how many are still Requested.
+func updateOutcomes(events, failed []Event) (open int) {
 	parked := map[int64]Event{}
 	for _, e := range failed {
 		parked[e.ID] = e
@@ -70,7 +93,8 @@ func updateOutcomes(events, failed []Event) (open bool) {
 		case now.Attempts > e.Attempts || e.Outcome == Failed:
 			e.Parked, e.Outcome = now.Parked, Failed
 		default:
-			e.Outcome, open = Requested, true
+			e.Outcome = Requested
+			open++
 		}
 	}
 	return open
