@@ -1,21 +1,32 @@
 // Chart draws time series with uPlot, in the colours of the style sheet.
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import { time, unknown } from "./format.js";
+import { bytes, count, rate, time, unknown } from "./format.js";
 
 const shortest = 20; // seconds on the time axis, at least
 const binary = Array.from({ length: 60 }, (_, i) => 2 ** i);
+const decimal = Array.from({ length: 15 }, (_, i) => [1, 2, 5].map((n) => (n * 10 ** i) / 100)).flat();
+
+// steps holds the distances that the labels of an axis may have. The unit's format would round finer ones, and so repeat labels.
+const steps = {
+  bytes: binary,
+  count: decimal.filter((step) => step >= 1),
+  rate: decimal,
+  seconds: [1, 5, 10, 15, 30, 60, 300, 600, 900, 1800, 3600, 2 * 3600, 3 * 3600, 6 * 3600, 12 * 3600, 24 * 3600],
+};
+const formats = { bytes, count, rate };
 
 // timeRange reads the times itself, because uPlot widens the range of a single sample to years.
 const timeRange = (times) => [Math.min(times[0], times.at(-1) - shortest), times.at(-1)];
 
-// series: [{label, colour: name of a CSS variable, dash, fill}]; data: [times in seconds, values…]; format: value to text.
-// max is the end of the value axis; without it the largest value decides. The values of a chart of sizes are in bytes.
+// series: [{label, colour: name of a CSS variable, dash, fill}]; data: [times in seconds, values…]; unit: bytes, count or rate.
+// max is the end of the value axis; without it the largest value decides.
 export function Chart(props) {
   return props.data[1].some((value) => value != null) ? <Plot {...props} /> : <p class="empty">No value yet.</p>;
 }
 
-function Plot({ label, series, data, format, max, sizes }) {
+function Plot({ label, series, data, unit, max }) {
+  const format = formats[unit];
   const box = useRef();
   const plot = useRef();
   const latest = useRef();
@@ -42,11 +53,11 @@ function Plot({ label, series, data, format, max, sizes }) {
           cursor: { y: false, drag: { x: false }, points: { size: 6 } },
           scales: {
             x: { range: (u) => timeRange(u.data[0]) },
-            y: { range: (_, low, high) => [0, latest.current.max ?? (high > 0 ? high * 1.15 : 10)] },
+            y: { range: (_, low, high) => [0, latest.current.max ?? (high > 0 ? Math.max(high * 1.15, steps[unit][0]) : 10)] },
           },
           axes: [
-            { ...axis, size: 24, space: 90, values: clock },
-            { ...axis, size: 62, space: 32, values: (_, ticks) => ticks.map(format), ...(sizes && { incrs: binary }) },
+            { ...axis, size: 24, space: 90, values: clock, incrs: steps.seconds },
+            { ...axis, size: 62, space: 32, values: (_, ticks) => ticks.map(format), incrs: steps[unit] },
           ],
           series: [
             { value: (_, t) => (t == null ? "" : time(t * 1000)) },

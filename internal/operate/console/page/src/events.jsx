@@ -175,13 +175,15 @@ function Row({ e, current }) {
         </a>
       </td>
       <td>
-        {e.type}
-        {e.left && <span class="tag">left</span>}
-        {e.late && (
-          <span class="tag" title="Published late">
-            {e.late}
-          </span>
-        )}
+        <div class="tagged">
+          <span title={e.type}>{e.type}</span>
+          {e.left && <span class="tag">left</span>}
+          {e.late && (
+            <span class="tag" title="Published late">
+              {e.late}
+            </span>
+          )}
+        </div>
       </td>
       <td>{aggregate(e)}</td>
       <td class="mono minor" title={e.subject}>

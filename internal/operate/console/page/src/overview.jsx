@@ -279,8 +279,7 @@ function Retained({ wal }) {
         ]}
         data={data}
         max={max}
-        format={bytes}
-        sizes
+        unit="bytes"
       />
       {near && (
         <p class="key muted">
@@ -313,7 +312,7 @@ function Backlog({ backlog }) {
         label={`Rows that wait to be published: ${backlogText(backlog)}`}
         series={[{ label: "Rows", colour: "accent", fill: "accent-soft" }]}
         data={data}
-        format={count}
+        unit="count"
       />
     </section>
   );
@@ -338,7 +337,7 @@ function Rate({ status }) {
         label={`Events per second: ${rate(latest)}`}
         series={[{ label: "Events/s", colour: "ok", fill: "ok-soft" }]}
         data={data}
-        format={rate}
+        unit="rate"
       />
     </section>
   );
