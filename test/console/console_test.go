@@ -85,7 +85,7 @@ func TestOverviewTellsParkedRowsFromWaitingOnes(t *testing.T) {
 	s.insertOrder(t, "1001", "OrderPaid", `"`+strings.Repeat("x", maxMessage)+`"`)
 	s.insertOrder(t, "1001", "OrderSent", `{}`)
 	b := openBrowser(t, s.address)
-	b.await(timeout, shows("1 row is parked, and 1 waits behind it")+` && /\b1\s*parked, 1 waiting/.test(document.querySelector('main').innerText)`)
+	b.await(timeout, shows("1 row is parked, and 1 waits behind it")+` && /\b1\s*parked by the bridge, 1 waiting/.test(document.querySelector('main').innerText)`)
 }
 
 func TestShopSeesNoMapButItsRateAndAnOrdersEvents(t *testing.T) {

@@ -41,7 +41,7 @@ func TestConsumersAreShownAsText(t *testing.T) {
 	b.screenshot("consumers")
 	b.await(timeout, shows("Oldest failing event: "+testkit.Value[string](t, s.url, "SELECT msg_id FROM tidegate_inbox.parked")))
 	do(b, chromedp.Click(".problem a"))
-	b.await(time.Minute, shows("parked no customer <img src=x>")+" && "+shows("not subscribed"))
+	b.await(time.Minute, shows("parked by this consumer no customer <img src=x>")+" && "+shows("not subscribed"))
 	b.screenshot("consumers-event")
 }
 

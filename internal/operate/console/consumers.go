@@ -12,8 +12,20 @@ import (
 type consumerReport struct {
 	mu     sync.Mutex
 	reader consumers.Reader
-	last   *consumers.Report
+	last   *reportJSON
 	until  time.Time // when it is read again
+}
+
+// reportJSON is a report whose consumers have what the page would otherwise have to derive.
+type reportJSON struct {
+	*consumers.Report
+	Consumers []consumerJSON `json:"consumers"`
+}
+
+type consumerJSON struct {
+	*consumers.Consumer
+	Program          string    `json:"program"`
+	OldestUnfinished time.Time `json:"oldest_unfinished_at,omitzero"`
 }
 
 // consumers returns how far the consumers are. Reading takes at most a tenth of the time, however many pages ask.
@@ -36,11 +48,13 @@ func (s *Server) consumers(r *http.Request) (any, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
+	shown := &reportJSON{report, []consumerJSON{}}
 	for _, one := range report.Consumers {
 		s.hideErrors(&one.Error, one.Wait)
+		shown.Consumers = append(shown.Consumers, consumerJSON{one, one.Program(), one.OldestUnfinished()})
 	}
-	c.last, c.until = report, began.Add(max(2*time.Second, 10*time.Since(began)))
-	return report, nil
+	c.last, c.until = shown, began.Add(max(2*time.Second, 10*time.Since(began)))
+	return shown, nil
 }
 
 // hideErrors removes the error of a consumer's handler and the answer of its application if payloads are not to be shown, because they

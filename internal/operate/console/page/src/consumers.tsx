@@ -1,9 +1,9 @@
 // Consumers answers: who reads the events, and how far is each?
 import { useState } from "preact/hooks";
-import { count, duration, time, unknown } from "./format.js";
+import { count, duration, plural, time, unknown } from "./format.js";
 import { useLive } from "./live.js";
 import { Failure, Fixes, Level } from "./parts.jsx";
-import { type Consumer, type Identity, inTrouble, troubleTitle, type Unseen, type Urgency, useReport, type Wait } from "./report.js";
+import { type Consumer, type Identity, inTrouble, listed, troubleTitle, type Unseen, type Urgency, useReport, type Wait } from "./report.js";
 import { link } from "./route.js";
 
 interface Fate extends Identity {
@@ -43,7 +43,7 @@ function firstNames(all: Consumer[]): string {
 const underWayMillis = 2000;
 
 function keepsUp(c: Consumer, at: string): boolean {
-  const waited = c.oldest_unread_at ? Date.parse(at) - Date.parse(c.oldest_unread_at) : Infinity;
+  const waited = c.oldest_unfinished_at ? Date.parse(at) - Date.parse(c.oldest_unfinished_at) : Infinity;
   return c.level === "ok" && waited < underWayMillis;
 }
 
@@ -75,13 +75,30 @@ export function ConsumersStop() {
   );
 }
 
+// ParkedByConsumers points from the bridge's parked rows to the events that consumers have parked, if there are any.
+export function ParkedByConsumers() {
+  const parking = listed(useReport().report).filter((c) => c.kind === "inbox" && c.failing > 0);
+  if (parking.length === 0) return null;
+  const events = parking.reduce((sum, c) => sum + c.failing, 0);
+  return (
+    <p class="state">
+      <Level level="warn" />
+      <span>
+        {plural(events, "published event is", "published events are")} parked by {firstNames(parking)}.
+      </span>
+      <a href={link("consumers")}>See the consumers</a>
+    </p>
+  );
+}
+
 export function Consumers() {
   const { report, error } = useReport();
   const [search, find] = useState("");
   if (error) return <Failure error={error} onClose={undefined} />;
   if (!report) return <p class="empty">Reading the consumers…</p>;
   const troubled = inTrouble(report).length;
-  const matching = report.consumers.filter((c) => c.name.toLowerCase().includes(search.toLowerCase()));
+  const needsURL = Boolean(report.only_in_nats?.length) || report.consumers.length + report.unseen.length === 0;
+  const matching = listed(report).filter((c) => c.name.toLowerCase().includes(search.toLowerCase()));
   return (
     <div class="checks consumers">
       <header>
@@ -90,6 +107,7 @@ export function Consumers() {
         <span class="muted">as of {time(report.at)}</span>
         <input type="search" data-search placeholder="Name" aria-label="Name of a consumer" onInput={(e) => find(e.currentTarget.value)} />
       </header>
+      {troubled > 0 && <p class="muted">{report.summary}</p>}
       <NotSeen all={report.unseen} />
       {matching.length > 0 && (
         <table class="rows">
@@ -115,7 +133,7 @@ export function Consumers() {
       )}
       <p class="muted">
         {matching.length > mostRows && `These are the worst ${mostRows} of ${count(matching.length)}. Search for the others. `}
-        An inbox in another database appears if the console is started with --inbox-url.
+        {needsURL && "If a consumer keeps its position in its own database, start the console with --inbox-url."}
       </p>
     </div>
   );
@@ -123,13 +141,14 @@ export function Consumers() {
 
 function Row({ c, now }: { c: Consumer; now: string }) {
   const estimate = c.oldest_unread_is_estimate;
+  const oldest = c.oldest_unfinished_at;
   return (
     <tr class={shape(c.level)}>
       <td class="name">
         <Level level={shape(c.level)} /> {c.name}
       </td>
       <td data-label="Kind" title={c.database}>
-        {c.kind}
+        {c.program ?? unknown}
       </td>
       <td data-label="Stream">{c.stream}</td>
       <td data-label="State">{c.state}</td>
@@ -137,14 +156,14 @@ function Row({ c, now }: { c: Consumer; now: string }) {
         {behind(c)}
       </td>
       <td class="num" data-label="Oldest">
-        {c.oldest_unread_at ? (estimate ? "at most " : "") + between(c.oldest_unread_at, now) : unknown}
+        {oldest ? (estimate && oldest === c.oldest_unread_at ? "at most " : "") + between(oldest, now) : unknown}
       </td>
       <td class="num" data-label="Expires in">
         {c.expires_at ? (estimate ? "at least " : "") + between(now, c.expires_at) : unknown}
       </td>
       <td class="num" data-label="Failing">
-        {count(c.failing)}
-        {c.waiting > 0 && ` (${count(c.waiting)} waiting)`}
+        {c.state === "reading" ? unknown : count(c.failing)}
+        {c.failing > 0 && c.waiting > 0 && ` (${count(c.waiting)} waiting)`}
       </td>
       <td class="problem">
         {c.problem && <b>{c.problem}</b>}
@@ -201,7 +220,7 @@ export function Fates({ fates = [], unseen = [] }: { fates?: Fate[]; unseen?: Un
               <tr key={keyOf(f)}>
                 <th scope="row">{f.name}</th>
                 <td>
-                  <b>{f.state.replace("_", " ")}</b> {f.error ?? f.detail}
+                  <b>{f.state === "parked" ? "parked by this consumer" : f.state.replace("_", " ")}</b> {f.error ?? f.detail}
                   {f.waits_for_application && <p>The consumer is running, but {f.waits_for_application.problem}.</p>}
                   {f.waits_for_application?.reason && <p class="mono">{f.waits_for_application.reason}</p>}
                 </td>

@@ -133,7 +133,7 @@ const states = {
   gone: ["unknown", "The stream does not have it, and the bridge will not send it."],
   done_before: ["unknown", "Not by tidegate. It was no longer pending at the first start."],
   waiting: ["warn", "Not yet. It is waiting."],
-  parked: ["bad", "No. It is parked."],
+  parked: ["bad", "No. The bridge has parked it."],
   discarded: ["bad", "No. It was discarded."],
   unknown: ["unknown", "It is waiting, or the stream no longer has it."],
   excluded: ["unknown", "No. The configuration leaves it out."],

@@ -142,7 +142,7 @@ function Path({ status, polls }) {
         {!polls && <Fact value={count(bridge?.in_flight)} label="in flight" />}
         <Fact
           value={count(bridge?.parked && bridge.parked - bridge.parked_waiting)}
-          label={bridge?.parked_waiting > 0 ? `parked, ${count(bridge.parked_waiting)} waiting` : "parked"}
+          label={bridge?.parked_waiting > 0 ? `parked by the bridge, ${count(bridge.parked_waiting)} waiting` : "parked by the bridge"}
           warn={bridge?.parked > 0}
           href={link("parked")}
         />

@@ -1,6 +1,7 @@
 // Parked lists rows that cannot be published, and asks the bridge to retry or discard them.
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { get, post } from "./api.js";
+import { ParkedByConsumers } from "./consumers.tsx";
 import { count, plural } from "./format.js";
 import { live, useLive } from "./live.js";
 import { Copy, Failure, Fields, Level, Panel, Time, useLoad } from "./parts.jsx";
@@ -73,11 +74,12 @@ export function Parked({ params }) {
             </div>
           )}
         </div>
+        <ParkedByConsumers />
         <Outcome outcome={outcome} onClose={() => report(null)} />
         <Failure error={error} />
         {data?.parked + data?.waiting > 0 && (
           <p class="state" role="status">
-            {plural(data.parked, "row")} parked, {count(data.waiting)} waiting behind {data.parked === 1 ? "it" : "them"}.
+            {plural(data.parked, "row")} parked by the bridge, {count(data.waiting)} waiting behind {data.parked === 1 ? "it" : "them"}.
             {data.total > rows.length && (
               <>
                 {" "}
@@ -168,7 +170,7 @@ export function Parked({ params }) {
                 "No parked row matches the search."
               ) : (
                 <>
-                  <Level level="ok" /> No row is parked. Every event can be published.
+                  <Level level="ok" /> No row is parked by the bridge. Every event can be published.
                 </>
               )}
             </p>

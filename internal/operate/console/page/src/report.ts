@@ -20,11 +20,13 @@ export interface Wait {
 }
 
 export interface Consumer extends Identity {
+  program?: string;
   state: string;
   level: Urgency;
   problem?: string;
   behind: number | null;
   behind_at_most: boolean;
+  oldest_unfinished_at?: string;
   oldest_unread_at?: string;
   oldest_unread_is_estimate?: boolean;
   expires_at?: string;
@@ -47,6 +49,7 @@ export interface Report {
   summary: string;
   at: string;
   consumers: Consumer[];
+  only_in_nats?: Consumer[] | null;
   unseen: Unseen[];
 }
 
@@ -82,9 +85,12 @@ export function useReport() {
   return last;
 }
 
+// listed returns the judged consumers, and then those whose tables are in an unknown database.
+export const listed = (report?: Report): Consumer[] => [...(report?.consumers ?? []), ...(report?.only_in_nats ?? [])];
+
 // inTrouble returns the consumers that need a person, the worst first.
 export function inTrouble(report?: Report): Consumer[] {
-  return report?.consumers.filter((c) => c.level === "warn" || c.level === "critical") ?? [];
+  return listed(report).filter((c) => c.level === "warn" || c.level === "critical");
 }
 
 export const troubleTitle = (n: number) => (n === 1 ? "1 consumer is in trouble" : `${count(n)} consumers are in trouble`);
