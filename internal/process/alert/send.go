@@ -1,0 +1,155 @@
+package alert
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	// A failed post is repeated after a pause that doubles between these bounds. A Retry-After counts up to maxRetryAfter.
+	firstPause    = 2 * time.Second
+	maxPause      = time.Minute
+	maxRetryAfter = 10 * time.Minute
+)
+
+// IsURL reports whether alerts can be sent to a text.
+func IsURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https")
+}
+
+// newClient returns a client that follows no redirect. That would turn a POST into a GET, and a login page into a success.
+func newClient(transport http.RoundTripper) *http.Client {
+	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+func (a *Alerter) sendPosts(ctx context.Context) {
+	for {
+		select {
+		case text := <-a.posts:
+			a.postUntilAccepted(ctx, text)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// postUntilAccepted repeats a post until ctx ends. A message that the chat rejects gives way to a newer one.
+func (a *Alerter) postUntilAccepted(ctx context.Context, text string) {
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+		err := a.post(ctx, text)
+		if err == nil {
+			a.options.Log.Info("alert posted", "text", text)
+			return
+		}
+
+		answer, _ := errors.AsType[answerError](err)
+		if ctx.Err() != nil || answer.isRejection() && len(a.posts) > 0 {
+			a.options.Log.Error("alert not posted", "error", err, "text", text)
+			return
+		}
+
+		wait := max(pause, answer.retryAfter)
+		a.options.Log.Warn("cannot post an alert; retrying", "error", err, "retry_in", wait.String())
+		_ = retry.Sleep(ctx, wait) // The next post notices the end of ctx.
+	}
+}
+
+func (a *Alerter) sendPings(ctx context.Context) {
+	for failing := false; ; {
+		select {
+		case <-a.pings:
+		case <-ctx.Done():
+			return
+		}
+
+		err := a.request(ctx, http.MethodGet, a.options.PingURL, nil)
+		switch {
+		case ctx.Err() != nil:
+		case err != nil && !failing:
+			a.options.Log.Warn("ping failed", "error", err)
+		case err == nil && failing:
+			a.options.Log.Info("ping works again")
+		}
+		failing = err != nil
+	}
+}
+
+// post sends only the field text, because Google Chat refuses any other.
+func (a *Alerter) post(ctx context.Context, text string) error {
+	body, err := json.Marshal(map[string]string{"text": text})
+	if err != nil {
+		return err
+	}
+	return a.request(ctx, http.MethodPost, a.options.NotifyURL, body)
+}
+
+// request returns an error that has no part of the URL, and none of the answer, which may repeat the URL.
+func (a *Alerter) request(ctx context.Context, method, to string, body []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	request, err := http.NewRequestWithContext(ctx, method, to, bytes.NewReader(body))
+	if err != nil {
+		return errors.New("the URL is not valid")
+	}
+	request.Close = true // Requests are rare, and a connection that was kept may have died.
+	if body != nil {
+		request.Header.Set("Content-Type", "application/json")
+	}
+
+	response, err := a.client.Do(request)
+	if err != nil {
+		return errors.New(describe(err))
+	}
+	defer response.Body.Close()
+	if response.StatusCode/100 == 2 {
+		return nil
+	}
+
+	seconds, _ := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 16) // 0 unless it is a number
+	return answerError{response.StatusCode, min(time.Duration(seconds)*time.Second, maxRetryAfter)}
+}
+
+// answerError is an answer other than 2xx.
+type answerError struct {
+	status     int
+	retryAfter time.Duration
+}
+
+func (e answerError) Error() string {
+	return fmt.Sprintf("the server answered %d %s", e.status, http.StatusText(e.status))
+}
+
+func (e answerError) isRejection() bool {
+	return e.status/100 == 4 && e.status != http.StatusTooManyRequests
+}
+
+func describe(err error) string {
+	if _, is := errors.AsType[*net.DNSError](err); is {
+		return "the host name was not found"
+	}
+	if _, is := errors.AsType[*tls.CertificateVerificationError](err); is {
+		return "the server's certificate is not trusted; SSL_CERT_FILE can name its authority"
+	}
+	if number, is := errors.AsType[syscall.Errno](err); is {
+		return number.Error()
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "no answer within " + requestTimeout.String()
+	}
+	return "the connection failed, or the answer was not valid"
+}

@@ -1,0 +1,200 @@
+package alert
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// A level must last this long in all before it is posted.
+	criticalAfter = 2 * time.Minute
+	warningAfter  = 15 * time.Minute
+	// loopAfter is how long short troubles must keep returning to count in spite of that, as in a restart loop.
+	loopAfter = 10 * time.Minute
+	// overAfter is how long a trouble must be gone to be over.
+	overAfter = 5 * time.Minute
+	// relapseOverAfter replaces it for one that has returned within relapseWithin, so that slow flapping posts little.
+	relapseOverAfter = 30 * time.Minute
+	relapseWithin    = time.Hour
+	repeatEvery      = 4 * time.Hour
+)
+
+// spell is a time of trouble, with the short breaks in it. It is zero while there is none.
+type spell struct {
+	// began and last are the times of the first and the last check that have found the trouble.
+	began, last time.Time
+	// total is how long the trouble has been there.
+	total time.Duration
+	// present means that the last check has found it, and returned that there has been a break.
+	present, returned bool
+	// ripe means that it is worth a message.
+	ripe bool
+}
+
+// observe adds a check. after is how long the trouble must last.
+func (s *spell) observe(present bool, after time.Duration, now time.Time) {
+	switch {
+	case !present && now.Sub(s.last) >= overAfter:
+		*s = spell{}
+	case !present:
+	case s.began.IsZero():
+		s.began = now
+	case s.present:
+		s.total += now.Sub(s.last)
+	default:
+		s.returned = true
+	}
+
+	s.present = present
+	if present {
+		s.last = now
+		s.ripe = s.ripe || s.total >= after || now.Sub(s.began) >= max(after, loopAfter)
+	}
+}
+
+// isFiring reports whether the trouble is ripe, and is there or has shown that it returns.
+func (s *spell) isFiring() bool { return s.ripe && (s.present || s.returned) }
+
+// message is what is posted. It says that all is resolved if it has no findings.
+type message struct {
+	since    time.Time
+	findings []Finding
+	// eased means that the critical findings are resolved.
+	eased bool
+}
+
+// topic tells findings apart. A warning that turns critical is news.
+type topic struct {
+	key   string
+	level Level
+}
+
+// timing decides which checks lead to a message. It times the overall level, so that one cause may give way to another.
+type timing struct {
+	observedAt time.Time
+	// critical is the time with a critical finding, and troubled that with any.
+	critical, troubled spell
+	// topics times each finding, so that a passing one adds no message to an open alert.
+	topics map[topic]*spell
+
+	// open is the level of the alert that the chat has, or "". It has been there from openSince until openLast.
+	open                Level
+	openSince, openLast time.Time
+	posted              map[topic]bool
+	postedAt, closedAt  time.Time
+}
+
+// observe adds the findings of a check, the critical ones first. It returns the message that is due, or nil.
+func (t *timing) observe(findings []Finding, now time.Time) *message {
+	t.advance(findings, now)
+
+	switch {
+	case t.open != Critical && t.critical.ripe && t.critical.present:
+		t.open, t.openSince, t.openLast = Critical, t.critical.began, now
+	case t.open == "" && t.troubled.ripe && hasWarning(findings):
+		t.open, t.openSince, t.openLast = Warning, t.troubled.began, now
+	case t.open == "":
+		return nil
+	case t.isOver(now):
+		return t.close(findings, now)
+	case slices.ContainsFunc(findings, t.isNews):
+	case t.open == Critical && t.critical.present && now.Sub(t.postedAt) >= repeatEvery:
+	default:
+		return nil
+	}
+	return t.post(findings, now)
+}
+
+// advance adds a check to all spells.
+func (t *timing) advance(findings []Finding, now time.Time) {
+	if t.topics == nil {
+		t.topics, t.posted = map[topic]*spell{}, map[topic]bool{}
+	}
+	t.observedAt = now
+
+	afterOf := map[topic]time.Duration{}
+	soonest := map[Level]time.Duration{Critical: criticalAfter, Warning: warningAfter}
+	for _, f := range findings {
+		afterOf[f.topic()] = f.dueAfter()
+		soonest[f.Level] = min(soonest[f.Level], f.dueAfter())
+		if t.topics[f.topic()] == nil {
+			t.topics[f.topic()] = &spell{}
+		}
+	}
+
+	t.critical.observe(hasCritical(findings), soonest[Critical], now)
+	t.troubled.observe(len(findings) > 0, soonest[Warning], now)
+	for name, s := range t.topics {
+		after, present := afterOf[name]
+		s.observe(present, after, now)
+		if s.began.IsZero() {
+			delete(t.topics, name)
+		}
+	}
+
+	if t.critical.present || t.open == Warning && t.troubled.present {
+		t.openLast = now
+	}
+}
+
+func (t *timing) isOver(now time.Time) bool {
+	if gap := t.openSince.Sub(t.closedAt); gap > 0 && gap < relapseWithin {
+		return now.Sub(t.openLast) >= relapseOverAfter
+	}
+	return now.Sub(t.openLast) >= overAfter
+}
+
+// isNews reports whether a finding has lasted, and is missing from the messages of the open alert.
+func (t *timing) isNews(f Finding) bool {
+	return f.Level == t.open && !t.wasPosted(f) && t.topics[f.topic()].ripe
+}
+
+func (t *timing) wasPosted(f Finding) bool { return t.posted[f.topic()] }
+
+func (t *timing) post(findings []Finding, now time.Time) *message {
+	m := &message{since: t.openSince}
+	for _, f := range findings {
+		if f.Level == Warning || t.open == Critical { // A critical finding that has not lasted stays out of a warning.
+			t.posted[f.topic()] = true
+			m.findings = append(m.findings, f)
+		}
+	}
+	t.postedAt = now
+	return m
+}
+
+// close ends the open alert. If warnings are left of a critical one, they are the open alert from now on.
+func (t *timing) close(left []Finding, now time.Time) *message {
+	clear(t.posted)
+	t.closedAt = now
+	if len(left) == 0 {
+		t.open, t.troubled = "", spell{}
+		return &message{since: t.openSince}
+	}
+
+	t.open, t.openLast = Warning, now
+	m := t.post(left, now)
+	m.eased = true
+	return m
+}
+
+func (f Finding) topic() topic { return topic{f.Key, f.Level} }
+
+// dueAfter returns how long a finding must last.
+func (f Finding) dueAfter() time.Duration {
+	switch {
+	case f.AtOnce:
+		return 0
+	case f.Level == Critical:
+		return criticalAfter
+	}
+	return warningAfter
+}
+
+func hasCritical(all []Finding) bool {
+	return slices.ContainsFunc(all, func(f Finding) bool { return f.Level == Critical })
+}
+
+func hasWarning(all []Finding) bool {
+	return slices.ContainsFunc(all, func(f Finding) bool { return f.Level == Warning })
+}
