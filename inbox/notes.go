@@ -14,16 +14,12 @@ const (
 
 	clearNotesSQL = `WITH cleared AS (DELETE FROM tidegate_inbox.version WHERE consumer = $1 AND aggregate ~ '^note [^/]*$' RETURNING 1)
 		SELECT count(*) FROM cleared WHERE ` + limitIdleSQL
-
-	// mayNoteSQL exists because a consumer without Config.DiscardStale has never needed that table.
-	mayNoteSQL = `SELECT bool_and(has_table_privilege(to_regclass('tidegate_inbox.version'), privilege)) IS TRUE
-		FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS privilege`
 )
 
 // readNotes returns the consumer's notes, and those with some more names. They are empty if it may keep none.
 func (c *Consumer) readNotes(ctx context.Context, conn Store, more ...string) (notes inboxnote.Notes, err error) {
 	if c.mayNote {
-		err = c.queryReserved(ctx, conn, []any{fromJSON{&notes}}, inboxnote.ReadSQL, c.cfg.Name, toJSON(append(inboxnote.Names(), more...)))
+		err = c.queryReserved(ctx, conn, []any{fromJSON{&notes}}, inboxnote.ReadSQL, c.cfg.Name, inboxnote.Names(more...))
 	}
 	return notes, err
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 )
 
 const (
@@ -45,7 +47,7 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if err := query(ctx, c.store, []any{&known}, knownSQL, c.cfg.Name); err != nil {
 		return err
 	}
-	if err := query(ctx, c.store, []any{&c.mayNote}, mayNoteSQL); err != nil {
+	if err := query(ctx, c.store, []any{&c.mayNote}, inboxnote.AllowedSQL); err != nil {
 		return err
 	}
 	var unicode bool

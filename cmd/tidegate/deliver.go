@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 	"time"
@@ -17,9 +19,9 @@ import (
 // deliverFlags holds the flags of tidegate deliver.
 type deliverFlags struct {
 	delivery.Options
-	database                config.Consumer
-	subjects                []string
-	startAtEnd, printSchema bool
+	database                            config.Consumer
+	subjects                            []string
+	startAtEnd, printSchema, testNotify bool
 }
 
 func newDeliverCmd(s *settings) *cobra.Command {
@@ -35,7 +37,8 @@ func newDeliverCmd(s *settings) *cobra.Command {
 			"\n" +
 			"The position and the parked events are kept in the schema tidegate_inbox. The command needs no configuration file. If there is\n" +
 			"one, it takes the connections, the stream and the log from it. The variable INBOX_TOKEN sets a bearer token. With --listen, it\n" +
-			"serves /metrics, /livez, /readyz and /status.",
+			"serves /metrics, /livez, /readyz, /status and /alertz. INBOX_NOTIFY_URL names a chat for its alerts, and INBOX_PING_URL an\n" +
+			"uptime checker.",
 		Example: `  tidegate deliver shipping --to http://127.0.0.1:8080/events --inbox-url "$DATABASE_URL" --create-tables` + "\n" +
 			`  tidegate deliver shipping --to http://app:8080/events --subjects 'outbox.order.*' --nats-url nats://nats:4222` + "\n" +
 			"  tidegate deliver --print-schema",
@@ -52,6 +55,13 @@ func newDeliverCmd(s *settings) *cobra.Command {
 		}
 		if err := f.complete(args); err != nil {
 			return err
+		}
+		if f.testNotify {
+			alerter, err := delivery.NewAlerter(f.Options, slog.New(slog.DiscardHandler))
+			if err != nil {
+				return err
+			}
+			return testNotify(cmd.Context(), s.out, alerter)
 		}
 
 		s.consumer = &f.database
@@ -77,6 +87,10 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	flags.DurationVar(&app.Timeout, "timeout", 30*time.Second, "how long a request may take")
 	flags.IntVar(&app.Workers, "workers", 8, "requests at a time")
 
+	flags.StringVar(&f.NotifyURL, "notify-url", "", "webhook of a chat for alerts, or @file; other users can see a flag, so prefer INBOX_NOTIFY_URL")
+	flags.StringVar(&f.PingURL, "ping-url", "", "URL that is requested each minute unless something is critical, or @file; prefer INBOX_PING_URL")
+	flags.BoolVar(&f.testNotify, "test-notify", false, "post one message to that chat, and exit")
+
 	flags.StringVar(&f.database.DatabaseURL, "inbox-url", "", "URL of the application's database (default: postgres.url)")
 	flags.BoolVar(&f.CreateTables, "create-tables", false, "create the schema tidegate_inbox if it is missing")
 	flags.BoolVar(&f.printSchema, "print-schema", false, "print the SQL of that schema for a migration, and exit")
@@ -93,11 +107,16 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 
 // complete adds the arguments and the environment to the options.
 func (f *deliverFlags) complete(args []string) error {
+	f.NotifyURL = cmp.Or(f.NotifyURL, os.Getenv("INBOX_NOTIFY_URL"))
+	f.PingURL = cmp.Or(f.PingURL, os.Getenv("INBOX_PING_URL"))
+
 	const example = "for example: tidegate deliver shipping --to http://127.0.0.1:8080/events"
 	switch {
 	case len(args) != 1 || args[0] == "":
 		return usage("deliver: needs the name of the consumer, and no other argument", example+". Put subjects in quotes")
-	case f.Application.URL == "":
+	case f.testNotify && f.NotifyURL == "":
+		return usage("deliver: --test-notify needs the URL of a chat", "set the variable INBOX_NOTIFY_URL to its webhook")
+	case f.Application.URL == "" && !f.testNotify:
 		return usage("deliver: needs the URL of the endpoint in --to", example)
 	}
 

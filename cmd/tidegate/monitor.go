@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -26,14 +27,17 @@ import (
 func newMonitorCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "monitor",
-		Short: "Monitor every replication slot of the server",
+		Short: "Monitor the replication slots and the bridge, and send alerts",
 		Long: "Checks every replication slot of the server each monitor.interval: how much WAL it retains, when that reaches its limit, and why.\n" +
 			"It needs no bridge, no NATS and no privilege except to log in. It logs each change of level, and serves /metrics, /livez, /readyz\n" +
 			"and /status at --monitor-listen. If a bridge answers at http.listen, its status helps to find the cause.\n\n" +
+			"It judges the source as tidegate status does, also if that polls. It posts what lasts to the chat at monitor.notify_url. Unless\n" +
+			"something is critical, it requests monitor.ping_url each minute, and /alertz answers 200.\n\n" +
 			"With --once it prints one table and exits: 0 if every slot is ok or warn, 3 if one is critical or lost, 5 if PostgreSQL cannot be\n" +
 			"read. The forecast is then based on one second of growth, and does not change the level. If postgres.url lists standbys, it also\n" +
 			"names a slot that one of them has kept from its time as the primary.",
 		Example: "  tidegate monitor\n" +
+			"  TIDEGATE_MONITOR_NOTIFY_URL=https://chat.example/hook tidegate monitor --test-notify\n" +
 			"  tidegate monitor --once\n" +
 			"  tidegate monitor --once --json | jq '.slots[] | select(.level != \"ok\")'",
 		Args: noArgs,
@@ -41,29 +45,47 @@ func newMonitorCmd(s *settings) *cobra.Command {
 	s.addFlags(cmd)
 	listen := cmd.Flags().String("monitor-listen", "127.0.0.1:9465", "address of the monitor's own HTTP server")
 	once := cmd.Flags().Bool("once", false, "print the slots once and exit")
+	tests := cmd.Flags().Bool("test-notify", false, "post one message to monitor.notify_url, and exit")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err
 		}
-		if cfg.Polls() {
-			return usage("monitor: this source polls its tables and has no slot", "tidegate status shows unpublished rows; the bridge exports their number and age as metrics")
+		if *tests && cfg.Monitor.NotifyURL == "" {
+			return usage("monitor: --test-notify needs monitor.notify_url", "set the variable TIDEGATE_MONITOR_NOTIFY_URL to the webhook of your chat")
+		}
+		if *tests {
+			return testNotify(cmd.Context(), s.out, monitor.NewAlerter(cfg, s.logger(cmd, cfg.Log)))
 		}
 		if *asJSON && !*once {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("monitor: --json needs --once"), Hint: "without --once, /status serves JSON"}
 		}
+
 		o := relay.MonitorOptions(cfg, s.logger(cmd, cfg.Log))
-		o.All, o.Bridge = true, asker(cfg.HTTP.Listen, cfg)
+		o.All = true
+		if cfg.Polls() { // Every slot is then another's.
+			o.Slot, o.Outboxes = "", nil
+		}
 		at := source.SlotConfig(cfg, o.Log)
 		o.Connect = func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") } // a standby's slots retain WAL too
 		if *once {
+			o.Bridge = asker(cfg.HTTP.Listen, cfg)
 			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, s.out, o, *asJSON)
 		}
-		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor.Serve(ctx, cfg, o, *listen) })
+		return monitor.Serve(cmd.Context(), cfg, o, *listen)
 	}
 	return cmd
+}
+
+// testNotify posts one message to a chat.
+func testNotify(ctx context.Context, out *screen.Screen, a *alert.Alerter) error {
+	if err := a.Test(ctx); err != nil {
+		return usage("post a test message: "+err.Error(), "check the URL, and that this machine can reach it. A webhook of Discord needs /slack at its end")
+	}
+	out.Verdict(screen.Good, "", "The server has accepted a test message. Check that it is in your chat.")
+	return nil
 }
 
 // asker returns a function that reads the status of the configured bridge. If another bridge answers, it returns nil.
@@ -84,7 +106,7 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, 
 	}
 	onStandbys := standbySlots(cmd.Context(), o)
 	if asJSON {
-		answer := map[string]any{"slots": reports}
+		answer := map[string]any{"slots": append([]slotmonitor.Report{}, reports...)}
 		if len(onStandbys) > 0 {
 			answer["standby_slots"] = onStandbys
 		}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 )
 
 // check records problems with single values beyond their form, and with values that do not fit together.
@@ -142,6 +144,9 @@ func (l *loader) checkMonitor(m Monitor) {
 	l.require(warn.Used < critical.Used, "monitor.warn.used", "must be less than monitor.critical.used", "lower it, or raise monitor.critical.used")
 	l.require(warn.ETA > critical.ETA, "monitor.warn.eta", "must be more than monitor.critical.eta", "raise it, or lower monitor.critical.eta")
 	l.require(warn.Age < critical.Age, "monitor.warn.age", "must be less than monitor.critical.age", "lower it, or raise monitor.critical.age")
+
+	l.require(m.NotifyURL == "" || alert.IsURL(m.NotifyURL), "monitor.notify_url", "is not a URL", "write it like https://host/path")
+	l.require(m.PingURL == "" || alert.IsURL(m.PingURL), "monitor.ping_url", "is not a URL", "write it like https://host/path")
 }
 
 func (l *loader) checkHTTP(h HTTP) {

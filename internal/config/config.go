@@ -258,6 +258,9 @@ type Monitor struct {
 	Warn     Warn          `key:"warn"`
 	Critical Critical      `key:"critical"`
 	WALLimit int64         `key:"wal_limit"` // 0: not given
+
+	NotifyURL string `key:"notify_url"`
+	PingURL   string `key:"ping_url"`
 }
 
 // Warn holds the thresholds of the first level. Used is a share from 0 to 1.

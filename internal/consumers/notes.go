@@ -15,14 +15,10 @@ func (db *Database) readNotes(ctx context.Context, inboxes []inboxRow) error {
 	if len(inboxes) == 0 || !db.reads("version.consumer", "version.aggregate", "version.version") {
 		return nil
 	}
-	names, err := json.Marshal(inboxnote.Names())
-	if err != nil {
-		return err
-	}
 
 	var batch pgx.Batch
 	for _, c := range inboxes {
-		batch.Queue(inboxnote.ReadSQL, c.Name, string(names)).QueryRow(func(row pgx.Row) error {
+		batch.Queue(inboxnote.ReadSQL, c.Name, inboxnote.Names()).QueryRow(func(row pgx.Row) error {
 			var text string
 			if err := row.Scan(&text); err != nil {
 				return err

@@ -58,6 +58,7 @@ var keyChanges = []change{
 		"park.max_rows": 5000, "park.max_bytes": "32MiB", "nats.checkpoints_max_bytes": "2MiB", "retention.keep": "2ms", "retention.batch": 70,
 		"monitor.interval": "5s", "monitor.wal_limit": "900GiB", "monitor.warn.used": "60%", "monitor.warn.eta": "2m", "monitor.warn.age": "5m",
 		"monitor.critical.used": "90%", "monitor.critical.eta": "1m", "monitor.critical.age": "20m", "monitor.critical.inactive": "10m",
+		"monitor.notify_url": "http://127.0.0.1:1/chat", "monitor.ping_url": "http://127.0.0.1:1/ping",
 		"http.ready_grace": "1m", "log.level": "debug", "log.format": "json",
 	}),
 	edited("poll", withPolling, settings{"poll.batch": 20, "poll.min_delay": "20ms", "poll.max_delay": "300ms"}),

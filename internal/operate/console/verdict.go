@@ -36,24 +36,16 @@ type fix struct {
 	Text string `json:"text"`
 }
 
-// differences lists where the console departs from the judgement of tidegate status, by kind of finding.
-var differences = map[status.Kind]struct {
-	bad  bool                     // regardless of its level
-	hide func(*status.Facts) bool // another finding explains it
-}{
-	status.NoBridge:          {bad: true}, // the console was told where the bridge is
-	status.PostgresDown:      {bad: true}, // the console cannot work without it
-	status.Locked:            {bad: true},
-	status.Drift:             {bad: true},
-	status.GapOpen:           {bad: true}, // consumers lack events until it is closed
-	status.SlotMissing:       {bad: true, hide: func(f *status.Facts) bool { return f.Bridge == nil && !f.HasCheckpoint }},
-	status.Problem:           {hide: serverIsDown},
-	status.BridgeWithoutNATS: {hide: serverIsDown},
-	status.NoJetStream:       {hide: serverIsDown},
-	status.NotStored:         {hide: serverIsDown},
-	status.RowsWait:          {hide: serverIsDown},
-	status.Restriction:       {hide: serverIsDown},
-	status.StreamUnreadable:  {hide: serverIsDown},
+// hiddenIf says, by kind of finding, when the console hides one because another finding explains it.
+var hiddenIf = map[status.Kind]func(*status.Facts) bool{
+	status.SlotMissing:       func(f *status.Facts) bool { return f.Bridge == nil && !f.HasCheckpoint },
+	status.Problem:           serverIsDown,
+	status.BridgeWithoutNATS: serverIsDown,
+	status.NoJetStream:       serverIsDown,
+	status.NotStored:         serverIsDown,
+	status.RowsWait:          serverIsDown,
+	status.Restriction:       serverIsDown,
+	status.StreamUnreadable:  serverIsDown,
 }
 
 func serverIsDown(f *status.Facts) bool { return f.NATSErr != nil || f.PostgresErr != nil }
@@ -61,7 +53,7 @@ func serverIsDown(f *status.Facts) bool { return f.NATSErr != nil || f.PostgresE
 // levelOf returns the level that a finding has on the page.
 func levelOf(found *status.Finding) level {
 	switch {
-	case differences[found.Kind].bad || found.Level.Bad():
+	case found.IsGrave():
 		return bad
 	case found.Level == slotmonitor.OK:
 		return isOK
@@ -80,7 +72,7 @@ func findingsOf(f *status.Facts) []status.Finding {
 func verdictOf(f *status.Facts) verdict {
 	all := []finding{}
 	for _, found := range findingsOf(f) {
-		if hide := differences[found.Kind].hide; hide != nil && hide(f) {
+		if hide := hiddenIf[found.Kind]; hide != nil && hide(f) {
 			continue
 		}
 		shown := finding{levelOf(&found), found.Title, found.Why, []fix{}}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
@@ -28,6 +29,8 @@ type Options struct {
 	// Inbox has the stream of the configuration if its Stream is empty.
 	Inbox        inbox.Config
 	CreateTables bool
+	// NotifyURL and PingURL are optional. Each is a URL, or @ and the path of a file that has it.
+	NotifyURL, PingURL string
 }
 
 // Run delivers events until ctx ends. It waits for servers that are down. Errors are *exitcode.Error.
@@ -45,7 +48,13 @@ func Run(ctx context.Context, cfg *config.Config, o Options, log *slog.Logger) e
 	}
 	o.Inbox.Logger = log
 
-	m := newMonitoring(cfg)
+	alerter, err := NewAlerter(o, log)
+	if err != nil {
+		return err
+	}
+	defer inBackground(ctx, alerter.Run)()
+
+	m := newMonitoring(cfg, alerter)
 	stop, err := m.serve(ctx, log)
 	if err != nil {
 		return err
@@ -56,6 +65,9 @@ func Run(ctx context.Context, cfg *config.Config, o Options, log *slog.Logger) e
 	err = cfg.Supervise(ctx, r.deliver)
 	if ctx.Err() != nil {
 		return nil
+	}
+	if err != nil && m.health.WasReady() { // A start that fails posts nothing, because a supervisor repeats it.
+		alerter.PostLast(ctx, alert.Finding{Level: alert.Critical, Title: "It has ended with an error", Next: "read the last line of its log, and start it again"})
 	}
 	return err
 }
@@ -99,6 +111,10 @@ func (r *run) deliver(ctx context.Context) error {
 		return err
 	}
 	defer pool.Close()
+	if r.NotifyURL != "" || r.PingURL != "" || r.monitoring.listen != "" {
+		defer inBackground(ctx, func(ctx context.Context) { r.watch(ctx, pool) })()
+	}
+
 	if err := r.await(ctx, func() error { return r.prepareTables(ctx, pool) }); err != nil {
 		return err
 	}

@@ -13,24 +13,26 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
-// monitoring answers /metrics, /livez, /readyz and /status. Readiness does not depend on the application: as a sidecar, this process
+// monitoring answers /metrics, /livez, /readyz, /status and /alertz. Readiness does not depend on the application: as a sidecar, this process
 // would otherwise take its whole pod out of service.
 type monitoring struct {
 	listen   string
 	registry *prometheus.Registry
 	health   *health.Health
+	alerter  *alert.Alerter
 	// delivery is nil until both servers have answered.
 	delivery atomic.Pointer[deliver.Delivery]
 }
 
-func newMonitoring(cfg *config.Config) *monitoring {
-	return &monitoring{listen: cfg.HTTP.Listen, registry: health.NewRegistry(), health: health.NewHealth(cfg.HTTP.ReadyGrace)}
+func newMonitoring(cfg *config.Config, alerter *alert.Alerter) *monitoring {
+	return &monitoring{listen: cfg.HTTP.Listen, registry: health.NewRegistry(), health: health.NewHealth(cfg.HTTP.ReadyGrace), alerter: alerter}
 }
 
 // serve listens, if there is an address, until stop is called.
@@ -38,7 +40,7 @@ func (m *monitoring) serve(ctx context.Context, log *slog.Logger) (stop func(), 
 	if m.listen == "" {
 		return func() {}, nil
 	}
-	server, err := health.Listen(m.listen, health.Routes(m.registry, m.health, m.status))
+	server, err := health.Listen(m.listen, m.alerter.Routes(health.Routes(m.registry, m.health, m.status)))
 	if err != nil {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with --listen"}
 	}

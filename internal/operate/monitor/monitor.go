@@ -1,71 +1,76 @@
-// Package monitor is the server of tidegate monitor. It watches the slots, and serves their state over HTTP.
+// Package monitor is tidegate monitor. It watches the slots and the bridge, serves their state over HTTP, and alerts.
 package monitor
 
 import (
 	"context"
+	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
-// Serve watches the slots and serves the results until ctx ends.
+// NewAlerter returns the alerter that the keys of monitor configure.
+func NewAlerter(cfg *config.Config, log *slog.Logger) *alert.Alerter {
+	return alert.New(alert.Options{
+		NotifyURL: cfg.Monitor.NotifyURL, PingURL: cfg.Monitor.PingURL,
+		About: "source " + cfg.Source.Name, Details: "tidegate status", Log: log,
+	})
+}
+
+// Serve watches and serves the results until ctx ends, or until PostgreSQL has refused the login for too long.
 func Serve(ctx context.Context, cfg *config.Config, o slotmonitor.Options, listen string) error {
 	registry := health.NewRegistry()
 	registry.MustRegister(health.ConnectionFaults(cfg.ConnectionFaults))
-	last := &lastSeen{metrics: slotmonitor.NewMetrics(registry, len(o.Outboxes) > 0), health: health.NewHealth(3 * o.Interval)}
-	o.Seen = last.set
+	w, err := newWatcher(cfg, o, newLastSeen(registry, o))
+	if err != nil {
+		return err
+	}
 
-	server, err := health.Listen(listen, health.Routes(registry, last.health, last.status))
+	server, err := health.Listen(listen, w.alerter.Routes(health.Routes(registry, w.last.health, w.last.status)))
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with --monitor-listen"}
 	}
-	o.Log.Info("monitoring replication slots", "address", server.Addr(), "interval", o.Interval.String())
+	o.Log.Info("monitoring replication slots", "address", server.Addr(), "interval", o.Interval.String(),
+		"posts", cfg.Monitor.NotifyURL != "", "pings", cfg.Monitor.PingURL != "")
 
-	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() { slotmonitor.Watch(ctx, o) })
+	ctx, stop := context.WithCancel(ctx)
+	var refusal error
+	var running sync.WaitGroup
+	running.Go(func() { w.alerter.Run(ctx) })
+	running.Go(func() {
+		defer stop()
+		refusal = w.watchUntilRefused(ctx)
+	})
+
 	err = server.Serve(ctx)
-	cancel()
-	watching.Wait()
+	stop()
+	running.Wait()
+	if refusal != nil {
+		return refusal
+	}
 	return err
 }
 
-// lastSeen shows the latest reports in /metrics, /readyz and /status.
-type lastSeen struct {
-	metrics *slotmonitor.Metrics
-	health  *health.Health
+// lingerFor is how long a monitor with a chat goes on if its login has never worked. It stores nothing, so each start posts again.
+const lingerFor = 15 * time.Minute
 
-	mu      sync.Mutex
-	reports []slotmonitor.Report
-	err     error
-}
+// watchUntilRefused returns nil when ctx ends. If the login stays refused, it tells the chat, and returns that error.
+func (w *watcher) watchUntilRefused(ctx context.Context) error {
+	for began := time.Now(); ; {
+		refusal := w.config.Supervise(ctx, w.watch)
+		if refusal == nil {
+			return nil
+		}
 
-func (l *lastSeen) set(reports []slotmonitor.Report, err error) {
-	l.metrics.Show(reports, err)
-
-	l.mu.Lock()
-	l.reports, l.err = reports, err
-	l.mu.Unlock()
-
-	if err != nil {
-		l.health.Report("postgres", err.Error())
-		return
+		lingers := w.config.Monitor.NotifyURL != "" && w.last.metrics.ReadAt().IsZero()
+		if !lingers || time.Since(began) > lingerFor {
+			w.alerter.PostLast(ctx, loginRefused())
+			return refusal
+		}
 	}
-	l.health.SetRole(health.RoleActive, "")
-	l.health.Prove()
-	l.health.Clear("postgres")
-}
-
-func (l *lastSeen) status() any {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	answer := map[string]any{"slots": l.reports}
-	if l.err != nil {
-		answer["slots_unknown"] = l.err.Error()
-	}
-	return answer
 }

@@ -46,6 +46,12 @@ func (f *Finding) Next() string {
 	return cmp.Or(f.Command, f.Hint)
 }
 
+// IsGrave reports whether a process that keeps watching, such as the console or the monitor, treats the finding as critical. Unlike a
+// command, it was told where the bridge is, and cannot work without PostgreSQL. With an open gap, consumers lack events.
+func (f *Finding) IsGrave() bool {
+	return f.Level.Bad() || slices.Contains([]Kind{NoBridge, PostgresDown, Locked, Drift, GapOpen, SlotMissing}, f.Kind)
+}
+
 // ByUrgency returns the findings that a person should read, the worst first. Those that only follow from another are left out.
 func ByUrgency(f *Facts) []Finding {
 	all := Judge(f)

@@ -52,7 +52,7 @@ type Facts struct {
 // runDoctor names the statement or setting for what it finds.
 const runDoctor = "tidegate doctor"
 
-// Judge returns what is wrong. It is the only place that judges health, for tidegate status and for the console.
+// Judge returns what is wrong. It is the only place that judges health, for tidegate status, the console and the monitor.
 func Judge(f *Facts) []Finding {
 	all := slices.Concat(f.stored(), f.servers(), f.decoding(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
 	f.adviseOnSymptoms(all)

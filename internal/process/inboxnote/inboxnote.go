@@ -5,6 +5,7 @@
 package inboxnote
 
 import (
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -45,9 +46,10 @@ const (
 // Notes holds the notes of a consumer by their names. One that is absent reads as 0.
 type Notes map[string]int64
 
-// Names returns the names of all notes, except those with LeftPrefix.
-func Names() []string {
-	return []string{Deliver, LostAt, Lost, LostUpTo, LostSince, RivalAt, SkippedAt, SkippedAfter}
+// Names returns a JSON array with the names of all notes that have no LeftPrefix, and with some more.
+func Names(more ...string) string {
+	text, _ := json.Marshal(append([]string{Deliver, LostAt, Lost, LostUpTo, LostSince, RivalAt, SkippedAt, SkippedAfter}, more...)) // strings have no error
+	return string(text)
 }
 
 // Within reports whether a note has a time that is less than d ago.
@@ -55,7 +57,11 @@ func (n Notes) Within(name string, d time.Duration) bool {
 	return n[name] > 0 && n[Now]-n[name] < int64(d.Seconds())
 }
 
-// ReadSQL returns the Notes of the consumer $1 as JSON. $2 is a JSON array of names.
+// AllowedSQL returns whether the role may keep notes. A consumer that compares no versions works without privileges on their table.
+const AllowedSQL = `SELECT bool_and(has_table_privilege(to_regclass('tidegate_inbox.version'), privilege)) IS TRUE
+	FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS privilege`
+
+// ReadSQL returns the Notes of the consumer $1 as JSON. $2 is the result of Names.
 const ReadSQL = `SELECT (coalesce(jsonb_object_agg(aggregate, version), '{}') || jsonb_build_object('` + Now + `', extract(epoch FROM now())::bigint))::text
 	FROM tidegate_inbox.version WHERE consumer = $1 AND aggregate = ANY (ARRAY(SELECT json_array_elements_text($2::text::json)))`
 

@@ -1,0 +1,125 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// check is what one look at PostgreSQL and the bridge has shown.
+type check struct {
+	// slots is empty if err is set. loginRefused means that this is the reason.
+	slots        []slotmonitor.Report
+	err          error
+	loginRefused bool
+	// answer is nil if no bridge of this source has answered.
+	answer *relay.Status
+	// backlog is that of polled tables, or nil.
+	backlog *slotmonitor.Backlog
+}
+
+// watcher makes the checks. It belongs to one goroutine.
+type watcher struct {
+	config  *config.Config
+	options slotmonitor.Options
+	last    *lastSeen
+	judge   *judge
+	alerter *alert.Alerter
+	// counter is set only with polling.
+	counter *poller.Counter
+	// saidUnwatched means that the log has said what is not watched without the bridge.
+	saidUnwatched bool
+}
+
+func newWatcher(cfg *config.Config, o slotmonitor.Options, last *lastSeen) (*watcher, error) {
+	o.Shared = pgsession.NewShared(o.Connect, 0)
+	w := &watcher{config: cfg, options: o, last: last, judge: newJudge(cfg, o.Limits), alerter: NewAlerter(cfg, o.Log)}
+	if cfg.Polls() {
+		src, err := source.New(cfg, o.Log)
+		if err != nil {
+			return nil, err
+		}
+		w.counter = new(poller.NewCounter(src))
+	}
+	return w, nil
+}
+
+// watch checks at each interval, and returns nil when ctx ends.
+func (w *watcher) watch(ctx context.Context) error {
+	o := w.options
+	defer o.Shared.Reset(ctx)
+
+	var answer *relay.Status
+	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
+		if answer = w.ask(ctx); answer == nil {
+			return nil
+		}
+		return &answer.Bridge
+	}
+	o.Seen = func(reports []slotmonitor.Report, err error) {
+		w.last.set(reports, err)
+		if err != nil { // The look may not have got as far as the bridge.
+			answer = w.ask(ctx)
+		}
+		w.observe(ctx, check{slots: reports, err: err, answer: answer})
+	}
+
+	slotmonitor.Watch(ctx, o)
+	return nil
+}
+
+func (w *watcher) ask(ctx context.Context) *relay.Status {
+	answer, err := status.Ask(ctx, w.config, w.config.HTTP.Listen)
+	if err != nil && !w.judge.bridgeHasAnswered && !w.saidUnwatched {
+		w.saidUnwatched = true
+		w.options.Log.Info("no bridge answers: until one does, NATS, parked rows and consumers are not watched",
+			"error", err, "hint", "if the bridge runs elsewhere, give its address with --listen HOST:9464")
+	}
+	return answer
+}
+
+// observe completes a check, and passes its findings on.
+func (w *watcher) observe(ctx context.Context, c check) {
+	fault, _ := w.config.ConnectionFaults()
+	c.loginRefused = c.err != nil && fault == login.Refused
+
+	switch {
+	case w.counter == nil || c.err != nil:
+	case c.answer != nil:
+		c.backlog = c.answer.Backlog
+	default:
+		c.backlog, c.err = w.count(ctx)
+	}
+
+	if findings, judged := w.judge.findings(c); judged && ctx.Err() == nil {
+		w.alerter.Observe(findings)
+	}
+}
+
+// count returns the backlog of the polled tables, for want of a bridge that reports it.
+func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
+	const timeout = 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	conn, err := w.options.Shared.Borrow(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer w.options.Shared.Return(ctx, conn)
+
+	backlog, err := w.counter.Count(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	return &backlog, nil
+}
