@@ -22,9 +22,9 @@ const (
 	parkingNearlyFull = 0.8             // TidegateParkingNearlyFull
 )
 
-// judge turns the findings of package status into those of an alert. It adds what only a series of checks shows, and what Prometheus
+// Judge turns the findings of package status into those of an alert. It adds what only a series of checks shows, and what Prometheus
 // pages for although tidegate status only warns.
-type judge struct {
+type Judge struct {
 	config *config.Config
 	limits slotmonitor.Limits
 
@@ -34,26 +34,27 @@ type judge struct {
 	oldestRow     oldestRow
 }
 
-func newJudge(cfg *config.Config, limits slotmonitor.Limits) *judge {
-	return &judge{config: cfg, limits: limits}
+// NewJudge returns a Judge that has seen no check yet.
+func NewJudge(cfg *config.Config, limits slotmonitor.Limits) *Judge {
+	return &Judge{config: cfg, limits: limits}
 }
 
-// findings returns what is wrong. judged is false while the first start of a bridge is still awaited.
-func (j *judge) findings(c check) (all []alert.Finding, judged bool) {
+// Findings returns what is wrong. judged is false while the first start of a bridge is still awaited.
+func (j *Judge) Findings(c Check) (all []alert.Finding, judged bool) {
 	j.held, j.holding = j.holding, map[string]time.Time{}
 	f := j.facts(c)
 
 	for _, found := range status.ByUrgency(f) {
 		switch {
-		case found.Kind == status.PostgresDown && c.loginRefused:
+		case found.Kind == status.PostgresDown && c.LoginRefused:
 			all = slices.Insert(all, 0, loginRefused())
 		case j.counts(&found, f):
 			all = append(all, j.asAlert(&found, f))
 		}
 	}
-	all = slices.Concat(all, j.lateHeartbeat(f, all), j.retainedWAL(c.slots))
-	if c.answer != nil {
-		all = append(all, consumersInTrouble(c.answer.Consumers)...)
+	all = slices.Concat(all, j.lateHeartbeat(f, all), j.retainedWAL(c.Slots))
+	if c.Answer != nil {
+		all = append(all, consumersInTrouble(c.Answer.Consumers)...)
 	}
 
 	awaitsSlot := f.Slot != nil && !f.Slot.Exists && !j.bridgeHasAnswered
@@ -61,25 +62,25 @@ func (j *judge) findings(c check) (all []alert.Finding, judged bool) {
 }
 
 // facts returns a check as package status needs it.
-func (j *judge) facts(c check) *status.Facts {
-	f := &status.Facts{Config: j.config, PostgresErr: c.err, Backlog: c.backlog}
-	if len(c.slots) > 0 && c.slots[0].Own {
-		f.Slot = &c.slots[0]
+func (j *Judge) facts(c Check) *status.Facts {
+	f := &status.Facts{Config: j.config, PostgresErr: c.Err, Backlog: c.Backlog}
+	if len(c.Slots) > 0 && c.Slots[0].Own {
+		f.Slot = &c.Slots[0]
 		j.slotHasExisted = j.slotHasExisted || f.Slot.Exists
 	}
 	f.HasCheckpoint = j.slotHasExisted
 
-	if c.answer == nil {
-		f.Backlog = j.oldestRow.asWatched(c.backlog)
+	if c.Answer == nil {
+		f.Backlog = j.oldestRow.asWatched(c.Backlog)
 		return f
 	}
 	j.bridgeHasAnswered = true
-	f.Bridge, f.Tables, f.Unsent = &c.answer.Bridge, c.answer.Tables, c.answer.Unsent
+	f.Bridge, f.Tables, f.Unsent = &c.Answer.Bridge, c.Answer.Tables, c.Answer.Unsent
 	return f
 }
 
 // counts reports whether a finding belongs into an alert. The bridge's address is optional, so silence there needs more evidence.
-func (j *judge) counts(found *status.Finding, f *status.Facts) bool {
+func (j *Judge) counts(found *status.Finding, f *status.Facts) bool {
 	switch {
 	case found.Kind == status.BridgeUnreachable:
 		return j.bridgeHasAnswered
@@ -95,7 +96,7 @@ func (j *judge) counts(found *status.Finding, f *status.Facts) bool {
 	return f.Backlog != nil && f.Backlog.Age.Known() && f.Backlog.Age.Duration() >= j.config.Monitor.Critical.Inactive
 }
 
-func (j *judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
+func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 	a := alert.Finding{Key: found.Title, Level: levelOf(j.isCritical(found, f)), Title: found.Title, Next: found.Next(), Since: found.Since}
 
 	switch found.Kind {
@@ -118,7 +119,7 @@ func (j *judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 }
 
 // isCritical reports whether Prometheus pages for a finding, or will soon.
-func (j *judge) isCritical(found *status.Finding, f *status.Facts) bool {
+func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 	switch found.Kind {
 	case status.Parked:
 		return float64(f.Bridge.Parked) > parkingNearlyFull*float64(j.config.Park.MaxRows)
@@ -135,7 +136,7 @@ func (j *judge) isCritical(found *status.Finding, f *status.Facts) bool {
 }
 
 // standsStill reports whether rows have been waiting for long, while the bridge has stored none.
-func (j *judge) standsStill(f *status.Facts, b *slotmonitor.Backlog) bool {
+func (j *Judge) standsStill(f *status.Facts, b *slotmonitor.Backlog) bool {
 	if f.Bridge == nil || b == nil {
 		return false
 	}
@@ -145,7 +146,7 @@ func (j *judge) standsStill(f *status.Facts, b *slotmonitor.Backlog) bool {
 }
 
 // lateHeartbeat returns a finding if heartbeats do not come back, and none of the others explains that.
-func (j *judge) lateHeartbeat(f *status.Facts, others []alert.Finding) []alert.Finding {
+func (j *Judge) lateHeartbeat(f *status.Facts, others []alert.Finding) []alert.Finding {
 	late := f.Bridge != nil && f.Bridge.Heartbeat.Known() && f.Bridge.Heartbeat.Duration() > heartbeatLate
 	explained := slices.ContainsFunc(others, func(other alert.Finding) bool { return other.Level == alert.Critical })
 	if !j.lasts("heartbeat", late && !explained, heartbeatMayLag) {
@@ -157,7 +158,7 @@ func (j *judge) lateHeartbeat(f *status.Facts, others []alert.Finding) []alert.F
 }
 
 // lasts reports whether a condition has held in every check for a time.
-func (j *judge) lasts(name string, holds bool, span time.Duration) bool {
+func (j *Judge) lasts(name string, holds bool, span time.Duration) bool {
 	if !holds {
 		return false
 	}

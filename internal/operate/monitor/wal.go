@@ -18,7 +18,7 @@ const (
 )
 
 // retainedWAL returns what the level of the source's slot leaves out: its size without a limit, and all other slots.
-func (j *judge) retainedWAL(slots []slotmonitor.Report) (all []alert.Finding) {
+func (j *Judge) retainedWAL(slots []slotmonitor.Report) (all []alert.Finding) {
 	for i := range slots {
 		r := &slots[i]
 		if !r.Exists || r.Level == slotmonitor.Lost { // It retains nothing.
@@ -53,7 +53,7 @@ func (j *judge) retainedWAL(slots []slotmonitor.Report) (all []alert.Finding) {
 }
 
 // isCriticalSlot reports whether the level of a slot is critical, and not only because of a forecast that is new.
-func (j *judge) isCriticalSlot(r *slotmonitor.Report, level slotmonitor.Level, limits slotmonitor.Limits) bool {
+func (j *Judge) isCriticalSlot(r *slotmonitor.Report, level slotmonitor.Level, limits slotmonitor.Limits) bool {
 	withoutForecast, _ := limits.Judge(r, false)
 	return j.lasts("level of "+r.Slot, level.Bad(), burstMayTake) || withoutForecast.Bad()
 }

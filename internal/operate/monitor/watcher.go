@@ -15,16 +15,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// check is what one look at PostgreSQL and the bridge has shown.
-type check struct {
-	// slots is empty if err is set. loginRefused means that this is the reason.
-	slots        []slotmonitor.Report
-	err          error
-	loginRefused bool
-	// answer is nil if no bridge of this source has answered.
-	answer *relay.Status
-	// backlog is that of polled tables, or nil.
-	backlog *slotmonitor.Backlog
+// Check is what one look at PostgreSQL and the bridge has shown.
+type Check struct {
+	// Slots is empty if Err is set. LoginRefused means that this is the reason.
+	Slots        []slotmonitor.Report
+	Err          error
+	LoginRefused bool
+	// Answer is nil if no bridge of this source has answered.
+	Answer *relay.Status
+	// Backlog is that of polled tables, or nil.
+	Backlog *slotmonitor.Backlog
 }
 
 // watcher makes the checks. It belongs to one goroutine.
@@ -32,7 +32,7 @@ type watcher struct {
 	config  *config.Config
 	options slotmonitor.Options
 	last    *lastSeen
-	judge   *judge
+	judge   *Judge
 	alerter *alert.Alerter
 	// counter is set only with polling.
 	counter *poller.Counter
@@ -42,7 +42,7 @@ type watcher struct {
 
 func newWatcher(cfg *config.Config, o slotmonitor.Options, last *lastSeen) (*watcher, error) {
 	o.Shared = pgsession.NewShared(o.Connect, 0)
-	w := &watcher{config: cfg, options: o, last: last, judge: newJudge(cfg, o.Limits), alerter: NewAlerter(cfg, o.Log)}
+	w := &watcher{config: cfg, options: o, last: last, judge: NewJudge(cfg, o.Limits), alerter: NewAlerter(cfg, o.Log)}
 	if cfg.Polls() {
 		src, err := source.New(cfg, o.Log)
 		if err != nil {
@@ -70,7 +70,7 @@ func (w *watcher) watch(ctx context.Context) error {
 		if err != nil { // The look may not have got as far as the bridge.
 			answer = w.ask(ctx)
 		}
-		w.observe(ctx, check{slots: reports, err: err, answer: answer})
+		w.observe(ctx, Check{Slots: reports, Err: err, Answer: answer})
 	}
 
 	slotmonitor.Watch(ctx, o)
@@ -88,19 +88,19 @@ func (w *watcher) ask(ctx context.Context) *relay.Status {
 }
 
 // observe completes a check, and passes its findings on.
-func (w *watcher) observe(ctx context.Context, c check) {
+func (w *watcher) observe(ctx context.Context, c Check) {
 	fault, _ := w.config.ConnectionFaults()
-	c.loginRefused = c.err != nil && fault == login.Refused
+	c.LoginRefused = c.Err != nil && fault == login.Refused
 
 	switch {
-	case w.counter == nil || c.err != nil:
-	case c.answer != nil:
-		c.backlog = c.answer.Backlog
+	case w.counter == nil || c.Err != nil:
+	case c.Answer != nil:
+		c.Backlog = c.Answer.Backlog
 	default:
-		c.backlog, c.err = w.count(ctx)
+		c.Backlog, c.Err = w.count(ctx)
 	}
 
-	if findings, judged := w.judge.findings(c); judged && ctx.Err() == nil {
+	if findings, judged := w.judge.Findings(c); judged && ctx.Err() == nil {
 		w.alerter.Observe(findings)
 	}
 }
