@@ -49,7 +49,11 @@ func (c *Consumer) clearNotes(ctx context.Context) error {
 
 // noteStart updates the notes at the beginning of a session.
 func (s *session) noteStart(ctx context.Context, conn Store) error {
-	notes, err := s.readNotes(ctx, conn, leftNote(s.subjects))
+	var left []string
+	for _, filter := range filtersOf(s.subjects) {
+		left = append(left, leftNote(filter))
+	}
+	notes, err := s.readNotes(ctx, conn, left...)
 	if err != nil {
 		return err
 	}

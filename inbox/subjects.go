@@ -77,8 +77,11 @@ func (c *Consumer) noteRival(ctx context.Context, conn Store) error {
 	return c.writeNotes(ctx, conn, inboxnote.Notes{inboxnote.RivalAt: notes[inboxnote.Now]})
 }
 
-// leftNote returns the name of the note that says where some subjects were left. Its value is that stream sequence plus 1.
-func leftNote(subjects string) string { return inboxnote.LeftPrefix + hashed(subjects) }
+// leftNote returns the name of the note that says where a filter was left. Its value is that stream sequence plus 1.
+func leftNote(filter string) string { return inboxnote.LeftPrefix + hashed(filter) }
+
+// filtersOf splits a list of subjects as the table reader has it.
+func filtersOf(subjects string) []string { return strings.Fields(cmp.Or(subjects, ">")) }
 
 // reportChangedSubjects says what a takeover from other subjects means for their events, and for its own.
 func (s *session) reportChangedSubjects(ctx context.Context, conn Store) error {
@@ -96,21 +99,22 @@ func (s *session) reportChangedSubjects(ctx context.Context, conn Store) error {
 	if removed := uncovered(before, s.subjects); len(removed) > 0 {
 		log.Warn("the subjects were changed: events of a removed subject are no longer read", "removed", strings.Join(removed, " "),
 			"hint", "if they are still needed, give this instance another consumer name. "+inboxnote.RewindAdvice(s.cfg.Name, at))
-		changes[leftNote(before)] = int64(at) + 1
+		for _, filter := range removed {
+			changes[leftNote(filter)] = int64(at) + 1
+		}
 	}
 	return s.writeNotes(ctx, conn, changes)
 }
 
 // uncovered returns the filters of one list that select more than any filter of another. Both lists are as the table reader has them.
 func uncovered(filters, others string) []string {
-	split := func(list string) []string { return strings.Fields(cmp.Or(list, ">")) }
-	return slices.DeleteFunc(split(filters), func(filter string) bool {
+	return slices.DeleteFunc(filtersOf(filters), func(filter string) bool {
 		// A final ">" stands for one token or for more, and a wildcard of another filter must match both.
 		rest, isOpen := strings.CutSuffix(filter, ">")
 		if isOpen {
-			return selects(split(others), rest+"*") && selects(split(others), rest+strings.Repeat("*.", len(others))+"*")
+			return selects(filtersOf(others), rest+"*") && selects(filtersOf(others), rest+strings.Repeat("*.", len(others))+"*")
 		}
-		return selects(split(others), filter)
+		return selects(filtersOf(others), filter)
 	})
 }
 
@@ -123,49 +127,53 @@ func (s *session) findSkipped(ctx context.Context, notes inboxnote.Notes) (inbox
 		changes[inboxnote.SkippedAt] = 0
 	}
 
-	left := notes[leftNote(s.subjects)] - 1
-	if left < 0 {
+	var starts []int64
+	for _, filter := range filtersOf(s.subjects) {
+		left := notes[leftNote(filter)] - 1
+		if left < 0 {
+			continue
+		}
+		changes[leftNote(filter)] = 0
+
+		skipped, err := s.mayHaveSkipped(ctx, filter, uint64(left))
+		if err != nil {
+			return nil, err
+		}
+		if skipped {
+			starts = append(starts, left)
+		}
+	}
+	if len(starts) == 0 {
 		return changes, nil
 	}
-	changes[leftNote(s.subjects)] = 0
 
-	skipped, err := s.hasMessagesSince(ctx, uint64(left))
-	if !skipped {
-		return changes, err
-	}
 	if isReported {
-		left = min(left, skippedAfter)
+		starts = append(starts, skippedAfter)
 	}
+	after := slices.Min(starts)
 	changes[inboxnote.SkippedAt] = notes[inboxnote.Now]
-	changes[inboxnote.SkippedAfter] = left
-	s.log.Warn("an instance with other subjects has passed over events of this one", "hint", inboxnote.RewindAdvice(s.cfg.Name, uint64(left)))
+	changes[inboxnote.SkippedAfter] = after
+	s.log.Warn("an instance with other subjects may have passed over events of this one", "hint", inboxnote.RewindAdvice(s.cfg.Name, uint64(after)))
 	return changes, nil
 }
 
-// hasMessagesSince reports whether the stream has a message between a sequence and the position that the former holder did not read.
-func (s *session) hasMessagesSince(ctx context.Context, after uint64) (bool, error) {
-	filters := uncovered(s.subjects, s.lease.subjects)
-	if s.subjects == s.lease.subjects { // A start has failed in between, so the former subjects are not known.
-		filters = strings.Fields(cmp.Or(s.subjects, ">"))
+// mayHaveSkipped reports whether a filter selects a message between a sequence and the position, or the stream no longer shows that.
+func (s *session) mayHaveSkipped(ctx context.Context, filter string, after uint64) (bool, error) {
+	if after < min(dropped(s.stream.CachedInfo()), s.lease.done.seq) {
+		return true, nil
 	}
 
-	for _, filter := range filters {
-		cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: after + 1}
-		switch { // NATS' permissions tell these forms apart, so it is that of newReader.
-		case len(s.cfg.Subjects) == 1:
-			cfg.FilterSubject = filter
-		case len(s.cfg.Subjects) > 1:
-			cfg.FilterSubjects = []string{filter}
-		}
-
-		next, err := s.first(ctx, s.stream, cfg)
-		switch {
-		case errors.Is(err, jetstream.ErrMsgNotFound):
-		case err != nil:
-			return false, err
-		case next.Sequence.Stream <= s.lease.done.seq:
-			return true, nil
-		}
+	cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: after + 1}
+	switch { // NATS' permissions tell these forms apart, so it is that of newReader.
+	case len(s.cfg.Subjects) == 1:
+		cfg.FilterSubject = filter
+	case len(s.cfg.Subjects) > 1:
+		cfg.FilterSubjects = []string{filter}
 	}
-	return false, nil
+
+	next, err := s.first(ctx, s.stream, cfg)
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return false, nil
+	}
+	return err == nil && next.Sequence.Stream <= s.lease.done.seq, err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 
 const orders, users = "outbox.order.*", "outbox.user.*"
 
-// reading is an instance of the consumer billing, with one subject.
+// reading is an instance of the consumer billing.
 type reading struct {
 	*inbox.Consumer
 	log  logBuffer
@@ -26,9 +27,9 @@ type reading struct {
 }
 
 // read starts an instance that gives a holder with other subjects a time to return.
-func (e *env) read(t *testing.T, subject string, grace time.Duration) *reading {
+func (e *env) read(t *testing.T, subjects string, grace time.Duration) *reading {
 	r := &reading{}
-	r.Consumer = e.consumer(t, inbox.Config{Subjects: []string{subject}, Partitions: e.partitions, Logger: slog.New(slog.NewTextHandler(&r.log, nil))}, record)
+	r.Consumer = e.consumer(t, inbox.Config{Subjects: strings.Fields(subjects), Partitions: e.partitions, Logger: slog.New(slog.NewTextHandler(&r.log, nil))}, record)
 	r.SetGrace(grace)
 	r.stop = start(t, r.Consumer)
 	return r
@@ -118,9 +119,6 @@ func TestAdviceAfterATakeoverByOtherSubjectsBringsTheSkippedEvents(t *testing.T)
 		awaitEffects := func(n int) {
 			testkit.Eventually(t, time.Minute, func() bool { return e.effects(t) == n }, "%d events are applied", n)
 		}
-		isReported := func() bool {
-			return testkit.Value[bool](t, e.url, "SELECT count(*) > 0 FROM tidegate_inbox.version WHERE aggregate = 'note skipped_at' AND version > 0")
-		}
 
 		first := e.read(t, orders, time.Hour)
 		e.publish(t, message("a", 1))
@@ -140,7 +138,7 @@ func TestAdviceAfterATakeoverByOtherSubjectsBringsTheSkippedEvents(t *testing.T)
 		e.publish(t, message("b", 1))
 		awaitEffects(3)
 		back.stop()
-		if !isReported() {
+		if !e.reportsSkip(t) {
 			t.Error("the skipped event is not reported")
 		}
 
@@ -148,8 +146,59 @@ func TestAdviceAfterATakeoverByOtherSubjectsBringsTheSkippedEvents(t *testing.T)
 		again := e.read(t, orders, time.Hour)
 		testkit.Eventually(t, time.Minute, func() bool { return again.Stats().Duplicates == 1 }, "the applied event is skipped")
 		awaitEffects(4)
-		if isReported() {
+		if e.reportsSkip(t) {
 			t.Error("the event is still reported as skipped")
 		}
 	})
+}
+
+func (e *env) reportsSkip(t *testing.T) bool {
+	return testkit.Value[bool](t, e.url, "SELECT count(*) > 0 FROM tidegate_inbox.version WHERE aggregate = 'note skipped_at' AND version > 0")
+}
+
+func TestSkippedEventsAreReportedWhenTheirSubjectReturns(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		returns        string
+		skips, expires bool
+	}{
+		"beside the other one":  {returns: orders + " " + users, skips: true},
+		"after they expired":    {returns: orders, skips: true, expires: true},
+		"unless there are none": {returns: orders + " " + users},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newEnv(t, jetstream.StreamConfig{})
+			applyOne := func(subjects, subject string) {
+				before := e.effects(t)
+				m := message(subject, 1)
+				m.Subject = subject
+				e.publish(t, m)
+
+				r := e.read(t, subjects, time.Hour)
+				testkit.Eventually(t, time.Minute, func() bool { return e.effects(t) > before }, "%s is applied", subject)
+				r.stop()
+			}
+
+			applyOne(orders, "outbox.order.a")
+			if tc.skips {
+				e.publish(t, message("skipped", 1))
+			}
+			applyOne(users, "outbox.user.u")
+			if tc.expires {
+				stream, err := e.js.Stream(t.Context(), "OUTBOX")
+				if err == nil {
+					err = stream.Purge(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			applyOne(tc.returns, "outbox.order.b")
+			if got := e.reportsSkip(t); got != tc.skips {
+				t.Errorf("a skip is reported: %v", got)
+			}
+		})
+	}
 }

@@ -23,6 +23,8 @@ func TestHealthyConsumersNeedNoNextStep(t *testing.T) {
 		if strings.Contains(text.String(), "Next:") != tc.wantNext {
 			t.Errorf("%s: want a next step: %v, got:\n%s", name, tc.wantNext, &text)
 		}
-		wantAll(t, text.String(), []string{"--inbox-url"})
+		if strings.Contains(text.String(), "--inbox-url") != tc.wantNext {
+			t.Errorf("%s: want the caveat about other databases: %v, got:\n%s", name, tc.wantNext, &text)
+		}
 	}
 }

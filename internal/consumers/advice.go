@@ -76,6 +76,10 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 	if c.Wait != nil {
 		sentences = append(sentences, c.Wait.Advice())
 	}
+	if c.wasSkipped() {
+		after := uint64(max(c.notes[inboxnote.SkippedAfter], 0))
+		sentences = append(sentences, "Give each set of subjects its own consumer name.", inboxnote.RewindAdvice(c.Name, after))
+	}
 	givenUpInStream := c.GivenUp > 0 && c.durable != nil && c.durable.NumRedelivered > c.durable.NumAckPending
 	if givenUpInStream {
 		sentences = append(sentences, readAgain)
@@ -91,7 +95,6 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 		}
 		advice, command = from.restore(c.LostSince)
 	case c.wasSkipped():
-		advice = "Give each set of subjects its own consumer name. " + inboxnote.RewindAdvice(c.Name, uint64(max(c.notes[inboxnote.SkippedAfter], 0)))
 		command = ""
 	case c.hasRival():
 		advice = "Unless this is a rolling update, give each set of subjects its own consumer name."

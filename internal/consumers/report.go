@@ -183,16 +183,16 @@ func (c *Consumer) judgeLoss(now time.Time) (Level, string) {
 		return Critical, "unread events will expire before its pause ends"
 	case c.used(now) > criticalAt && !c.CatchingUp:
 		return Critical, "unread events are about to expire"
-	case c.wasSkipped():
-		return Warn, "an instance with its name and other subjects has passed over some of its events"
-	case c.hasRival():
-		return Warn, "an instance with its name and other subjects stands by, and gets no events"
-	case c.mismatch != "":
-		return Warn, c.mismatch
 	case c.GivenUp > 0:
 		return Warn, fmt.Sprintf("NATS has given up at least %d of its events after max_deliver attempts", c.GivenUp)
 	case c.Dropped > 0:
 		return Warn, c.describeDropped()
+	case c.wasSkipped():
+		return Warn, "an instance with its name and other subjects may have passed over some of its events"
+	case c.hasRival():
+		return Warn, "an instance with its name and other subjects stands by, and gets no events"
+	case c.mismatch != "":
+		return Warn, c.mismatch
 	case c.used(now) > warnAt && !c.CatchingUp:
 		return Warn, "unread events are older than half of max_age"
 	}

@@ -26,7 +26,7 @@ const (
 
 	// RivalAt is the last sign of life of an instance that stands by with other subjects.
 	RivalAt = "note rival_at"
-	// LeftPrefix and a hash of some subjects name the stream sequence at which an instance with other subjects took over from them.
+	// LeftPrefix and a hash of a filter name the stream sequence at which an instance without that filter took over.
 	LeftPrefix = "note left "
 	// SkippedAt is when the inbox found that such an instance had passed over its events. They follow the stream sequence SkippedAfter.
 	SkippedAt    = "note skipped_at"
