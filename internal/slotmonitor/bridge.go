@@ -45,6 +45,8 @@ type Bridge struct {
 	ParkedAge Number `json:"parked_oldest_seconds"`
 	// ParkedUnknown means that the parked rows could not be read. Parked and Waiting are then 0, and ParkedAge is unknown.
 	ParkedUnknown bool `json:"parked_unknown,omitempty"`
+	// OnlyParking is the time from the first to the last row that was parked, or began to wait behind one, since an event was stored.
+	OnlyParking Number `json:"only_parking_seconds,omitempty"`
 
 	Rate          Number `json:"rows_per_second"`
 	Confirmed     string `json:"confirmed_lsn,omitempty"`

@@ -261,6 +261,27 @@ spec:
               and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
               unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record|foreign"})
   
+        # The rows that are parked, or wait behind one. With polling, the latter are only counted as unpublished.
+        - record: tidegate:held_rows:max
+          expr: |
+            (max by (namespace, job) (outbox_unpublished_rows) > (tidegate:parked_rows:max > 0) unless on (namespace, job) tidegate_slot_active)
+              or tidegate:parked_rows:max
+  
+        # When their number first rose after the last stored event. If it falls, somebody is resolving them.
+        - record: tidegate:parking_began:timestamp
+          expr: |
+            (tidegate:parking_began:timestamp or (tidegate:held_rows:max > tidegate:held_rows:max offset 1m) * 0 + time())
+              and tidegate:held_rows:max >= tidegate:held_rows:max offset 1m
+              unless on (namespace, job) (
+                outbox_rows_relayed_total unless outbox_rows_relayed_total == last_over_time(outbox_rows_relayed_total[5m] offset 1m)
+              )
+  
+        # Minutes later it has risen again, and still no event is stored.
+        - record: tidegate:only_parking:group
+          expr: |
+            group by (namespace, job) (tidegate:only_parking:group or tidegate:held_rows:max > tidegate:held_rows:max offset 1m)
+              and time() - tidegate:parking_began:timestamp >= 180
+  
         # The sources with evidence of health: a bridge stores events, or it is able to, and none waits. Rows of a locked outbox cannot be counted.
         - record: tidegate:events_flowing:group
           expr: |
@@ -270,6 +291,7 @@ spec:
                   group by (namespace, job) (tidegate:publishing:group)
                     unless (max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 unless tidegate:parked_backlog:group)
                     unless on (namespace, job) tidegate_heartbeat_seconds > 60
+                    unless tidegate:only_parking:group
                 )
             ) unless on (namespace, job) tidegate_restriction{name="lock"}
   
@@ -439,7 +461,10 @@ spec:
               unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate)"}
           labels: {severity: critical}
           annotations:
-            summary: 'Events of {{ $labels.job }} have stood still for {{ $value | humanizeDuration }}'
+            summary: >-
+              Events of {{ $labels.job }} have stood still for {{ $value | humanizeDuration }}
+              {{- if printf "tidegate:only_parking:group{namespace=%q,job=%q}" $labels.namespace $labels.job | query }}:
+              rows keep being parked, and none is stored{{ end }}
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestandstill
   
         # A page or parked rows say why rows wait.
@@ -694,7 +719,7 @@ spec:
                     unless on (namespace, stream, consumer) tidegate_consumer_oldest_waiting_timestamp_seconds
                 )
             )
-
+  
         - alert: TidegateConsumerStalled
           expr: |
             time() - tidegate:consumer_finished_until:timestamp > 60 * 15 # consumerStalledMinutes

@@ -27,8 +27,18 @@ func (s *ParkedStats) Add(at time.Time, waits bool) {
 // ShowParked updates metrics and health. why is empty if no row is parked.
 func (r *Resources) ShowParked(stats ParkedStats, why string) {
 	r.Metrics.SetParked(stats.Rows, stats.Oldest)
+	r.Metrics.ParkingRun.Observe(r.heldRows(stats), time.Now())
 	r.Parked.Store(&stats)
 	r.Health.Degrade(health.ProblemParked, why)
+}
+
+// heldRows counts the rows that are parked, or wait behind one. With polling, the latter are only counted as unpublished.
+func (r *Resources) heldRows(stats ParkedStats) int {
+	backlog := r.Metrics.Slot.Polled()
+	if stats.Rows == 0 || backlog == nil || !backlog.Rows.Known() {
+		return stats.Rows
+	}
+	return max(stats.Rows, int(backlog.Rows))
 }
 
 // ForgetParked makes the parked rows unknown, because no session follows them any longer.

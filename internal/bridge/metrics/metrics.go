@@ -45,7 +45,8 @@ type Metrics struct {
 	Statuses         *Follower
 
 	// parked is nil while the parked rows are unknown.
-	parked atomic.Pointer[parkedRows]
+	parked     atomic.Pointer[parkedRows]
+	ParkingRun ParkingRun
 
 	Tables    Tables
 	Unsent    Unsent

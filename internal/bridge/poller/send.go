@@ -172,7 +172,7 @@ func (p *Poller) stored(r *ordered.Row, now time.Time) {
 		p.res.Metrics.CommitToAck.Observe(max(0, now.Sub(in.Event.CreatedAt).Seconds()))
 	}
 	p.counts.Lock()
-	p.res.Metrics.EventType(in.Event.EventType).Inc()
+	p.res.Metrics.CountStored(in.Event.EventType)
 	p.counts.Unlock()
 	if r.Duplicate {
 		p.res.Metrics.Duplicates.Inc()

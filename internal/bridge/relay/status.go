@@ -113,6 +113,9 @@ func (b *Relay) own() slotmonitor.Bridge {
 	g.Waiting = parked.Rows - parked.Parked
 	g.ParkedAge = slotmonitor.Number(b.metrics.ParkedAge())
 	g.ParkedUnknown = !g.ParkedAge.Known()
+	if parked.Rows > 0 {
+		g.OnlyParking = slotmonitor.Number(b.metrics.ParkingRun.Length().Seconds())
+	}
 	g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
 	g.Heartbeat = b.metrics.Heartbeat.Seconds(time.Now())
 	return g

@@ -122,7 +122,8 @@ func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 	switch found.Kind {
 	case status.Parked:
-		return float64(f.Bridge.Parked) > parkingNearlyFull*float64(j.config.Park.MaxRows)
+		nearlyFull := float64(f.Bridge.Parked) > parkingNearlyFull*float64(j.config.Park.MaxRows)
+		return j.lasts("parking", found.IsGrave(), standstillAfter) || nearlyFull
 	case status.Starting:
 		return j.lasts("starting", f.Bridge.Role != string(health.RoleActive), startMayTake)
 	case status.SlotRetains:

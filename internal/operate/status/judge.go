@@ -287,13 +287,24 @@ func (f *Facts) bridge() (all []Finding) {
 	}
 
 	if b.Parked > 0 {
-		text := slotmonitor.ParkedText(b.Parked, b.Waiting)
-		all = append(all, Finding{
-			Kind: Parked, Level: slotmonitor.Warn, Reasons: []string{text + ": tidegate parked list"}, Title: text, Command: "tidegate parked",
-			Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it",
-		})
+		all = append(all, parked(b))
 	}
 	return all
+}
+
+// parkingMayLast is for how long rows may keep being parked while none is stored. One burst of bad rows is shorter.
+const parkingMayLast = 2 * time.Minute
+
+// parked judges parked rows. They are critical if they are the reason why events stand still.
+func parked(b *slotmonitor.Bridge) Finding {
+	level, text := slotmonitor.Warn, slotmonitor.ParkedText(b.Parked, b.Waiting)
+	if b.OnlyParking.Duration() >= parkingMayLast && len(b.Problems) == 0 {
+		level, text = slotmonitor.Critical, "rows keep being parked, and none is stored: "+text
+	}
+	return Finding{
+		Kind: Parked, Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: sentence(text), Command: "tidegate parked",
+		Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it",
+	}
 }
 
 // readiness judges a bridge that reports no problem.

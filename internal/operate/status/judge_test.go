@@ -79,6 +79,8 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 		{"a backlog warns from its first limit on", Facts{Bridge: ready, Backlog: aged(60)}, findings{Backlog: warn}},
 		{"a backlog is critical from its second limit on", Facts{Bridge: ready, Backlog: aged(3600)}, findings{Backlog: critical}},
 		{"a parked row may explain an old backlog", Facts{Bridge: parking, Backlog: aged(3600)}, findings{Backlog: warn, Parked: warn}},
+		{"a burst of parked rows warns", Facts{Bridge: &slotmonitor.Bridge{Ready: true, Parked: 9, OnlyParking: 119}}, findings{Parked: warn}},
+		{"lasting parking is critical", Facts{Bridge: &slotmonitor.Bridge{Ready: true, Parked: 9, OnlyParking: 120}}, findings{Parked: critical}},
 		{"parked rows that cannot be read are not green", Facts{Bridge: ready, ParkedUnknown: "denied"}, findings{Restriction: warn}},
 		{"an open gap warns", Facts{Bridge: ready, Gap: "the slot was lost"}, findings{GapOpen: warn}},
 		{"rows that the slot passed over are critical", Facts{Bridge: ready, Unsent: []slotmonitor.Unsent{{Reason: rowstate.PassedOver}}}, findings{Unsent: critical}},

@@ -63,7 +63,7 @@ func (s *Session) stored(p *ordered.Row, now time.Time) {
 	if !r.Event.CommittedAt.IsZero() && !p.OutOfOrder {
 		m.CommitToAck.Observe(max(0, now.Sub(r.Event.CommittedAt).Seconds()))
 	}
-	m.EventType(r.Event.EventType).Inc()
+	m.CountStored(r.Event.EventType)
 	if p.Duplicate {
 		m.Duplicates.Inc()
 	} else {
