@@ -83,7 +83,7 @@ func (s *ownState) findings(self *consumers.Self, now time.Time) (all []alert.Fi
 	case s.full:
 		all = append(all, alert.Finding{
 			Key: "full", Level: alert.Critical, Title: "It has stopped reading, because too many events have failed or wait behind those",
-			Next: "fix the cause, and then run tidegate consumers retry",
+			Next: "fix the cause of the failures, and retry the events",
 		})
 	case !s.started || s.stats.Problem != "":
 		all = append(all, alert.Finding{
