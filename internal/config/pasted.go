@@ -89,7 +89,7 @@ func cleanValue(k Key, text string) string {
 	switch {
 	case k.isPostgresURL():
 		return CleanPostgresURL(text)
-	case k.Path == "nats.url":
+	case k.Path == "nats.url", k.Path == "monitor.notify_url", k.Path == "monitor.ping_url":
 		return CleanURL(text)
 	case k.Path == "log.level" && strings.EqualFold(strings.TrimSpace(text), "warning"):
 		return "warn"
