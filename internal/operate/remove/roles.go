@@ -35,7 +35,9 @@ SELECT coalesce((
 // planRoles lists what stays in PostgreSQL, and how the roles of tidegate init --sql are dropped.
 func (r *Removal) planRoles(ctx context.Context) error {
 	r.keep("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events")
-	if !r.source.Config.Polls() {
+	if r.source.Config.Polls() {
+		r.keep("tidegate monitor, if one runs. Stop it, or it alerts because the bridge is gone")
+	} else {
 		r.keep("tidegate monitor, if one runs. Stop it, or it reports the removed slot as lost")
 	}
 	var role string
