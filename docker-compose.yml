@@ -5,6 +5,7 @@
 # With Prometheus and Grafana: docker compose --profile observe up --build
 # With a standby: docker compose --profile standby up --build
 # Passwords come from the environment or a file .env; the defaults are only for a machine that others cannot reach.
+# The optional URLs for alerts come from there too: docs/deploy.md.
 # Images are pinned by digest. docker buildx imagetools inspect IMAGE:TAG prints the current one.
 name: tidegate
 
@@ -151,6 +152,8 @@ services:
       PGPASSWORD: ${APP_PASSWORD:-app}
       TIDEGATE_POSTGRES_URL: postgres://app@postgres:5432/app?sslmode=disable
       TIDEGATE_NATS_URL: nats://nats:4222
+      INBOX_NOTIFY_URL: ${INBOX_NOTIFY_URL:-}
+      INBOX_PING_URL: ${INBOX_PING_URL:-}
     restart: on-failure
     stop_grace_period: 45s # a stop completes the requests that are under way, which may take 30 s
     read_only: true
@@ -170,7 +173,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Reports how much WAL the slot retains, also while the bridge is down.
+  # Reports how much WAL the slot retains, and sends alerts, also while the bridge is down.
   monitor:
     image: tidegate:local
     pull_policy: never
@@ -178,6 +181,8 @@ services:
     environment:
       PGPASSWORD: ${BRIDGE_PASSWORD:-tidegate}
       TIDEGATE_HTTP_LISTEN: "tidegate:9464" # the bridge reports there what it waits for
+      TIDEGATE_MONITOR_NOTIFY_URL: ${TIDEGATE_MONITOR_NOTIFY_URL:-}
+      TIDEGATE_MONITOR_PING_URL: ${TIDEGATE_MONITOR_PING_URL:-}
     volumes:
       - ./deploy/compose/tidegate.yaml:/etc/tidegate/tidegate.yaml:ro
     restart: unless-stopped

@@ -21,6 +21,7 @@ const (
 	systemctl = `#!/bin/bash
 case "$1 $2" in
 "cat tidegate.service") cat "$ROOT/unit" ;;
+"cat tidegate-monitor.service") cat "$ROOT/monitor-unit" ;;
 "stop "*) kill "$(cat "$ROOT/$2.pid")" ;;
 *) exit 1 ;;
 esac
@@ -33,6 +34,7 @@ for (( ; ; )); do
 	--unit=*) unit=${option#*=} && echo "$unit" >"$ROOT/name" && echo $$ >"$ROOT/$unit.pid" ;;
 	--property=LoadCredential=*) pair=${option#*=*=} && install -D "${pair#*:}" "$ROOT/run/credentials/$unit/${pair%%:*}" ;;
 	--property=Environment=*) pair=${option#*=*=} && export "${pair/\/run\//$ROOT/run/}" ;;
+	--property=EnvironmentFile=*) file=${option#*=*=} && while read -r pair; do export "$pair"; done <"${file#-}" ;;
 	--) break ;;
 	esac
 done

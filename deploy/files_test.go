@@ -142,7 +142,7 @@ func TestReleaseWaitsForCI(t *testing.T) {
 // TestSecretsStayOutOfGitAndTheImage checks the files that the documentation tells users to create, in any folder.
 func TestSecretsStayOutOfGitAndTheImage(t *testing.T) {
 	patterns := strings.Split(read(t, ".dockerignore"), "\n")
-	for _, name := range []string{".env", "tidegate.password", "postgres-url"} {
+	for _, name := range []string{".env", "tidegate.password", "postgres-url", "notify-url", "ping-url"} {
 		for _, path := range []string{name, "../" + name} {
 			if output, err := exec.CommandContext(t.Context(), "git", "check-ignore", path).CombinedOutput(); err != nil {
 				t.Errorf("git does not ignore %s: %v %s", path, err, output)

@@ -41,7 +41,10 @@ func loadService(t *testing.T, root, file, text, instance string) service {
 		case "Environment":
 			s.env = append(s.env, value)
 		case "EnvironmentFile":
-			s.env = append(s.env, strings.Split(strings.TrimSpace(content(value)), "\n")...)
+			path, optional := strings.CutPrefix(value, "-")
+			if _, err := os.Stat(path); err == nil || !optional {
+				s.env = append(s.env, strings.Split(strings.TrimSpace(content(path)), "\n")...)
+			}
 		case "LoadCredential":
 			id, path, _ := strings.Cut(value, ":")
 			writeSecret(t, filepath.Join(s.credentials, id), content(path))

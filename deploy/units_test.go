@@ -116,12 +116,19 @@ type deployment struct {
 
 type container struct {
 	Args         []string
-	Env          []struct{ Name, Value string }
+	Env          []envVar
 	Ports        []struct{ Name string }
 	VolumeMounts []struct {
 		Name      string
 		MountPath string `yaml:"mountPath"`
 	} `yaml:"volumeMounts"`
+}
+
+type envVar struct {
+	Name, Value string
+	From        struct {
+		Secret struct{ Key string } `yaml:"secretKeyRef"`
+	} `yaml:"valueFrom"`
 }
 
 func (d deployment) container(t *testing.T) container {

@@ -25,16 +25,18 @@ secret: tidegate
 config:
   source:
     name: app
-    kind: wal # poll: no slot is needed, and no monitor runs
+    kind: wal # poll: no slot is needed. See also monitor.withPolling
   streams:
     - {name: OUTBOX, replicas: 1} # a single NATS server; 3 needs a cluster of three
   nats:
     url: nats://nats:4222 # left out if you set url_file or context
     # creds_file: /etc/tidegate-secrets/nats.creds
 
-# Reports the WAL that slots retain, also while no bridge runs.
+# Reports the WAL that slots retain, and sends alerts, also while no bridge runs.
 monitor:
   enabled: true
+  alertSecret: "" # an existing secret: notify-url for a chat, ping-url for an uptime checker, or both
+  withPolling: false # with polling, the monitor runs only if this is true, or if it is to send alerts
   resources: {} # empty: requests 10m CPU and 64Mi, and is limited to 128Mi
 
 # Deletes published rows every hour. Set config.retention.keep too. Its secret has the URL of the role that may delete.
@@ -46,7 +48,7 @@ maintain:
 # Each consumer is a Deployment of tidegate deliver, which posts events to an application. README.md has more. For example:
 #   - name: shipping # under a new name, every event is sent again
 #     to: http://shipping:8080/events
-#     secret: tidegate-shipping # an existing secret: postgres-url for the application's database, and token if the endpoint needs one
+#     secret: tidegate-shipping # an existing secret: postgres-url for the application's database. Optional: token, notify-url, ping-url
 #     flags: [--create-tables, --subjects=outbox.order.*] # optional
 #     replicas: 1 # optional. Further instances stand by, or share --partitions
 #     resources: {} # optional. Empty: requests 50m CPU and 64Mi, and is limited to 256Mi

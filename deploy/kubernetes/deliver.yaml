@@ -43,6 +43,12 @@ spec:
               value: json
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+            - name: INBOX_NOTIFY_URL
+              valueFrom:
+                secretKeyRef: {name: "tidegate-shipping", key: notify-url, optional: true}
+            - name: INBOX_PING_URL
+              valueFrom:
+                secretKeyRef: {name: "tidegate-shipping", key: ping-url, optional: true}
             - name: INBOX_TOKEN
               valueFrom:
                 secretKeyRef: {name: "tidegate-shipping", key: token, optional: true}

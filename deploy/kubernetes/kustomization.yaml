@@ -8,7 +8,7 @@ kind: Kustomization
 resources:
   - bridge.yaml
   - exec.yaml
-  - monitor.yaml # not with source.kind: poll
+  - monitor.yaml # sends alerts if the secret tidegate-alerts has the key notify-url or ping-url
   # - maintain.yaml deletes published rows: see docs/maintenance.md
   # - deliver.yaml posts events to an application: edit its arguments and its secret first
   - poddisruptionbudget.yaml

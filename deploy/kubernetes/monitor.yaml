@@ -42,6 +42,12 @@ spec:
               value: json
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+            - name: TIDEGATE_MONITOR_NOTIFY_URL
+              valueFrom:
+                secretKeyRef: {name: "tidegate-alerts", key: notify-url, optional: true}
+            - name: TIDEGATE_MONITOR_PING_URL
+              valueFrom:
+                secretKeyRef: {name: "tidegate-alerts", key: ping-url, optional: true}
           ports:
             - {name: metrics, containerPort: 9465}
           # /livez fails only if the process hangs. If a server is down, /readyz fails.

@@ -81,7 +81,7 @@ func renderChart(t *testing.T, chart *chartv2.Chart, values string) (map[string]
 func TestManifestsAreTheRenderedChart(t *testing.T) {
 	const folder = "../../deploy/kubernetes"
 	notRendered := []string{"kustomization.yaml", "monitoring/kustomization.yaml", "tidegate.yaml"}
-	manifests := render(t, "{config: null, maintain: {enabled: true}, alerts: {enabled: true}, "+shipping+"}")
+	manifests := render(t, "{config: null, monitor: {alertSecret: tidegate-alerts}, maintain: {enabled: true}, alerts: {enabled: true}, "+shipping+"}")
 	for path, want := range manifests {
 		file := filepath.Join(folder, path)
 		want = "# Rendered from deploy/helm/templates/" + path + "\n" + want
@@ -124,6 +124,7 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 	}{
 		"defaults":    {"", usual, "replicas: 1"},
 		"polling":     {"config: {source: {kind: poll}}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), "kind: poll"},
+		"chat":        {"monitor: {alertSecret: a}", usual, "key: notify-url"},
 		"no monitor":  {"monitor: {enabled: false}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), ""},
 		"maintenance": {"maintain: {enabled: true}", append(without(), "Deployment tidegate-maintain", "Service tidegate-maintain"), "secretName: tidegate-maintain"},
 		"consumers": {

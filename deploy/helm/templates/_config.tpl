@@ -24,10 +24,11 @@ other keys is added or removed here.
 {{- end }}
 
 {{- /*
-tidegate.credentials is not empty if .Values.config holds a password or a token. Log collectors copy the annotations of pods, so such a
-configuration stays in the ConfigMap.
+tidegate.credentials is not empty if .Values.config holds a password, a token or a URL for alerts. Log collectors copy the annotations
+of pods, so such a configuration stays in the ConfigMap.
 */ -}}
 {{- define "tidegate.credentials" -}}
+{{- if or (.monitor).notify_url (.monitor).ping_url }}true{{ end }}
 {{- range $server := list .postgres .nats }}
 {{- range $key, $value := $server }}
 {{- $inURL := and (hasSuffix "url" $key) (regexMatch "@|password" (toString $value)) }}

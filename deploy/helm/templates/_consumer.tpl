@@ -22,6 +22,9 @@ Another name would be another consumer. So a name that Kubernetes would refuse f
 {{- with get $instead $flag }}
 {{- fail (printf "consumers: remove %s from the flags of %s: %s" $flag $.name .) }}
 {{- end }}
+{{- if regexMatch "^--(notify|ping)-url=[^@]" $word }}
+{{- fail (printf "consumers: remove %s from the flags of %s: put the URL in the secret's key %s" $flag $.name (trimPrefix "--" $flag)) }}
+{{- end }}
 {{- end }}
 {{- print "deliver" }}
 {{- range concat (list .name (print "--to=" .to)) (.flags | default list) }}

@@ -1,6 +1,7 @@
 {{- /*
 tidegate.deployment renders the Deployment of one command, and the headless service through which its pods are scraped.
-It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources, and for tidegate deliver consumer: true.
+It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources, for the monitor alertSecret, and for
+tidegate deliver consumer: true.
 Without a port it renders a pod for kubectl exec: no probes, no service, and commands find the configuration without a flag.
 
 Each pod carries its configuration in an annotation. An upgrade would change or delete a ConfigMap that the old pods still need.
@@ -29,6 +30,10 @@ A configuration that is too large for that is in config-versioned.yaml.
 {{- range $values.extraEnv }}
 {{- if has .name (list "TIDEGATE_CONFIG" "TIDEGATE_HTTP_LISTEN" "TIDEGATE_POSTGRES_URL_FILE") }}
 {{- fail (print "extraEnv: the chart sets " .name " itself; remove it") }}
+{{- else if has .name (list "TIDEGATE_MONITOR_NOTIFY_URL" "TIDEGATE_MONITOR_PING_URL") }}
+{{- fail (print "extraEnv: every pod would get " .name "; put the URL in the secret that monitor.alertSecret names") }}
+{{- else if has .name (list "INBOX_NOTIFY_URL" "INBOX_PING_URL") }}
+{{- fail (print "extraEnv: the chart sets " .name " itself; put the URL in the key notify-url or ping-url of each consumer's secret") }}
 {{- end }}
 {{- $extraNames = append $extraNames .name }}
 {{- end -}}
@@ -108,7 +113,21 @@ spec:
             {{- end }}
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+            {{- with .alertSecret }}
+            - name: TIDEGATE_MONITOR_NOTIFY_URL
+              valueFrom:
+                secretKeyRef: {name: {{ toJson . }}, key: notify-url, optional: true}
+            - name: TIDEGATE_MONITOR_PING_URL
+              valueFrom:
+                secretKeyRef: {name: {{ toJson . }}, key: ping-url, optional: true}
+            {{- end }}
             {{- if .consumer }}
+            - name: INBOX_NOTIFY_URL
+              valueFrom:
+                secretKeyRef: {name: {{ .secret }}, key: notify-url, optional: true}
+            - name: INBOX_PING_URL
+              valueFrom:
+                secretKeyRef: {name: {{ .secret }}, key: ping-url, optional: true}
             - name: INBOX_TOKEN
               valueFrom:
                 secretKeyRef: {name: {{ .secret }}, key: token, optional: true}
