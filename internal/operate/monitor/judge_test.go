@@ -82,32 +82,38 @@ func TestIncidentsReachTheChatOnTheDefaults(t *testing.T) {
 		"a stopped bridge": {stopBridge, 2 * time.Minute, []string{"No bridge is running", "tidegate run"}},
 		"an outage of NATS": {
 			func(c *Check, _ time.Duration) { c.Answer.Bridge.NATSDown = "dial " + chat.Secret },
-			2 * time.Minute, []string{"not connected to NATS"},
+			2 * time.Minute,
+			[]string{"not connected to NATS"},
 		},
 		"an outage of PostgreSQL": {
 			func(c *Check, _ time.Duration) { c.Slots, c.Err = nil, errors.New("dial "+chat.Secret) },
-			2 * time.Minute, []string{"PostgreSQL cannot be read"},
+			2 * time.Minute,
+			[]string{"PostgreSQL cannot be read"},
 		},
 		"a dropped slot": {
 			func(c *Check, since time.Duration) {
 				stopBridge(c, since)
 				c.Slots[0].Exists = false
 			},
-			0, []string{"does not exist any more", "tidegate recover"},
+			0,
+			[]string{"does not exist any more", "tidegate recover"},
 		},
 		"a slot above 10 GiB": {
 			func(c *Check, _ time.Duration) { c.Slots[0].Retained = 11 * gib },
-			5 * time.Minute, []string{"Slot tidegate retains 11", "monitor.wal_limit"},
+			5 * time.Minute,
+			[]string{"Slot tidegate retains 11", "monitor.wal_limit"},
 		},
 		"another slot above 10 GiB": {
 			func(c *Check, _ time.Duration) { c.Slots = append(c.Slots, slotWithoutLimit("@everyone", 11*gib)) },
-			5 * time.Minute, []string{"everyone retains 11", "not ours"},
+			5 * time.Minute,
+			[]string{"everyone retains 11", "not ours"},
 		},
 		"a suspended table": {
 			func(c *Check, _ time.Duration) {
 				c.Answer.Tables = []changes.Status{{Table: "<!channel>", State: changes.Suspended}}
 			},
-			2 * time.Minute, []string{"!channel", "tidegate doctor"},
+			2 * time.Minute,
+			[]string{"!channel", "tidegate doctor"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
