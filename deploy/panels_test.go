@@ -77,7 +77,7 @@ func (w *watched) deploy(first, second string) {
 	w.prometheus = startPrometheus(t, []string{first, second, monitor, maintain})
 	w.AwaitActive(t, w.startBridge(first))
 	w.joinBridge(second)
-	// The monitor refuses a source that polls. Beside pollers, it is there for the other slot.
+	// Beside pollers, the monitor is there for the other slot.
 	withSlot := strings.Replace(w.Config, ", kind: poll}\npoll: {published: mark}", "}\nslot: {name: other}", 1)
 	w.running[monitor] = w.Program.Start(t, testkit.Call{
 		Args: []string{"monitor", "--monitor-listen=" + monitor}, Config: withSlot, Env: map[string]string{"TIDEGATE_HTTP_LISTEN": first},

@@ -243,8 +243,8 @@ func Keys() []Key {
 		{Path: "monitor.critical.age", Default: "15m", Doc: "Critical when the oldest unpublished row is older."},
 		{Path: "monitor.critical.inactive", Default: "5m", Doc: "Critical when the slot has been inactive for this long."},
 		{Path: "monitor.wal_limit", Doc: "The disk space available for WAL, if `max_slot_wal_keep_size` is unlimited. Default: none; the share used and the time left are then unknown, and the monitor alerts at 10 GiB."},
-		{Path: "monitor.notify_url", Secret: true, Doc: "The webhook of a chat, to which `tidegate monitor` [posts its alerts](alerts.md#a-chat)."},
-		{Path: "monitor.ping_url", Secret: true, Doc: "A URL that `tidegate monitor` [requests each minute](alerts.md#an-uptime-checker), unless something is critical."},
+		{Path: "monitor.notify_url", Secret: true, Doc: "The webhook of a chat, to which `tidegate monitor` posts its alerts."},
+		{Path: "monitor.ping_url", Secret: true, Doc: "A URL that `tidegate monitor` requests each minute, unless something is critical."},
 
 		{Path: "http.listen", Default: "127.0.0.1:9464", Flag: "listen", Doc: "Address of `/metrics`, `/livez`, `/readyz` and `/status`. `tidegate monitor` has its own: `--monitor-listen`."},
 		{Path: "http.ready_grace", Default: "30s", Doc: "How long a problem may last before `/readyz` fails."},
