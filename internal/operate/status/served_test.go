@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -67,5 +68,18 @@ func TestBridgeOfAnotherSourceIsToldFromNone(t *testing.T) {
 	}
 	if f.setUnanswered(errors.New("refused")); f.OtherBridge {
 		t.Errorf("no bridge: %+v", f)
+	}
+}
+
+func TestMonitorIsNotTakenForABridge(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(map[string]any{"slots": nil})
+	}))
+	defer server.Close()
+	cfg := &config.Config{}
+	cfg.Source.Name = "app"
+
+	if _, err := Ask(t.Context(), cfg, server.URL); err == nil || !strings.Contains(err.Error(), "is no bridge") {
+		t.Errorf("got %v", err)
 	}
 }

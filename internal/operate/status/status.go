@@ -141,8 +141,13 @@ func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status,
 		return st, nil
 	}
 
+	if b.Source == "" {
+		return nil, otherBridgeError("the process at " + listen + " is no bridge: give the address in http.listen of tidegate run. To check a monitor, request its /readyz")
+	}
 	text := fmt.Sprintf("%s serves the bridge of source %s", listen, b.Source)
-	if !cfg.Polls() {
+	if b.Slot == "" {
+		text += ", which polls"
+	} else if !cfg.Polls() {
 		text += ", slot " + b.Slot
 	}
 	return nil, otherBridgeError(text)
