@@ -22,6 +22,10 @@ func Cause(err error) string {
 		return "postgres_permission"
 	case pgsession.IsStandby(err):
 		return "postgres_standby"
+	case pgsession.IsLockTimeout(err):
+		return "postgres_lock"
+	case errors.Is(err, ErrHeldUp):
+		return "postgres_slow"
 	case kvrecord.Damage(err) != nil:
 		return "damaged_record"
 	case IsNotCovered(err):

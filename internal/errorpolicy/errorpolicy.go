@@ -39,6 +39,10 @@ var (
 	// ErrSlotPassed means that the slot has passed the LSN at which the features' publication
 	// was created. The next session reads that publication.
 	ErrSlotPassed = errors.New("the slot has passed the creation of the features' publication")
+	// ErrHeldUp means that the time of a polled batch has run out while it waited for PostgreSQL.
+	ErrHeldUp = errors.New("the batch has waited too long for PostgreSQL")
+	// ErrOutboxChanged means that the application has changed rows or columns that a polled batch was using.
+	ErrOutboxChanged = errors.New("the outbox was changed during a batch, whose rows will be read again")
 )
 
 // ErrWiped means that a running poller has found NATS empty. It waits until the data is back, or until a recovery.
@@ -48,7 +52,10 @@ const wipedHint = "leave this bridge running, because a new one would create the
 	"Check the storage and the encryption key of NATS. If the data is gone for good, run tidegate recover"
 
 // restarts lists the errors that the next session resolves.
-var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrMoved, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
+var restarts = []error{
+	ErrShutdown, ErrConcurrentStart, ErrStalled, ErrMoved, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, ErrHeldUp, ErrOutboxChanged,
+	slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent,
+}
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
 func Fatal(err error) error {

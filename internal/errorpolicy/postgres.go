@@ -18,6 +18,8 @@ const (
 	PostgresLogin       = string(login.Refused)
 	PostgresPermission  = "permission"
 	PostgresStandby     = "standby"
+	PostgresLock        = "lock"
+	PostgresSlow        = "slow"
 	PostgresError       = "error" // any other error that the server has sent
 )
 
@@ -34,6 +36,10 @@ func PostgresFault(err error) string {
 		return PostgresPermission
 	case pgsession.IsStandby(err):
 		return PostgresStandby
+	case pgsession.IsLockTimeout(err):
+		return PostgresLock
+	case errors.Is(err, ErrHeldUp):
+		return PostgresSlow
 	case stops, silent:
 		return PostgresUnavailable
 	case is[*slot.ActiveError](err): // another instance has taken over

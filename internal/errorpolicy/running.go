@@ -152,6 +152,10 @@ func isFull(err error) bool {
 const MakeRoom = "raise the limit that is reached: the stream's max_bytes or max_msgs, the account's storage, or the server's max_file_store or disk. " +
 	"Other streams may have reserved the storage with their max_bytes"
 
+// FindBlocker is the advice for ErrHeldUp.
+const FindBlocker = "see in pg_stat_activity what the bridge waits for. If pg_blocking_pids(pid) names a session, " +
+	"let it finish, or end it with SELECT pg_terminate_backend(pid)"
+
 func isAnswerOfNATS(err error) bool {
 	return is[*publish.AckError](err) || is[jetstream.JetStreamError](err) || errors.Is(err, publish.ErrNotAck)
 }
@@ -178,6 +182,8 @@ func WaitingHint(err error) string {
 			return cmp.Or(refused.Fix, MakeRoom)
 		}
 		return MakeRoom
+	case errors.Is(err, ErrHeldUp):
+		return FindBlocker
 	case side == SideNATS:
 		return publish.Explain(err)
 	case slot.Transient(err) && !pgsession.IsStandby(err):

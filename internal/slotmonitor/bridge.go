@@ -22,7 +22,7 @@ type Bridge struct {
 
 	// NATSDown says why NATS is not connected. It is empty if it is.
 	NATSDown string `json:"nats_down,omitempty"`
-	// PostgresFault is set if PostgreSQL causes the problem session: unavailable, login, permission, standby or error.
+	// PostgresFault is set if PostgreSQL causes the problem session: unavailable, login, permission, standby, lock, slow or error.
 	PostgresFault string `json:"postgres_fault,omitempty"`
 	// Problems keep rows from being published.
 	Problems []health.Problem `json:"problems"`

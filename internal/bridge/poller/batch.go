@@ -150,25 +150,25 @@ func ownerOf(in *inflight.Row) *row {
 // commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
 // messages cannot show them later. The others are published by a later batch, unless the stream has them.
 func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool, err error) {
-	ctx, limit := newTimeLimit(ctx)
+	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
 	t.releaseUnkept()
 	blocked := p.parked.blocked(t)
 
 	// 1. Lock partitions that have work, and read their rows.
 	if err := p.begin(ctx, yieldSoon); err != nil {
-		return 0, false, err
+		return 0, false, inPostgres(ctx, err)
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {
-		return 0, false, err
+		return 0, false, inPostgres(ctx, err)
 	}
 	if err := p.checkIndex(ctx, t); err != nil {
-		return 0, false, err
+		return 0, false, inPostgres(ctx, err)
 	}
 	most := min(batchPartitions, t.limit)
 	parts, err := p.lockPartitions(ctx, t, blocked, most)
 	if err != nil {
-		return 0, false, err
+		return 0, false, inPostgres(ctx, err)
 	}
 	if len(parts) > 0 {
 		recorded, err := p.getMapping(ctx, t)
@@ -191,11 +191,11 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	if len(parts) > 0 && t.agreed {
 		p.shareRecords(t, parts)
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
-			return 0, false, err
+			return 0, false, inPostgres(ctx, err)
 		}
 		safe, err := p.checkForeignRows(ctx, t, b.rows)
 		if !safe {
-			return 0, false, err
+			return 0, false, inPostgres(ctx, err)
 		}
 	}
 	// 2. Publish them, and wait for all acknowledgements.
@@ -270,8 +270,8 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 			err = failed
 		}
 	}
-	if err != nil && longer.Err() != nil {
-		err = fmt.Errorf("mark published rows: %w", ctx.Err())
+	if err != nil && longer.Err() != nil && !errors.Is(err, errorpolicy.ErrHeldUp) {
+		err = fmt.Errorf("mark published rows: %w", inPostgres(ctx, ctx.Err()))
 	}
 	return n, err
 }

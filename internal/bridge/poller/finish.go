@@ -13,7 +13,7 @@ import (
 
 // errUpdated means that events of a batch were changed while it was published. The next batch reads them again, and compares them with
 // the stream.
-var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome))
+var errUpdated = fmt.Errorf("rows were changed while they were published: %w", errorpolicy.ErrOutboxChanged)
 
 // finish marks or deletes the rows that are stored or discarded, and returns their number.
 func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {

@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -16,9 +17,9 @@ type timeLimit struct {
 	extendedAt time.Time
 }
 
-func newTimeLimit(ctx context.Context) (context.Context, *timeLimit) {
+func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *timeLimit) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(batchTimeout, func() { cancel(errUnknownOutcome) })
+	timer := time.AfterFunc(batchTimeout, func() { cancel(cause()) })
 	return ctx, &timeLimit{timer: timer, cancel: cancel, extendedAt: time.Now()}
 }
 
@@ -39,8 +40,33 @@ func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Contex
 func (l *timeLimit) end(ctx context.Context, err error) error {
 	l.timer.Stop()
 	l.cancel(nil)
-	if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), errUnknownOutcome) {
+	if cause := context.Cause(ctx); errors.Is(err, context.Canceled) && errors.Is(cause, errorpolicy.ErrHeldUp) {
+		return cause
+	}
+	if errors.Is(err, context.Canceled) && isOverdue(ctx) {
 		return errorpolicy.FromNATS(errUnknownOutcome)
+	}
+	return err
+}
+
+// whyOverdue returns the cause with which the limit ends a batch. It is safe for concurrent use.
+func (p *Poller) whyOverdue() error {
+	if p.lookup == nil {
+		return errUnknownOutcome
+	}
+	if why, waiting := p.lookup.Waiting(); waiting {
+		return fmt.Errorf("look up geometries: %w: %s", errorpolicy.ErrHeldUp, why)
+	}
+	return errUnknownOutcome
+}
+
+// isOverdue reports whether the limit has ended a batch, without knowing what held it up.
+func isOverdue(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errUnknownOutcome) }
+
+// inPostgres returns the error of a step that waits only for PostgreSQL, so that NATS is not blamed if the limit has ended it.
+func inPostgres(ctx context.Context, err error) error {
+	if errors.Is(err, context.Canceled) && isOverdue(ctx) {
+		return errorpolicy.ErrHeldUp
 	}
 	return err
 }

@@ -22,7 +22,7 @@ const yieldSoon = "lock_timeout = '250ms'"
 // one that is needed.
 func retryIfAltered(err error) error {
 	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42703" {
-		return errorpolicy.FromNATS(fmt.Errorf("a table was altered: %s: %w", err.Error(), errUnknownOutcome))
+		return fmt.Errorf("a table was altered: %s: %w", err.Error(), errorpolicy.ErrOutboxChanged)
 	}
 	return err
 }
@@ -47,15 +47,20 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 // because the application may be waiting for those.
 func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error) {
 	done, err := p.sql.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred one would fail the commit
+	var locked error
 	for err == nil {
 		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
 		}
+		locked = err
 		if _, err = p.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
 			err = retry.Sleep(ctx, tick)
 		}
 	}
 
+	if err != nil && locked != nil && isOverdue(ctx) {
+		return done, fmt.Errorf("%w: another session has locked a pending row: %w", errorpolicy.ErrHeldUp, locked)
+	}
 	if outboxsql.IsRefusal(err) {
 		return done, p.adviseOnRefusal(ctx, t, err)
 	}

@@ -50,3 +50,28 @@ func TestDroppedUnmappedColumnDoesNotStopPolling(t *testing.T) {
 	e.Insert("a", 2, 10)
 	e.WantEvents("a", "1 2")
 }
+
+func TestBatchThatPostgresHoldsUpDoesNotBlameNATS(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	const slowTrigger = `CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
+		CREATE TRIGGER slow AFTER UPDATE ON outbox EXECUTE FUNCTION slow()`
+	for fault, statement := range map[string]string{"lock": "BEGIN; UPDATE outbox SET payload = payload", "slow": slowTrigger} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			e := newParkingEnv(t)
+			e.Insert("a", 1, 10)
+			_, err := testkit.Connect(t, e.URL).Exec(t.Context(), statement)
+			noError(t, err)
+
+			b := e.start(pollConfig)
+			testkit.Eventually(t, 2*time.Minute, func() bool { return b.log.has("session failed") }, "the batch gives up")
+			if b.log.has("nats: timeout") || b.log.has("nats.url") {
+				t.Error("the log blames NATS")
+			}
+			if got := b.Status().Bridge; fault == "lock" && got.PostgresFault != fault {
+				t.Errorf("the fault is %q, with the problems %v", got.PostgresFault, got.Problems)
+			}
+		})
+	}
+}

@@ -37,6 +37,7 @@ func TestNextStepAddressesTheCause(t *testing.T) {
 		"NATS is running":               {Bridge: &slotmonitor.Bridge{Ready: true, NATSDown: "refused"}, Slot: filling(slotmonitor.CauseNATSDown)},
 		"tidegate parked":               {Bridge: &slotmonitor.Bridge{Ready: true, Parked: 1}, Backlog: old},
 		"holds the lock":                {Bridge: &slotmonitor.Bridge{Ready: true, Degraded: []health.Problem{{What: "lock on outbox"}}}, Backlog: old},
+		"pg_blocking_pids":              {Bridge: &slotmonitor.Bridge{PostgresFault: "lock", Problems: []health.Problem{{What: health.ProblemSession}}}},
 		"create a consumer":             {Bridge: &slotmonitor.Bridge{Problems: []health.Problem{{What: health.ProblemConsumers}}}},
 	} {
 		facts.Config = cfg

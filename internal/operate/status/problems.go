@@ -96,6 +96,8 @@ var postgresTitles = map[string]string{
 	errorpolicy.PostgresLogin:       "The bridge cannot publish, because PostgreSQL refuses its login",
 	errorpolicy.PostgresPermission:  "The bridge cannot publish, because its role lacks a privilege in PostgreSQL",
 	errorpolicy.PostgresStandby:     "The bridge cannot publish, because PostgreSQL is a standby or read-only",
+	errorpolicy.PostgresLock:        "The bridge cannot publish, because another session holds a lock in PostgreSQL",
+	errorpolicy.PostgresSlow:        "The bridge cannot publish, because it waits for PostgreSQL",
 }
 
 // postgresFault returns how PostgreSQL causes a problem, or "". For a bridge of release 0.7.0 or earlier, only the text shows that.
@@ -116,7 +118,10 @@ func withPostgresFault(found Finding, fault string) Finding {
 	title, named := postgresTitles[fault]
 	found.Title = cmp.Or(title, "The bridge cannot publish, because of an error of PostgreSQL")
 	found.namesServer = named
-	if fault == errorpolicy.PostgresUnavailable {
+	switch fault {
+	case errorpolicy.PostgresLock, errorpolicy.PostgresSlow:
+		found.Hint, found.Command = errorpolicy.FindBlocker, ""
+	case errorpolicy.PostgresUnavailable:
 		found.Hint = "check that PostgreSQL is running, and that the bridge can reach it. The bridge then goes on by itself"
 	}
 	return found
