@@ -358,6 +358,15 @@ func (p *Polling) Count() string {
 		" WHERE isfinite(h.created)) END FROM (SELECT" + all + " LIMIT $1) AS s"
 }
 
+// PendingIDs returns the statement for an array with ColID of the rows that Count counts, up to $1.
+func (p *Polling) PendingIDs() string {
+	rows := "SELECT " + p.t.IDHash() + " AS value" + p.t.From() + " WHERE " + p.t.Unpublished()
+	if p.t.Due != "" {
+		rows = p.t.eachDueRange(func(within string) string { return "SELECT s.value" + p.firsts(p.t.IDHash(), within, "$1") })
+	}
+	return "SELECT array_agg(coalesce(l.value, 0)) FROM (SELECT r.value FROM (" + rows + ") AS r LIMIT $1) AS l"
+}
+
 // MarkOf returns the mark that a result of Mapping names. It has no Column if there is none.
 func MarkOf(mapping string) PublishedColumn {
 	var m struct {

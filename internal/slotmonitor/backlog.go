@@ -23,6 +23,8 @@ type Backlog struct {
 	More bool `json:"more"`
 	// Age is that of the oldest row, or 0 if Rows is 0.
 	Age Number `json:"oldest_age_seconds"`
+	// Waited is the longest time for which a polled row can have waited. It is 0 unless that is less than Age, as with backdated rows.
+	Waited Number `json:"longest_wait_seconds,omitempty"`
 	// Why says why Rows is unknown.
 	Why string `json:"unknown,omitempty"`
 	// SlowedBy names an old transaction that slows polling down.
@@ -34,10 +36,18 @@ type Backlog struct {
 	MoreNotDue bool `json:"more_not_due,omitempty"`
 }
 
+// LongestWait returns Age, unless the rows are known to have waited for less.
+func (b *Backlog) LongestWait() Number { return cmp.Or(b.Waited, b.Age) }
+
 // Add adds the backlog of another table. What is unknown of one is unknown of both.
 func (b *Backlog) Add(other Backlog) {
 	b.Rows += other.Rows
+	waited := max(b.LongestWait(), other.LongestWait())
 	b.Age = max(b.Age, other.Age)
+	b.Waited = 0
+	if waited < b.Age {
+		b.Waited = waited
+	}
 	b.More = b.More || other.More
 	b.Why = cmp.Or(b.Why, other.Why)
 	if b.Rows > countTo {

@@ -158,6 +158,10 @@ func ageDesc() *prometheus.Desc {
 	return prometheus.NewDesc("outbox_oldest_unpublished_age_seconds", "Age of the oldest unpublished outbox row; 0 if there is none, NaN if unknown.", nil, nil)
 }
 
+func waitDesc() *prometheus.Desc {
+	return prometheus.NewDesc("tidegate_unpublished_wait_seconds", "With polling, the longest time for which an unpublished row can have waited. Absent unless that is less than the age of the oldest row, as with backdated rows.", nil, nil)
+}
+
 // Describe sends the descriptions of all metrics.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	for _, of := range measures() {
@@ -167,6 +171,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	if m.backlog {
 		out <- rowsDesc()
 		out <- ageDesc()
+		out <- waitDesc()
 	}
 }
 
@@ -206,6 +211,9 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		}
 		gauge(rowsDesc(), float64(b.Rows))
 		gauge(ageDesc(), float64(b.Age))
+		if b.Waited > 0 {
+			gauge(waitDesc(), float64(b.Waited))
+		}
 	}
 }
 

@@ -119,6 +119,7 @@ func sampled() *Metrics {
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
 	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, ServerStarted: time.Now(), Spill: &slotmonitor.Spill{}, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	m.Slot.ShowBacklog(slotmonitor.Backlog{Age: 2, Waited: 1})
 	h := health.NewHealth(0)
 	h.ReportCause("x", "x", "x")
 	h.Degrade("x", "x")

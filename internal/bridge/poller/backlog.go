@@ -129,13 +129,17 @@ func (p *Poller) count(ctx context.Context, t *table, a outboxsql.Activity) (one
 		rows int
 		age  *float64
 	)
-	err = p.byIndex(ctx, t.sql.Count(), countTo+1, &rows, &age)
+	began := time.Now()
+	if err := p.byIndex(ctx, t.sql.Count(), countTo+1, &rows, &age); err != nil {
+		return one, err
+	}
 	one.Rows, one.More = slotmonitor.Number(min(rows, countTo)), rows > countTo
 	if age != nil {
 		one.Age = slotmonitor.Number(*age)
 	} else if rows > 0 {
 		one.Age = slotmonitor.Unknown()
 	}
+	one.Waited, err = p.waited(ctx, t, one, began)
 	return one, err
 }
 

@@ -84,6 +84,8 @@ type Poller struct {
 	// followedAt is when followAddress last looked, or when the poller was opened.
 	followedAt time.Time
 	oldest     oldTransaction
+	// turnovers has an entry for each table that was counted, by its name.
+	turnovers map[string]turnover
 }
 
 // pollers is the number of pollers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On

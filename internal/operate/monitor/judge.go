@@ -75,6 +75,7 @@ func (j *Judge) facts(c Check) *status.Facts {
 		return f
 	}
 	j.bridgeHasAnswered = true
+	f.Backlog = withoutBackdating(c.Backlog)
 	f.Bridge, f.Tables, f.Unsent = &c.Answer.Bridge, c.Answer.Tables, c.Answer.Unsent
 	return f
 }

@@ -28,6 +28,16 @@ func (o *oldestRow) asWatched(b *slotmonitor.Backlog) *slotmonitor.Backlog {
 	o.rows = b.Rows
 
 	watched := *b
-	watched.Age = min(b.Age, slotmonitor.Number(now.Sub(o.seenSince).Seconds()))
+	watched.Age = min(b.LongestWait(), slotmonitor.Number(now.Sub(o.seenSince).Seconds()))
 	return &watched
+}
+
+// withoutBackdating returns a backlog whose age is at most the time for which its rows have waited. b may be nil.
+func withoutBackdating(b *slotmonitor.Backlog) *slotmonitor.Backlog {
+	if b == nil {
+		return nil
+	}
+	waited := *b
+	waited.Age = b.LongestWait()
+	return &waited
 }

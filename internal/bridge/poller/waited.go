@@ -1,0 +1,66 @@
+package poller
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+const (
+	// doubtAgeFrom is the age from which it matters whether the oldest row is backdated.
+	doubtAgeFrom = 10 * time.Second
+	// followUpTo is the largest backlog whose ids are read.
+	followUpTo = 10_000
+)
+
+// turnover shows how long the rows of a table have really waited, whatever their own times say. It remembers the rows that were
+// pending at one moment. Once they are all gone, every pending row has arrived after that moment.
+type turnover struct {
+	// since is a time after which all pending rows have arrived. It is zero if none is known.
+	since time.Time
+	// ids holds the sorted hashes of the rows that were pending at seenAt.
+	ids    []int64
+	seenAt time.Time
+}
+
+func (o *turnover) observe(pending []int64, now time.Time) {
+	for _, id := range pending {
+		if _, stillPending := slices.BinarySearch(o.ids, id); stillPending {
+			return
+		}
+	}
+	slices.Sort(pending)
+	*o = turnover{since: o.seenAt, ids: pending, seenAt: now}
+}
+
+// waited returns Backlog.Waited for a table, whose count has begun at countedAt.
+func (p *Poller) waited(ctx context.Context, t *table, counted slotmonitor.Backlog, countedAt time.Time) (slotmonitor.Number, error) {
+	if p.turnovers == nil {
+		p.turnovers = map[string]turnover{}
+	}
+	o := p.turnovers[t.Table.Name]
+
+	switch {
+	case !counted.Age.Known():
+		return 0, nil
+	case counted.Age.Duration() < doubtAgeFrom:
+		arrived := countedAt.Add(-doubtAgeFrom)
+		o = turnover{since: arrived, seenAt: arrived}
+	case counted.Rows <= followUpTo:
+		var pending []int64
+		if err := p.byIndex(ctx, t.sql.PendingIDs(), followUpTo+1, &pending); err != nil {
+			return 0, err
+		}
+		if len(pending) <= followUpTo {
+			o.observe(pending, countedAt)
+		}
+	}
+	p.turnovers[t.Table.Name] = o
+
+	if longest := time.Since(o.since); !o.since.IsZero() && longest < counted.Age.Duration() {
+		return slotmonitor.Number(longest.Seconds()), nil
+	}
+	return 0, nil
+}
