@@ -69,3 +69,44 @@ func TestParkingPagesIfItGoesOnAndNothingIsStored(t *testing.T) {
 		"discarded in time": {bridge: curves{parkedMetric: "0+1x8 1x60"}, want: warns},
 	})
 }
+
+func TestOldRowsPageOnlyIfTheyHaveWaited(t *testing.T) {
+	t.Parallel()
+	const age, waited = "outbox_oldest_unpublished_age_seconds", "tidegate_unpublished_wait_seconds"
+	const pages = "OldestUnpublished OldestUnpublishedLong"
+	checkHours(t, map[string]hour{
+		"backdated":           {bridge: curves{age: "7200x60", waited: "10x60", storedMetric: "0+99x60"}},
+		"backdated and stuck": {bridge: curves{age: "7200+60x60", waited: "10+60x60", storedMetric: "0+99x60"}, want: pages},
+		"always behind":       {bridge: curves{age: "7200x60", storedMetric: "0+99x60"}, want: pages},
+	})
+}
+
+func TestOnlyRestartsOfABridgePage(t *testing.T) {
+	t.Parallel()
+	const started = "process_start_time_seconds"
+	const thrice = "0x4 1x2 2x2 3x60"
+	process := func(starts string) curves {
+		return curves{"up": "1x60", "tidegate_build_info": "1x60", started: starts}
+	}
+	checkHours(t, map[string]hour{
+		"three deployments": {other: process(thrice)},
+		"a restart loop":    {other: process("0+1x60"), want: "RestartLoop"},
+		"a second bridge":   {other: bridgeWith(process("0+1x60")), want: "Restarting"},
+	})
+}
+
+func TestMonitorOfAPolledSourceHidesNoPageAndAddsNone(t *testing.T) {
+	t.Parallel()
+	const look, ends = "tidegate_guard_last_look_timestamp_seconds", "1x9 stale"
+	monitor := curves{"up": "1x60", "tidegate_build_info": "1x60", look: "0+60x60"}
+	switched := curves{"tidegate_slot_own": ends, "tidegate_slot_active": ends, "tidegate_slot_wal_status": ends}
+	maps.Copy(switched, monitor)
+
+	checkHours(t, map[string]hour{
+		"quiet":        {bridge: curves{unpublishedMetric: "0x60"}, other: monitor},
+		"had a slot":   {bridge: curves{unpublishedMetric: "0x60"}, other: switched},
+		"bridge down":  {bridge: curves{"up": "1x9 0x50", "tidegate_active": ends}, other: monitor, want: "BridgeDown"},
+		"rows wait":    {bridge: curves{"outbox_oldest_unpublished_age_seconds": "0+60x60"}, other: monitor, want: "OldestUnpublished Standstill"},
+		"monitor down": {other: curves{"up": "1x9 0x50", look: "0+60x9 stale"}, want: "MonitorGone"},
+	})
+}

@@ -484,8 +484,10 @@ tests:
     input_series:
       - series: 'process_start_time_seconds{instance="a",job="tidegate"}'
         values: '0 stale _ 1 stale _ 2 stale _ 3 stale _ 4 stale _'
-      - series: 'tidegate_build_info{instance="a",job="tidegate",version="v1"}'
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
         values: '1 stale _ 1 stale _ 1 stale _ 1 stale _ 1 stale _'
+      - series: 'tidegate_active{instance="b",job="tidegate"}'
+        values: '1x15'
     alert_rule_test:
       - eval_time: 14m
         alertname: TidegateRestarting
@@ -500,13 +502,13 @@ tests:
     input_series:
       - series: 'process_start_time_seconds{instance="a",job="tidegate"}'
         values: '0x5 1 2 3 4x20'
-      - series: 'tidegate_build_info{instance="a",job="tidegate",version="v1"}'
+      - series: 'tidegate_active{instance="a",job="tidegate"}'
         values: '1x30'
       - series: 'process_start_time_seconds{instance="other",job="else"}'
         values: '0+1x30'
       - series: 'process_start_time_seconds{instance="b",job="tidegate"}'
         values: '0x10 1x20'
-      - series: 'tidegate_build_info{instance="b",job="tidegate",version="v1"}'
+      - series: 'tidegate_active{instance="b",job="tidegate"}'
         values: '1x30'
     alert_rule_test:
       - eval_time: 7m
@@ -522,6 +524,25 @@ tests:
       - eval_time: 29m
         alertname: TidegateRestarting
         exp_alerts: []
+
+  - name: a consumer restarts again and again
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{instance="a",job="tidegate"}'
+        values: '0+1x14'
+      - series: 'tidegate_build_info{instance="a",job="tidegate",version="v1"}'
+        values: '1x14'
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: TidegateRestartLoop
+        exp_alerts: []
+      - eval_time: 13m
+        alertname: TidegateRestartLoop
+        exp_alerts:
+          - exp_labels: {job: tidegate, instance: a, severity: warning}
+            exp_annotations:
+              summary: 'Process a of tidegate has restarted 13 times in 15 minutes: its last log line says why'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestartloop
 
   - name: retained WAL approaches the limit
     interval: 1m

@@ -369,7 +369,7 @@ groups:
       - alert: TidegateRestarting
         expr: |
           changes(process_start_time_seconds[15m]) > 2 # restarts
-            and on (namespace, job, instance) last_over_time(tidegate_build_info[15m])
+            and on (namespace, job, instance) last_over_time(tidegate_active[15m])
             unless on (namespace, job) tidegate:exit_explained:group
             unless (
               process_start_time_seconds == process_start_time_seconds offset 90s
@@ -467,9 +467,10 @@ groups:
             or tidegate:parked_backlog:group
             or group by (namespace, job) (ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(NoActiveInstance|SlotInactive|HeartbeatLate|Standstill)"})
 
+      # The first metric exists only while the age overstates the wait, because polled rows are backdated.
       - alert: TidegateOldestUnpublished
         expr: |
-          max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 60 # unpublishedWarningSeconds
+          max by (namespace, job) (tidegate_unpublished_wait_seconds or outbox_oldest_unpublished_age_seconds) > 60 # unpublishedWarningSeconds
             unless tidegate:backlog_explained:group
         for: 5m
         labels: {severity: warning}
@@ -480,7 +481,7 @@ groups:
       # The "for" is the time that the bridge has to catch up after an outage.
       - alert: TidegateOldestUnpublishedLong
         expr: |
-          max by (namespace, job) (outbox_oldest_unpublished_age_seconds) > 900 # unpublishedCriticalSeconds
+          max by (namespace, job) (tidegate_unpublished_wait_seconds or outbox_oldest_unpublished_age_seconds) > 900 # unpublishedCriticalSeconds
             unless tidegate:backlog_explained:group
         for: 3m
         labels: {severity: critical}
@@ -553,6 +554,19 @@ groups:
         annotations:
           summary: 'The monitor of {{ $labels.job }} is down or gone: no alert warns of WAL if the bridge stops'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatemonitorgone-tidegatemaintaingone
+
+      # Any process but a bridge. The "for" outlasts a few deployments in quick succession.
+      - alert: TidegateRestartLoop
+        expr: |
+          changes(process_start_time_seconds[15m]) > 2 # restarts
+            and on (namespace, job, instance) last_over_time(tidegate_build_info[15m])
+            unless on (namespace, job, instance) last_over_time(tidegate_active[15m])
+            unless (last_over_time(tidegate_guard_last_look_timestamp_seconds[15m]) and on (namespace, job) tidegate:login_refused:group)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Process {{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times in 15 minutes: its last log line says why'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestartloop
 
       # Like tidegate:silent_bridge:up, for every process of tidegate.
       - record: tidegate:silent_instance:up
