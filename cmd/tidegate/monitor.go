@@ -104,9 +104,13 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, 
 	if err != nil {
 		return notSeen(err)
 	}
+	if len(reports) == 0 {
+		return usage("monitor: this source polls its tables and has no slot", "tidegate status shows unpublished rows; without --once, the monitor alerts on them")
+	}
+
 	onStandbys := standbySlots(cmd.Context(), o)
 	if asJSON {
-		answer := map[string]any{"slots": append([]slotmonitor.Report{}, reports...)}
+		answer := map[string]any{"slots": reports}
 		if len(onStandbys) > 0 {
 			answer["standby_slots"] = onStandbys
 		}

@@ -135,6 +135,8 @@ type watcher struct {
 	failed bool
 	// lapsed means that it failed because the login was refused.
 	lapsed bool
+	// saidHidden means that the log has said that the server hides its WAL.
+	saidHidden bool
 	// heartbeatProblem says why the last heartbeat failed. It is kept so that only changes are logged.
 	heartbeatProblem string
 }
@@ -195,7 +197,7 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 		w.server = server
 		w.counted.forget()
 	}
-	v, err := ReadView(ctx, conn)
+	v, err := w.view(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
