@@ -152,9 +152,20 @@ func nearest(word string, candidates []string) string {
 		if name := spelling.Distance(last(word), last(c)); name <= len(c)/8 {
 			d = min(d, name+2)
 		}
+		if withoutGroup(c) == word {
+			d = min(d, 2)
+		}
 		if d < bestDistance {
 			best, bestDistance = c, d
 		}
 	}
 	return best
+}
+
+// withoutGroup returns the name of a variable without its second word. Other names stay as they are.
+func withoutGroup(name string) string {
+	if words := strings.SplitN(name, "_", 3); len(words) == 3 && words[0] == "TIDEGATE" {
+		return words[0] + "_" + words[2]
+	}
+	return name
 }

@@ -22,6 +22,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"misspelt group", "postgre: {url: ''}", nil, []string{"postgre (tidegate.yaml:1): is not a configuration key -> did you mean postgres?"}},
 		{"unknown key in a list", "outboxes:\n- tabel: public.outbox\n  table: public.outbox", nil, []string{"outboxes[0].tabel (tidegate.yaml:2): is not a configuration key -> did you mean outboxes[].table?"}},
 		{"no similar key", "colour: blue", nil, []string{"colour (tidegate.yaml:1): is not a configuration key -> remove it; docs/configuration.md lists every key"}},
+		{"variable without its group", "", []string{"TIDEGATE_NOTIFY_URL=x"}, []string{"TIDEGATE_NOTIFY_URL (environment): is not a configuration key -> did you mean TIDEGATE_MONITOR_NOTIFY_URL?"}},
 		{"unknown variable", "", []string{"TIDEGATE_SLOT_NAM=x"}, []string{"TIDEGATE_SLOT_NAM (environment): is not a configuration key -> did you mean TIDEGATE_SLOT_NAME?"}},
 		{"list variable", "", []string{"TIDEGATE_STREAMS=OUTBOX"}, []string{`streams = OUTBOX (environment TIDEGATE_STREAMS): is not a JSON list -> write it like [{"name": "OUTBOX"}]`}},
 		{"value in place of keys", "slot: tidegate", nil, []string{"slot = tidegate (tidegate.yaml:1): is a value where keys are expected -> write keys below it, such as create"}},
