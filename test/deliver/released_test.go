@@ -39,6 +39,7 @@ func TestDeliveryContinuesBetweenReleasesWithEveryKindOfFailure(t *testing.T) {
 
 		s.publish(slices.Sorted(maps.Keys(s.steps))...)
 		p := start()
+		p.WaitReady(t, patience)
 		s.awaitAll()
 		s.untilCount(0, parkedRows)
 
