@@ -67,6 +67,8 @@ type Alerter struct {
 	// wasWell means that some check has found nothing critical. Until then, a process in a restart loop must not look healthy.
 	wasWell  bool
 	pingedAt time.Time
+	// pingPaused means that the log has said so.
+	pingPaused bool
 }
 
 // New returns an Alerter, which sends nothing until Run is called.
@@ -93,11 +95,27 @@ func (a *Alerter) Observe(findings []Finding) {
 	a.wasWell = a.wasWell || !hasCritical(findings)
 
 	if m := a.timing.observe(a.findings, now); m != nil && a.options.NotifyURL != "" {
-		a.enqueue(a.text(m, now))
+		a.enqueue(a.text(m))
 	}
 
+	if a.options.PingURL != "" {
+		a.ping(now)
+	}
+}
+
+// ping asks for a ping if one is due.
+func (a *Alerter) ping(now time.Time) {
+	paused := !a.isWell()
+	switch {
+	case paused && !a.pingPaused:
+		a.options.Log.Warn("the ping pauses while something is critical", "hint", "/alertz lists the findings")
+	case !paused && a.pingPaused:
+		a.options.Log.Info("the ping resumes")
+	}
+	a.pingPaused = paused
+
 	// The second of slack keeps a check that is a moment early from putting the ping off to the next one.
-	if a.options.PingURL != "" && a.isWell() && now.Sub(a.pingedAt) > pingEvery-time.Second {
+	if !paused && now.Sub(a.pingedAt) > pingEvery-time.Second {
 		a.pingedAt = now
 		select {
 		case a.pings <- struct{}{}:
@@ -129,8 +147,7 @@ func (a *Alerter) PostLast(ctx context.Context, f Finding) {
 
 	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
 	defer cancel()
-	now := time.Now()
-	a.postUntilAccepted(ctx, a.text(&message{since: now, findings: []Finding{f}}, now))
+	a.postUntilAccepted(ctx, a.text(&message{since: time.Now(), findings: []Finding{f}}))
 }
 
 // Test posts one message that is no alert. Its error has no part of the URL.

@@ -208,3 +208,15 @@ func FuzzNamesStayText(f *testing.F) {
 		})
 	})
 }
+
+func TestResolvedSaysWhatWasWrongAndUntilWhen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		room := chat.New(t)
+		play(start(t, room.Options()), ":1m A:4m :10m")
+
+		const want = "RESOLVED: tidegate source app, from 2000-01-01 00:01 UTC to 2000-01-01 00:04 UTC\n- Was: A"
+		if posts := room.Posts(); len(posts) != 2 || posts[1].Text != want {
+			t.Errorf("the chat has %v", posts)
+		}
+	})
+}

@@ -80,7 +80,7 @@ func (a *Alerter) sendPings(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && !failing:
-			a.options.Log.Warn("ping failed", "error", err)
+			a.options.Log.Warn("ping failed", "error", err, "hint", "check the URL, and that this machine can reach it")
 		case err == nil && failing:
 			a.options.Log.Info("ping works again")
 		}

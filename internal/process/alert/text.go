@@ -4,10 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 	"unicode"
-
-	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // These limits keep a message below 2,000 bytes, which is what Discord takes.
@@ -16,22 +13,21 @@ const (
 	maxLine         = 300
 )
 
+const timeLayout = "2006-01-02 15:04 UTC"
+
 // text returns a message for a person: what it is about, since when, what is wrong, and what to run.
-func (a *Alerter) text(m *message, now time.Time) string {
+func (a *Alerter) text(m *message) string {
 	about := "tidegate " + plainName(a.options.About)
 	since := m.since
 	if len(m.findings) > 0 && !m.findings[0].Since.IsZero() && m.findings[0].Since.Before(since) {
 		since = m.findings[0].Since
 	}
-	began := since.UTC().Format("2006-01-02 15:04 UTC")
-	if lasted := now.Sub(since); lasted >= time.Minute {
-		began += " (" + units.Span(lasted.Truncate(time.Minute)) + " ago)"
-	}
+	began := since.UTC().Format(timeLayout)
 
 	var head string
 	switch {
 	case len(m.findings) == 0:
-		return fmt.Sprintf("RESOLVED: %s. The trouble began at %s.", about, began)
+		return fmt.Sprintf("RESOLVED: %s, from %s to %s\n- Was: %s", about, began, m.until.UTC().Format(timeLayout), plainName(m.was))
 	case m.eased:
 		head = fmt.Sprintf("WARNING: %s. What was critical is resolved, and this is left:", about)
 	case m.findings[0].Level == Critical:

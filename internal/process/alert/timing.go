@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -61,6 +62,9 @@ type message struct {
 	findings []Finding
 	// eased means that the critical findings are resolved.
 	eased bool
+	// until is when a resolved trouble was last seen, and was its title.
+	until time.Time
+	was   string
 }
 
 // topic tells findings apart. A warning that turns critical is news.
@@ -82,6 +86,8 @@ type timing struct {
 	openSince, openLast time.Time
 	posted              map[topic]bool
 	postedAt, closedAt  time.Time
+	// title is the first one of the open alert.
+	title string
 }
 
 // observe adds the findings of a check, the critical ones first. It returns the message that is due, or nil.
@@ -160,6 +166,7 @@ func (t *timing) post(findings []Finding, now time.Time) *message {
 		}
 	}
 	t.postedAt = now
+	t.title = cmp.Or(t.title, m.findings[0].Title)
 	return m
 }
 
@@ -168,8 +175,9 @@ func (t *timing) close(left []Finding, now time.Time) *message {
 	clear(t.posted)
 	t.closedAt = now
 	if len(left) == 0 {
-		t.open, t.troubled = "", spell{}
-		return &message{since: t.openSince}
+		m := &message{since: t.openSince, until: t.openLast, was: t.title}
+		t.open, t.title, t.troubled = "", "", spell{}
+		return m
 	}
 
 	t.open, t.openLast = Warning, now

@@ -69,7 +69,7 @@ func Stopped(why string) http.Handler {
 func Listen(address string, routes http.Handler) (*Server, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("listen for metrics and health (http.listen): %w", err)
+		return nil, fmt.Errorf("listen for metrics and health: %w", err)
 	}
 	s := &Server{listener: l}
 	s.http = &http.Server{
