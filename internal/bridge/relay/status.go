@@ -22,6 +22,8 @@ import (
 // Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
 type Status struct {
 	Bridge slotmonitor.Bridge `json:"bridge"`
+	// Uptime is the age of the process in seconds, which shows a restart loop. It is 0 if an earlier release answers.
+	Uptime slotmonitor.Number `json:"uptime_seconds"`
 	// Slot is nil before the first report, and after a failed one.
 	Slot        *slotmonitor.Report `json:"slot"`
 	SlotUnknown string              `json:"slot_unknown,omitempty"`
@@ -40,6 +42,8 @@ type Status struct {
 	// Consumers is set while the bridge is active, once it has read them.
 	Consumers *consumers.Digest `json:"consumers,omitempty"`
 }
+
+var processStarted = time.Now()
 
 // slotReport is the last report of the slot monitor.
 type slotReport struct {
@@ -64,6 +68,7 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
 	s := Status{Bridge: b.own(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
+	s.Uptime = slotmonitor.Number(time.Since(processStarted).Seconds())
 	s.Verified = b.metrics.Verified.Get()
 	if report := b.metrics.Consumers.Get(); report != nil {
 		s.Consumers = report.Digest()
