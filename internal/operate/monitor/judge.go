@@ -5,9 +5,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -18,8 +21,10 @@ const (
 	startMayTake      = 2 * time.Minute // TidegateNoActiveInstance
 	heartbeatLate     = time.Minute     // TidegateHeartbeatLate
 	heartbeatMayLag   = 2 * time.Minute
-	standstillAfter   = 8 * time.Minute // TidegateStandstill
-	parkingNearlyFull = 0.8             // TidegateParkingNearlyFull
+	standstillAfter   = 8 * time.Minute  // TidegateStandstill
+	steadyAfter       = 90 * time.Second // TidegateBridgeDown
+	restartsMayTake   = 3 * time.Minute
+	parkingNearlyFull = 0.8 // TidegateParkingNearlyFull
 )
 
 // Judge turns the findings of package status into those of an alert. It adds what only a series of checks shows, and what Prometheus
@@ -32,6 +37,10 @@ type Judge struct {
 	// holding has, for each condition that has held in this check, since when it has. held is the same for the check before.
 	holding, held map[string]time.Time
 	oldestRow     oldestRow
+	progress      progress
+	// active is the last answer that was not from a standby.
+	active   *relay.Status
+	activeAt time.Time
 }
 
 // NewJudge returns a Judge that has seen no check yet.
@@ -42,23 +51,42 @@ func NewJudge(cfg *config.Config, limits slotmonitor.Limits) *Judge {
 // Findings returns what is wrong. judged is false while the first start of a bridge is still awaited.
 func (j *Judge) Findings(c Check) (all []alert.Finding, judged bool) {
 	j.held, j.holding = j.holding, map[string]time.Time{}
+	all = j.restartLoop(c.Answer)
+
+	c.Answer = j.preferActive(c.Answer)
 	f := j.facts(c)
+	j.progress.observe(c, f)
 
 	for _, found := range status.ByUrgency(f) {
 		switch {
 		case found.Kind == status.PostgresDown && c.LoginRefused:
 			all = slices.Insert(all, 0, loginRefused())
+		case found.Kind == status.PostgresDown && isStandby(f.Bridge): // Its own problem names no cause.
+			all = slices.Insert(all, 0, j.asAlert(&found, f))
 		case j.counts(&found, f):
 			all = append(all, j.asAlert(&found, f))
 		}
 	}
-	all = slices.Concat(all, j.lateHeartbeat(f, all), j.retainedWAL(c.Slots))
+	all = slices.Concat(all, j.uncounted(c.BacklogErr), j.lateHeartbeat(f, all), j.retainedWAL(c.Slots))
 	if c.Answer != nil {
 		all = append(all, consumersInTrouble(c.Answer.Consumers)...)
 	}
 
 	awaitsSlot := f.Slot != nil && !f.Slot.Exists && !j.bridgeHasAnswered
 	return all, len(all) > 0 || !awaitsSlot
+}
+
+// preferActive replaces the answer of a healthy standby by a recent one of the active bridge. One address may lead to both in turn.
+func (j *Judge) preferActive(answer *relay.Status) *relay.Status {
+	const recent = time.Minute
+	switch {
+	case answer == nil:
+	case !isStandby(&answer.Bridge):
+		j.active, j.activeAt = answer, time.Now()
+	case len(answer.Bridge.Problems) == 0 && time.Since(j.activeAt) < recent:
+		return j.active
+	}
+	return answer
 }
 
 // facts returns a check as package status needs it.
@@ -94,7 +122,7 @@ func (j *Judge) counts(found *status.Finding, f *status.Facts) bool {
 	case f.Slot != nil:
 		return f.Slot.Exists
 	}
-	return f.Backlog != nil && f.Backlog.Age.Known() && f.Backlog.Age.Duration() >= j.config.Monitor.Critical.Inactive
+	return j.progress.lacksFor() >= unseenStandstillAfter
 }
 
 func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
@@ -108,10 +136,16 @@ func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 	case status.NoBridge: // The flag of tidegate status that its hint names is not the monitor's.
 		a.Key = fmt.Sprint(found.Kind)
 		a.Next = "read the last line of the bridge's log, and start it again with " + found.Command
+		if j.config.Polls() && !j.bridgeHasAnswered {
+			a.Title, a.Next = "No bridge answers, and rows wait", askBridge
+		}
 	case status.BridgeUnreachable:
 		a.Next = "check that the bridge at the monitor's http.listen runs"
 	case status.SlotRetains, status.Backlog, status.Parked, status.Unsent: // Their titles have numbers.
 		a.Key = fmt.Sprint(found.Kind)
+	}
+	if (found.Kind == status.SlotRetains || found.Kind == status.Backlog) && j.waitsUnseen(f) {
+		a.Next = askBridge
 	}
 	if found.Kind == status.Parked && a.Level == alert.Critical {
 		a.Title += fmt.Sprintf("; at %d rows, the bridge stops", j.config.Park.MaxRows)
@@ -128,30 +162,22 @@ func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 	case status.Starting:
 		return j.lasts("starting", f.Bridge.Role != string(health.RoleActive), startMayTake)
 	case status.SlotRetains:
-		return j.standsStill(f, f.Slot.Backlog) || j.isCriticalSlot(f.Slot, found.Level, j.limits)
-	case status.Backlog:
-		return j.standsStill(f, f.Backlog) || found.IsGrave()
+		return j.standsStill(f) || j.isCriticalSlot(f.Slot, found.Level, j.limits)
+	case status.Backlog: // Rows may be old when they arrive, as at a first start. So the backlog must also have lasted.
+		hasLasted := j.lasts("backlog", true, j.limits.Critical.Age-j.limits.Warn.Age)
+		return j.standsStill(f) || found.IsGrave() && hasLasted
 	case status.RowsWait: // With a slot, the rows of such an outbox are parked, and the others flow.
 		return j.config.Polls() || found.IsGrave()
 	}
 	return found.IsGrave()
 }
 
-// standsStill reports whether rows have been waiting for long, while the bridge has stored none.
-func (j *Judge) standsStill(f *status.Facts, b *slotmonitor.Backlog) bool {
-	if f.Bridge == nil || b == nil {
-		return false
-	}
-	mayBeParked := j.config.Polls() && f.Bridge.Parked > 0
-	waits := b.Age.Known() && b.Age.Duration() >= j.config.Monitor.Warn.Age && !mayBeParked
-	return j.lasts("standstill", waits && f.Bridge.Rate == 0, standstillAfter)
-}
-
-// lateHeartbeat returns a finding if heartbeats do not come back, and none of the others explains that.
+// lateHeartbeat returns a finding if heartbeats do not come back, and none of the others explains that. While events are stored,
+// a heartbeat only waits behind an import or an initial copy.
 func (j *Judge) lateHeartbeat(f *status.Facts, others []alert.Finding) []alert.Finding {
 	late := f.Bridge != nil && f.Bridge.Heartbeat.Known() && f.Bridge.Heartbeat.Duration() > heartbeatLate
 	explained := slices.ContainsFunc(others, func(other alert.Finding) bool { return other.Level == alert.Critical })
-	if !j.lasts("heartbeat", late && !explained, heartbeatMayLag) {
+	if !j.lasts("heartbeat", late && !stores(f.Bridge) && !explained, heartbeatMayLag) {
 		return nil
 	}
 
@@ -170,6 +196,46 @@ func (j *Judge) lasts(name string, holds bool, span time.Duration) bool {
 	}
 	j.holding[name] = since
 	return time.Since(since) >= span
+}
+
+// keep lets a condition go on that this check cannot see.
+func (j *Judge) keep(name string) {
+	if since, known := j.held[name]; known {
+		j.holding[name] = since
+	}
+}
+
+// restartLoop returns a finding if every answer for minutes has come from a process that had just started. answer may be nil.
+func (j *Judge) restartLoop(answer *relay.Status) []alert.Finding {
+	if answer == nil {
+		j.keep("restarts")
+		return nil
+	}
+
+	isNew := answer.Uptime > 0 && answer.Uptime.Duration() < steadyAfter
+	if !j.lasts("restarts", isNew, restartsMayTake) {
+		return nil
+	}
+	return []alert.Finding{{
+		Key: "restarts", Level: alert.Critical, Title: "No bridge stays up",
+		Next: "read the last line that the bridge has logged before a restart, and check whether it runs out of memory",
+	}}
+}
+
+// uncounted returns a finding if polled rows cannot be counted, and no bridge has ever answered. Nothing is watched then.
+func (j *Judge) uncounted(err error) []alert.Finding {
+	if err == nil || j.bridgeHasAnswered {
+		return nil
+	}
+
+	found := alert.Finding{Key: "count", Level: alert.Critical, Title: "The monitor cannot count the unpublished rows", Next: "tidegate doctor"}
+	switch {
+	case pgsession.IsLockTimeout(err):
+		found.Title, found.Next = "An outbox is locked, so its rows wait", pgsession.UnlockAdvice
+	case errorpolicy.PostgresFault(err) == errorpolicy.PostgresPermission:
+		found.Title += ", because its role lacks a privilege in PostgreSQL"
+	}
+	return []alert.Finding{found}
 }
 
 func consumersInTrouble(d *consumers.Digest) (all []alert.Finding) {

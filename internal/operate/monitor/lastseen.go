@@ -18,6 +18,9 @@ type lastSeen struct {
 	mu      sync.Mutex
 	reports []slotmonitor.Report
 	err     error
+	// These are set only with polling.
+	backlog    *slotmonitor.Backlog
+	backlogErr error
 }
 
 func newLastSeen(registry *prometheus.Registry, o slotmonitor.Options) *lastSeen {
@@ -44,6 +47,12 @@ func (l *lastSeen) set(reports []slotmonitor.Report, err error) {
 	l.health.Clear("postgres")
 }
 
+func (l *lastSeen) setBacklog(backlog *slotmonitor.Backlog, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.backlog, l.backlogErr = backlog, err
+}
+
 func (l *lastSeen) status() any {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -51,6 +60,12 @@ func (l *lastSeen) status() any {
 	answer := map[string]any{"slots": l.reports}
 	if l.err != nil {
 		answer["slots_unknown"] = l.err.Error()
+	}
+	if l.backlog != nil {
+		answer["backlog"] = l.backlog
+	}
+	if l.backlogErr != nil {
+		answer["backlog_unknown"] = l.backlogErr.Error()
 	}
 	return answer
 }

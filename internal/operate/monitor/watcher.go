@@ -23,8 +23,9 @@ type Check struct {
 	LoginRefused bool
 	// Answer is nil if no bridge of this source has answered.
 	Answer *relay.Status
-	// Backlog is that of polled tables, or nil.
-	Backlog *slotmonitor.Backlog
+	// Backlog is that of polled tables, or nil. BacklogErr says why the monitor could not count it.
+	Backlog    *slotmonitor.Backlog
+	BacklogErr error
 }
 
 // watcher makes the checks. It belongs to one goroutine.
@@ -97,7 +98,10 @@ func (w *watcher) observe(ctx context.Context, c Check) {
 	case c.Answer != nil:
 		c.Backlog = c.Answer.Backlog
 	default:
-		c.Backlog, c.Err = w.count(ctx)
+		c.Backlog, c.BacklogErr = w.count(ctx)
+	}
+	if w.counter != nil {
+		w.last.setBacklog(c.Backlog, c.BacklogErr)
 	}
 
 	if findings, judged := w.judge.Findings(c); judged && ctx.Err() == nil {
@@ -116,6 +120,15 @@ func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 		return nil, err
 	}
 	defer w.options.Shared.Return(ctx, conn)
+
+	tx, err := conn.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback(ctx) }()                                  // A failure closes the connection.
+	if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'"); err != nil { // Otherwise a lock looks like a silent server.
+		return nil, err
+	}
 
 	backlog, err := w.counter.Count(ctx, conn)
 	if err != nil {
