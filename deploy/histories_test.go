@@ -194,7 +194,7 @@ func (h *history) drawIncidents() {
 	}
 	h.flow(h.between(5*time.Minute, 8*time.Minute), "")
 
-	stopping := slices.DeleteFunc(ofKind(h.kind, incidents...), func(in incident) bool { return !in.pages })
+	stopping := slices.DeleteFunc(ofKind(h.kind, incidents...), func(in incident) bool { return !in.pages || in.creeps })
 	for h.now() <= historyLength {
 		if h.random.IntN(12) == 0 {
 			h.flow(h.between(tick, 6*time.Minute), "")

@@ -16,12 +16,18 @@ type incident struct {
 	pages    bool
 	// cause is the label of tidegate_problem_cause that the page shows, if the alert alone does not name the cause.
 	cause string
+	// says is a pattern for the cause in the first finding of the monitor's critical alert. It is empty if there may be none.
+	says string
 	// firstStep is in the first paragraph of the alert's runbook.
 	firstStep string
 	// only is the kind of source that can have the incident, if the other cannot.
 	only string
 	// blinds means that no process of the source can read the slots during the incident.
 	blinds bool
+	// creeps means that its first minutes look like health. If it follows another incident, the pages pause until it has lasted.
+	creeps bool
+	// unstarted means that happen starts the processes.
+	unstarted bool
 	// happen causes the incident, and records each of its phases.
 	happen func(*source)
 }
@@ -31,27 +37,59 @@ var sourceKinds = []string{"wal", "poll"}
 // These are recorded like incidents, and checked in other ways.
 var (
 	quiet        = incident{name: "quiet", happen: (*source).record}
-	walNearLimit = incident{name: "wal-near-limit", only: "wal", happen: (*source).fillWAL}
+	walNearLimit = incident{name: "wal-near-limit", says: "of max_slot_wal_keep_size is used", only: "wal", happen: (*source).fillWAL}
+	firstStart   = incident{name: "first-start", unstarted: true, happen: (*source).startOnOldRows}
+	bulkImport   = incident{name: "bulk-import", happen: (*source).importRows}
+	backdated    = incident{name: "rows-backdated", only: "poll", happen: (*source).backdateRows}
 )
 
 var incidents = []incident{
-	{name: "bridges-killed", alert: "TidegateBridgeDown", pages: true, firstStep: "last line of the bridge's log", happen: (*source).killBridges},
-	{name: "nats-down", alert: "TidegateNATSDown", pages: true, firstStep: "Check that NATS is running", happen: (*source).killNATS},
-	{name: "postgres-down", alert: "TidegatePostgresDown", pages: true, firstStep: "Check that PostgreSQL is running", blinds: true, happen: (*source).stopPostgres},
-	{name: "password-refused", alert: "TidegateLoginRefused", pages: true, firstStep: "Renew the password", blinds: true, happen: (*source).changePassword},
-	{name: "slot-lost", alert: "TidegateSlotLost", pages: true, firstStep: "tidegate recover", only: "wal", happen: (*source).loseSlot},
-	{name: "slot-dropped", alert: "TidegateSlotLost", pages: true, firstStep: "deletes outbox rows", only: "wal", happen: (*source).dropSlot},
-	{name: "stream-full", alert: "TidegateProblem", pages: true, cause: "stream_full", firstStep: "tidegate status", happen: (*source).fillStream},
+	{
+		name: "bridges-killed", alert: "TidegateBridgeDown", pages: true,
+		says: "No bridge", firstStep: "last line of the bridge's log", happen: (*source).killBridges,
+	},
+	{
+		name: "nats-down", alert: "TidegateNATSDown", pages: true,
+		says: "cannot reach NATS", firstStep: "Check that NATS is running", happen: (*source).killNATS,
+	},
+	{
+		name: "postgres-down", alert: "TidegatePostgresDown", pages: true,
+		says: "cannot reach PostgreSQL|PostgreSQL cannot be read", firstStep: "Check that PostgreSQL is running", blinds: true, happen: (*source).stopPostgres,
+	},
+	{
+		name: "password-refused", alert: "TidegateLoginRefused", pages: true,
+		says: "refuses the login", firstStep: "Renew the password", blinds: true, happen: (*source).changePassword,
+	},
+	{
+		name: "slot-lost", alert: "TidegateSlotLost", pages: true,
+		says: "slot is lost", firstStep: "tidegate recover", only: "wal", happen: (*source).loseSlot,
+	},
+	{
+		name: "slot-dropped", alert: "TidegateSlotLost", pages: true,
+		says: "slot does not exist any more", firstStep: "deletes outbox rows", only: "wal", happen: (*source).dropSlot,
+	},
+	{
+		name: "stream-full", alert: "TidegateProblem", pages: true, cause: "stream_full",
+		says: "is full", firstStep: "tidegate status", happen: (*source).fillStream,
+	},
 	{
 		name: "grant-revoked", alert: "TidegateProblem", pages: true, cause: "postgres_permission", warnings: []string{"TidegateSlotNotSeen"},
-		firstStep: "tidegate status", happen: (*source).revokeGrants,
+		says: "lacks a privilege", firstStep: "tidegate status", happen: (*source).revokeGrants,
 	},
 	{
 		name: "outbox-locked", alert: "TidegateStandstill", pages: true, warnings: []string{"TidegateRestricted", "TidegateSlotNotSeen"},
-		firstStep: "tidegate status", only: "poll", happen: (*source).lockOutbox,
+		says: "is locked", firstStep: "tidegate status", only: "poll", happen: (*source).lockOutbox,
+	},
+	{
+		name: "row-locked", alert: "TidegateProblem", pages: true, cause: "postgres_lock", warnings: []string{"TidegateInstanceDown"},
+		says: "holds a lock", firstStep: "tidegate status", only: "poll", happen: (*source).lockRow,
 	},
 	{name: "row-parked", alert: "TidegateRowsParked", firstStep: "tidegate parked", happen: (*source).parkRow},
-	{name: "monitor-dead", alert: "TidegateMonitorGone", firstStep: "Start the process again", only: "wal", happen: (*source).killMonitor},
+	{
+		name: "all-rows-parked", alert: "TidegateStandstill", pages: true, warnings: []string{"TidegateRowsParked"},
+		says: "keep being parked, and none is stored", firstStep: "tidegate status", creeps: true, happen: (*source).parkEveryRow,
+	},
+	{name: "monitor-dead", alert: "TidegateMonitorGone", firstStep: "Start the process again", happen: (*source).killMonitor},
 	{name: "second-bridge-dead", alert: "TidegateInstanceDown", firstStep: "start it again", happen: (*source).killSecondBridge},
 	{name: "rolling-restart", happen: (*source).restartInTurn},
 }
@@ -115,7 +153,9 @@ func TestNoIncidentSilencesAnother(t *testing.T) {
 		possible := ofKind(kind, incidents...)
 		for i, first := range possible {
 			for _, second := range possible[i+1:] {
-				if first.pages || second.pages {
+				// These recordings do not combine: in that of the restart, the bridge that takes over the slot parks nothing.
+				contradict := kind == "wal" && first.name == "all-rows-parked" && second.name == "rolling-restart"
+				if (first.pages || second.pages) && !contradict {
 					scenes = append(scenes, all.scene(kind, first, second))
 				}
 			}

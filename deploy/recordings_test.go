@@ -18,7 +18,7 @@ import (
 
 const recordingsFile = "testdata/incidents.json"
 
-var update = flag.Bool("update", false, "write "+recordingsFile)
+var update = flag.Bool("update", false, "write "+recordingsFile+" and "+checksFile)
 
 // recordings holds the phases of each incident, by kind/name.
 type recordings map[string][]phase
@@ -30,7 +30,7 @@ type phase map[string]map[string]string
 const (
 	advancing = "advancing" // a timestamp that follows the clock
 	standing  = "standing"  // a timestamp that has stopped
-	growing   = "growing"   // an age
+	growing   = "growing"   // an age, or a number of rows
 )
 
 func storedRecordings(t *testing.T) (all recordings) {
@@ -60,21 +60,30 @@ func store(t *testing.T, name string, phases []phase) {
 func TestRecordedIncidentsAreFresh(t *testing.T) {
 	testkit.Long(t)
 	fresh := storedRecordings(t) // -run may select only some incidents
+	freshChecks := storedChecks(t)
 	var mu sync.Mutex
 	t.Run("record", func(t *testing.T) {
 		for _, kind := range sourceKinds {
-			for _, in := range ofKind(kind, append([]incident{quiet, walNearLimit}, incidents...)...) {
+			for _, in := range ofKind(kind, append([]incident{quiet, walNearLimit, firstStart, bulkImport, backdated}, incidents...)...) {
 				t.Run(kind+"/"+in.name, func(t *testing.T) {
 					t.Parallel()
-					s := startSource(t, kind)
+					s := newSource(t, kind)
+					if !in.unstarted {
+						s.startAll()
+					}
 					in.happen(s)
 					if in.cause != "" && s.sum("tidegate_problem_cause", `cause="`+in.cause+`"`) == 0 {
 						t.Errorf("no process names the cause %s", in.cause)
 					}
+					if monitor := s.processes["monitor"]; monitor.Running() && !in.creeps {
+						s.untilFound(monitor, in.says)
+					}
 					mu.Lock()
 					defer mu.Unlock()
 					fresh[kind+"/"+in.name] = s.phases
+					freshChecks[kind+"/"+in.name] = s.checks
 					if *update {
+						freshChecks.store(t)
 						store(t, kind+"/"+in.name, s.phases)
 					}
 				})
@@ -85,10 +94,13 @@ func TestRecordedIncidentsAreFresh(t *testing.T) {
 		return
 	}
 	checkIncidents(t, fresh)
+	checkMonitor(t, fresh, freshChecks)
 	if got, stored := fresh.metrics(), storedRecordings(t).metrics(); !slices.Equal(got, stored) {
 		t.Errorf("%s is stale: run go test ./deploy -run %s -update\nexported: %v\nstored:   %v", recordingsFile, t.Name(), got, stored)
 	}
 }
+
+var passingMetric = regexp.MustCompile(`_total$|verified|unpublished_wait`)
 
 // metrics returns the names of the recorded metrics of each kind of source, and the faults and the state of the processes at the end of each incident.
 // It leaves out what depends on the moment of a scrape.
@@ -100,7 +112,7 @@ func (all recordings) metrics() []string {
 			found[name+" "+process+" answers"] = series != nil
 			for one := range series {
 				metric, _, _ := strings.Cut(one, "{")
-				found[kind+" "+metric] = !strings.HasSuffix(metric, "_total") && !strings.Contains(metric, "verified")
+				found[kind+" "+metric] = !passingMetric.MatchString(metric)
 				if metric == "tidegate_connection_fault" {
 					found[name+" "+one] = true
 				}
@@ -116,9 +128,10 @@ const window = 6 * time.Second
 
 // record adds a phase. It scrapes twice, to see which ages grow and which timestamps advance.
 func (s *source) record() {
-	first := s.scrape()
+	first, firstAnswers := s.scrape(), s.ask()
 	<-time.After(window)
 	last := s.scrape()
+	s.recordCheck(firstAnswers)
 	for process, series := range last {
 		for name, value := range series {
 			series[name] = course(name, first[process][name], value)
@@ -130,6 +143,7 @@ func (s *source) record() {
 // recordMoment adds a phase that is too short for ages to grow.
 func (s *source) recordMoment() {
 	now := s.scrape()
+	s.recordCheck(nil)
 	for _, series := range now {
 		for name, value := range series {
 			if strings.Contains(name, "_timestamp_") {
@@ -153,6 +167,8 @@ func course(name, first, last string) string {
 	case isTimestamp:
 		return standing
 	case ageMetric.MatchString(name) && to-from > window.Seconds()*2/3:
+		return growing
+	case (name == parkedMetric || strings.HasPrefix(name, storedMetric)) && to > from+2:
 		return growing
 	}
 	return last

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -12,26 +13,33 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/chat"
 )
 
 const patience = time.Minute
 
-// source has two bridges, servers of their own and, with a slot, the monitor. Its methods cause the incidents.
+// source has two bridges, servers of their own and the monitor. Its methods cause the incidents.
 type source struct {
 	t         *testing.T
+	kind      string
 	pg        *testkit.PG
 	nats      *testkit.NATSServer
 	admin     string // the URL of a superuser other than that of the processes
 	config    string
 	processes map[string]*testkit.Process
 	phases    []phase
+	// unaided is a second monitor, which has no address of a bridge. Prometheus does not scrape it.
+	unaided *testkit.Process
+	chat    *chat.Chat
+	checks  []checkPhase
 }
 
 var bridges = []string{"bridge-1", "bridge-2"}
 
-func startSource(t *testing.T, kind string) *source {
+// newSource returns a source that no bridge has served yet.
+func newSource(t *testing.T, kind string) *source {
 	t.Helper()
-	s := &source{t: t, pg: testkit.Postgres(t, testkit.Password("admin")), nats: testkit.NATS(t), processes: map[string]*testkit.Process{}}
+	s := &source{t: t, kind: kind, pg: testkit.Postgres(t, testkit.Password("admin")), nats: testkit.NATS(t), processes: map[string]*testkit.Process{}}
 	s.admin = s.pg.URL("postgres")
 	s.exec("CREATE ROLE bridge SUPERUSER LOGIN PASSWORD 'first'")
 	own, err := url.Parse(s.admin)
@@ -44,32 +52,43 @@ func startSource(t *testing.T, kind string) *source {
 	}
 	s.config = fmt.Sprintf("source: {name: app, kind: %s}\npostgres: {url: %q}\nnats: {url: %q}\nmonitor: {interval: 1s}\n", kind, own, s.nats.URL())
 	if kind == "wal" {
-		s.config += "slot: {heartbeat_interval: 1s}\n"
+		s.config += "slot: {heartbeat_interval: 1s, snapshot: publish}\n"
 	}
+	s.chat = chat.New(t)
+	s.unaided = s.startMonitor(nil)
+	return s
+}
+
+// startAll starts the processes, and lets them publish one row.
+func (s *source) startAll() {
 	for _, name := range bridges {
 		s.start(name)
 	}
-	if kind == "wal" {
-		s.start("monitor")
-	}
+	s.start("monitor")
 	s.insert("first", 1)
 	s.until("the first row is stored", func() bool { return s.sum("outbox_rows_relayed_total") == 1 && s.sum("outbox_unpublished_rows") == 0 })
-	return s
 }
 
 // start starts a process, and waits until it is ready.
 func (s *source) start(name string) {
-	call := testkit.Call{Args: []string{"run"}, Config: s.config}
 	if name == "monitor" {
-		port, err := pgcluster.FreePort()
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		call.Args = []string{"monitor", fmt.Sprintf("--monitor-listen=127.0.0.1:%d", port)}
-		call.Env = map[string]string{"TIDEGATE_HTTP_LISTEN": strings.TrimPrefix(s.processes[bridges[0]].URL(""), "http://")}
+		bridge := strings.TrimPrefix(s.processes[bridges[0]].URL(""), "http://")
+		s.processes[name] = s.startMonitor(map[string]string{"TIDEGATE_HTTP_LISTEN": bridge, "TIDEGATE_MONITOR_NOTIFY_URL": s.chat.Listen()})
+		return
 	}
-	s.processes[name] = testkit.Binary(s.t).Start(s.t, call)
+	s.processes[name] = testkit.Binary(s.t).Start(s.t, testkit.Call{Args: []string{"run"}, Config: s.config})
 	s.processes[name].WaitReady(s.t, patience)
+}
+
+func (s *source) startMonitor(env map[string]string) *testkit.Process {
+	port, err := pgcluster.FreePort()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	args := []string{"monitor", fmt.Sprintf("--monitor-listen=127.0.0.1:%d", port)}
+	process := testkit.Binary(s.t).Start(s.t, testkit.Call{Args: args, Config: s.config, Env: env})
+	process.WaitReady(s.t, patience)
+	return process
 }
 
 func (s *source) exec(sql string, args ...any) { testkit.Exec(s.t, s.admin, sql, args...) }
@@ -106,7 +125,7 @@ func (s *source) killBridges() {
 		s.processes[name].Kill(s.t)
 	}
 	s.insert("waits", 1)
-	if s.processes["monitor"] != nil {
+	if s.kind == "wal" {
 		s.until("the monitor sees the row", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > 0 })
 	}
 	s.record()
@@ -142,6 +161,7 @@ func (s *source) changePassword() {
 	for _, process := range s.processes {
 		process.Wait(s.t, patience)
 	}
+	s.unaided.Wait(s.t, patience)
 	s.recordMoment()
 }
 
@@ -198,7 +218,8 @@ func (s *source) fillStream() {
 	}
 
 	s.insert("waits", 1)
-	s.until("the row is refused", func() bool { return s.sum("tidegate_problem", `name="publish"`) > 0 })
+	publishers := map[string]float64{"wal": 1, "poll": 2}[s.kind]
+	s.until("the row is refused", func() bool { return s.sum("tidegate_problem", `name="publish"`) == publishers })
 	s.until("the row is counted", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > 0 })
 	s.record()
 }
@@ -208,6 +229,9 @@ func (s *source) revokeGrants() {
 	s.exec("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
 	s.insert("waits", 1)
 	s.until("the bridges have a problem", func() bool { return s.sum("tidegate_problem_cause") >= float64(len(bridges)) })
+	if s.kind == "poll" {
+		s.untilFound(s.unaided, "lacks a privilege")
+	}
 	s.record()
 }
 
@@ -216,6 +240,21 @@ func (s *source) lockOutbox() {
 		s.t.Fatal(err)
 	}
 	s.until("the bridges notice the lock", func() bool { return s.sum("tidegate_restriction", `name="lock"`) == float64(len(bridges)) })
+	s.record()
+}
+
+// lockRow leaves an update of a pending row uncommitted. Only one bridge is left, because chance decides which of two takes the row.
+func (s *source) lockRow() {
+	s.processes[bridges[1]].Kill(s.t)
+	s.processes[bridges[0]].Signal(s.t, syscall.SIGSTOP) // It must not publish the row first.
+	s.insert("waits", 1)
+	const correct = "BEGIN; UPDATE outbox SET event_type = 'Corrected' WHERE aggregate_id = 'waits'"
+	if _, err := testkit.Connect(s.t, s.admin).Exec(s.t.Context(), correct); err != nil {
+		s.t.Fatal(err)
+	}
+	s.processes[bridges[0]].Signal(s.t, syscall.SIGCONT)
+
+	s.until("the bridge gives up the batch", func() bool { return s.sum("tidegate_problem_cause", `cause="postgres_lock"`) > 0 })
 	s.record()
 }
 
@@ -231,8 +270,9 @@ func (s *source) fillWAL() {
 	s.record()
 }
 
+const aboveMaxPayload = 2 << 20
+
 func (s *source) parkRow() {
-	const aboveMaxPayload = 2 << 20
 	s.insert("large", aboveMaxPayload)
 	s.insert("large", 1)
 	s.insert("other", 1)
@@ -240,8 +280,38 @@ func (s *source) parkRow() {
 	s.record()
 }
 
+// keepWriting inserts a row of a new aggregate at each interval, until the test ends.
+func (s *source) keepWriting(every time.Duration, bytes int, age time.Duration) {
+	const insert = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, created_at)
+		VALUES ('order', random()::text, 'Placed', to_jsonb(repeat('x', $1)), now() - $2::interval)`
+	ctx, conn := s.t.Context(), testkit.Connect(s.t, s.admin)
+
+	var writer sync.WaitGroup
+	s.t.Cleanup(writer.Wait)
+	writer.Go(func() {
+		for ticks := time.Tick(every); ctx.Err() == nil; <-ticks {
+			if _, err := conn.Exec(ctx, insert, bytes, age); err != nil && ctx.Err() == nil {
+				s.t.Error(err)
+			}
+		}
+	})
+}
+
+func (s *source) parkEveryRow() {
+	s.keepWriting(time.Second/2, aboveMaxPayload, 0)
+	s.until("rows are parked", func() bool { return s.sum("tidegate_parked_rows") > 2 })
+	s.record()
+}
+
+func (s *source) backdateRows() {
+	s.keepWriting(20*time.Millisecond, 1, 2*time.Hour)
+	s.until("the rows look old", func() bool { return s.sum("outbox_oldest_unpublished_age_seconds") > time.Hour.Seconds() })
+	s.record()
+}
+
 func (s *source) killMonitor() {
 	s.processes["monitor"].Kill(s.t)
+	s.unaided.Kill(s.t)
 	s.record()
 }
 
@@ -253,9 +323,6 @@ func (s *source) killSecondBridge() {
 func (s *source) restartInTurn() {
 	for _, name := range []string{bridges[1], bridges[0], "monitor"} {
 		process := s.processes[name]
-		if process == nil {
-			continue
-		}
 		process.Signal(s.t, syscall.SIGTERM)
 		process.Wait(s.t, patience)
 		s.recordMoment()
@@ -263,6 +330,32 @@ func (s *source) restartInTurn() {
 		s.recordMoment()
 	}
 	s.until("a bridge is active", func() bool { return s.sum("tidegate_active") > 0 })
+	s.record()
+}
+
+// manyRows is below the number at which a backlog is not counted any further.
+const manyRows = 90_000
+
+// insertMany inserts rows of some age. They are of one aggregate, so that publishing them takes a while.
+func (s *source) insertMany(age time.Duration) {
+	s.exec(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, created_at)
+		SELECT 'order', 'many', 'Placed', '1', now() - $1::interval FROM generate_series(1, $2::int)`, age, manyRows)
+}
+
+func (s *source) importRows() {
+	s.insertMany(0)
+	s.until("the import is being published", func() bool { return s.sum("outbox_rows_relayed_total") > 1 })
+	s.record()
+}
+
+func (s *source) startOnOldRows() {
+	s.insertMany(24 * time.Hour)
+	s.record()
+	for _, name := range bridges {
+		s.start(name)
+	}
+	s.start("monitor")
+	s.until("the old rows are being published", func() bool { return s.sum("outbox_rows_relayed_total") > 0 })
 	s.record()
 }
 
