@@ -722,15 +722,15 @@ spec:
                   unless tidegate:consumer_read_until:timestamp - tidegate:consumer_read_until:timestamp offset 5m <= 330
               )
   
-        # Events that wait in the table of an inbox are unfinished too, although they cannot expire.
+        # Events that wait in the table of an inbox are unfinished too, although they cannot expire. The label keeps "or" from dropping them.
         - record: tidegate:consumer_finished_until:timestamp
           expr: |
             min by (namespace, job, stream, consumer) (
               tidegate:consumer_read_until:timestamp
-                or tidegate_consumer_oldest_waiting_timestamp_seconds
-                or (
-                  tidegate_inbox_oldest_waiting_timestamp_seconds
-                    unless on (namespace, stream, consumer) tidegate_consumer_oldest_waiting_timestamp_seconds
+                or label_replace(
+                  min by (namespace, job, stream, consumer) (tidegate_consumer_oldest_waiting_timestamp_seconds)
+                    or ignoring (job) min by (namespace, job, stream, consumer) (tidegate_inbox_oldest_waiting_timestamp_seconds),
+                  "place", "table", "", ""
                 )
             )
   
