@@ -125,8 +125,10 @@ func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = tx.Rollback(ctx) }()                                  // A failure closes the connection.
-	if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'"); err != nil { // Otherwise a lock looks like a silent server.
+	defer func() { _ = tx.Rollback(ctx) }() // A failure closes the connection.
+
+	// Otherwise a lock looks like a silent server.
+	if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'"); err != nil {
 		return nil, err
 	}
 
