@@ -104,7 +104,8 @@ func (j *Judge) facts(c Check) *status.Facts {
 	}
 	j.bridgeHasAnswered = true
 	f.Backlog = withoutBackdating(c.Backlog)
-	f.Bridge, f.Tables, f.Unsent = &c.Answer.Bridge, c.Answer.Tables, c.Answer.Unsent
+	f.Bridge = &c.Answer.Bridge
+	f.Tables, f.Unsent = c.Answer.Tables, c.Answer.Unsent
 	return f
 }
 
@@ -115,7 +116,7 @@ func (j *Judge) counts(found *status.Finding, f *status.Facts) bool {
 		return j.bridgeHasAnswered
 	case found.Kind != status.NoBridge:
 		return found.Level != slotmonitor.OK || found.IsGrave()
-	case f.Slot != nil && (f.Slot.Level == slotmonitor.Lost || !f.Slot.Exists && f.Slot.Level.Bad()): // A start would not help.
+	case f.Slot != nil && isGone(f.Slot): // A start would not help.
 		return false
 	case j.bridgeHasAnswered:
 		return true
@@ -123,6 +124,11 @@ func (j *Judge) counts(found *status.Finding, f *status.Facts) bool {
 		return f.Slot.Exists
 	}
 	return j.progress.lacksFor() >= unseenStandstillAfter
+}
+
+// isGone reports whether a slot is lost, or is missing although it is no longer awaited.
+func isGone(r *slotmonitor.Report) bool {
+	return r.Level == slotmonitor.Lost || (!r.Exists && r.Level.Bad())
 }
 
 func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
@@ -165,7 +171,7 @@ func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 		return j.standsStill(f) || j.isCriticalSlot(f.Slot, found.Level, j.limits)
 	case status.Backlog: // Rows may be old when they arrive, as at a first start. So the backlog must also have lasted.
 		hasLasted := j.lasts("backlog", true, j.limits.Critical.Age-j.limits.Warn.Age)
-		return j.standsStill(f) || found.IsGrave() && hasLasted
+		return j.standsStill(f) || (found.IsGrave() && hasLasted)
 	case status.RowsWait: // With a slot, the rows of such an outbox are parked, and the others flow.
 		return j.config.Polls() || found.IsGrave()
 	}

@@ -36,7 +36,9 @@ func (p *progress) observe(c Check, f *status.Facts) {
 	if !p.watching || stores(f.Bridge) {
 		p.seenAt = time.Now()
 	}
-	p.watching = p.watching || waits && (!backlog.More || f.Slot != nil)
+	if waits && (!backlog.More || f.Slot != nil) {
+		p.watching = true
+	}
 }
 
 // lacksFor returns for how long rows have stood still.

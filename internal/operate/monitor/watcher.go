@@ -61,7 +61,8 @@ func (w *watcher) watch(ctx context.Context) error {
 
 	var answer *relay.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
-		if answer = w.ask(ctx); answer == nil {
+		answer = w.ask(ctx)
+		if answer == nil {
 			return nil
 		}
 		return &answer.Bridge

@@ -57,7 +57,7 @@ func (a *Alerter) postUntilAccepted(ctx context.Context, text string) {
 		}
 
 		answer, _ := errors.AsType[answerError](err)
-		if ctx.Err() != nil || answer.isRejection() && len(a.posts) > 0 {
+		if ctx.Err() != nil || (answer.isRejection() && len(a.posts) > 0) {
 			a.options.Log.Error("alert not posted", "error", err, "text", text)
 			return
 		}

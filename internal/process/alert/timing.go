@@ -96,9 +96,11 @@ func (t *timing) observe(findings []Finding, now time.Time) *message {
 
 	switch {
 	case t.open != Critical && t.critical.ripe && t.critical.present:
-		t.open, t.openSince, t.openLast = Critical, t.critical.began, now
+		t.open = Critical
+		t.openSince, t.openLast = t.critical.began, now
 	case t.open == "" && t.troubled.ripe && hasWarning(findings):
-		t.open, t.openSince, t.openLast = Warning, t.troubled.began, now
+		t.open = Warning
+		t.openSince, t.openLast = t.troubled.began, now
 	case t.open == "":
 		return nil
 	case t.isOver(now):
@@ -138,7 +140,7 @@ func (t *timing) advance(findings []Finding, now time.Time) {
 		}
 	}
 
-	if t.critical.present || t.open == Warning && t.troubled.present {
+	if t.critical.present || (t.open == Warning && t.troubled.present) {
 		t.openLast = now
 	}
 }
@@ -176,7 +178,8 @@ func (t *timing) close(left []Finding, now time.Time) *message {
 	t.closedAt = now
 	if len(left) == 0 {
 		m := &message{since: t.openSince, until: t.openLast, was: t.title}
-		t.open, t.title, t.troubled = "", "", spell{}
+		t.open, t.title = "", ""
+		t.troubled = spell{}
 		return m
 	}
 
