@@ -49,6 +49,9 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	delete(missing, "tidegate_unverified_rows_total")
 	delete(missing, "tidegate_problem_cause") // seen above
 
+	// Only a poller exports this, as TestRecordedIncidentsAreFresh shows.
+	delete(missing, "tidegate_unpublished_wait_seconds")
+
 	// These depend on the role and on the version of PostgreSQL.
 	delete(missing, "tidegate_slot_spill_files_bytes")
 	delete(missing, "tidegate_slot_spill_written_bytes")

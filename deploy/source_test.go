@@ -67,6 +67,9 @@ func (s *source) startAll() {
 	s.start("monitor")
 	s.insert("first", 1)
 	s.until("the first row is stored", func() bool { return s.sum("outbox_rows_relayed_total") == 1 && s.sum("outbox_unpublished_rows") == 0 })
+	if s.kind == "wal" { // That monitor is older than the slot.
+		s.until("the unaided monitor has seen the slot", func() bool { return s.unaided.Metric(s.t, "tidegate_slot_active") == 1 })
+	}
 }
 
 // start starts a process, and waits until it is ready.
