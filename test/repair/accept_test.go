@@ -16,11 +16,17 @@ func withoutKeptRows(t *testing.T, mode env.Mode) *env.System {
 	if mode == env.Slot {
 		s.Config = strings.Replace(s.Config, "stream: OUTBOX}", "stream: OUTBOX, rows: deleted}", 1)
 	}
+	finishFirstStart(t, s)
+	return s
+}
+
+// finishFirstStart lets a bridge publish three rows, and stops it.
+func finishFirstStart(t *testing.T, s *env.System) {
+	t.Helper()
 	bridge := s.Start(t)
 	testkit.Exec(t, s.URL, someRows, 3)
 	s.AwaitConfirmed(t, time.Minute)
 	env.Stop(t, bridge)
-	return s
 }
 
 func TestAcceptAdvisesNoRepairWithoutKeptRows(t *testing.T) {
@@ -50,10 +56,7 @@ func TestAcceptAdvisesANewSlotWithoutKeptRows(t *testing.T) {
 	if err := s.JS.DeleteStream(t.Context(), env.Stream); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, time.Minute, func() bool {
-		return testkit.Value[bool](t, s.URL, "SELECT NOT active FROM pg_replication_slots")
-	}, "the slot is free")
-	testkit.Exec(t, s.URL, "SELECT pg_drop_replication_slot('tidegate')")
+	dropFreeSlot(t, s)
 	wantText(t, run(t, s, 0, "accept", "--yes"), "Next: tidegate recover --yes creates the slot again")
 	run(t, s, 0, "recover", "--yes")
 	s.Start(t)
@@ -70,4 +73,26 @@ func TestAcceptAdvisesToCloseTheGapWithoutKeptRows(t *testing.T) {
 	run(t, s, 0, "recover", "--yes")
 	s.Start(t)
 	wantText(t, run(t, s, 0, "recover"), "No incident")
+}
+
+func TestRecoverClosesTheGapOfASlotReplacedByHand(t *testing.T) {
+	t.Parallel()
+	s := withoutKeptRows(t, env.Slot)
+	testkit.Exec(t, s.URL, someRows, 3)
+	dropFreeSlot(t, s)
+	testkit.Exec(t, s.URL, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
+
+	wantText(t, run(t, s, 0, "accept", "--yes"), "Next: tidegate recover --yes closes the gap")
+	s.Start(t)
+	run(t, s, 0, "recover", "--yes")
+	wantText(t, run(t, s, 0, "recover"), "No incident")
+}
+
+// dropFreeSlot drops the slot once its reader has ended.
+func dropFreeSlot(t *testing.T, s *env.System) {
+	t.Helper()
+	testkit.Eventually(t, time.Minute, func() bool {
+		return testkit.Value[bool](t, s.URL, "SELECT NOT active FROM pg_replication_slots")
+	}, "the slot is free")
+	testkit.Exec(t, s.URL, "SELECT pg_drop_replication_slot('tidegate')")
 }
