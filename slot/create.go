@@ -75,7 +75,8 @@ func (e *CreateTimeoutError) Hint() string {
 
 // CreateSlot creates the slot and, with export, a snapshot that meets the stream without gap or overlap. The publication must
 // exist. PostgreSQL first waits for all open transactions that have written. After Config.CreateTimeout, or when ctx ends,
-// CreateSlot removes the slot and returns an error.
+// CreateSlot removes the slot and returns an error. If open transactions have too many savepoints for a snapshot, the error is a
+// *RefusedError that names them. No slot is left then, and another call may succeed.
 func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -144,6 +145,9 @@ func (k creation) run(ctx context.Context, command string) (*Created, error) {
 	for {
 		select {
 		case r := <-done:
+			if isSnapshotTooLarge(r.err) {
+				return nil, k.explainLargeSnapshot(ctx, r.err)
+			}
 			return k.finish(r)
 		case <-ticker.C:
 			k.reportBlockers(ctx)

@@ -28,6 +28,7 @@ const (
 	uniqueViolation            = "23505"
 	readOnlyTransaction        = "25006"
 	invalidPassword            = "28P01"
+	serializationFailure       = "40001"
 	insufficientPrivilege      = "42501"
 	undefinedObject            = "42704"
 	duplicateObject            = "42710"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -15,7 +16,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -188,10 +191,7 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 	if err := b.Drift.Begin(ctx, sql, srv, nil); err != nil {
 		return nil, err
 	}
-	at := b.source.Slot
-	at.CreateWaits = b.logBlockers()
-	defer b.health.Clear(health.ProblemSlot)
-	created, err := slot.CreateSlot(ctx, at, next != pipeline.ModeCreate)
+	created, err := b.createWithRetries(ctx, next != pipeline.ModeCreate)
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code == "42710" { // duplicate_object
 		return nil, fmt.Errorf("create slot %s: %w", b.slotName(), errorpolicy.ErrConcurrentStart)
@@ -201,6 +201,30 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 	}
 	b.log.Info("created the slot", "slot", b.slotName(), "publication", b.source.Slot.Publication, "lsn", created.ConsistentPoint.String())
 	return created, nil
+}
+
+// createWithRetries creates the slot. While PostgreSQL finds its snapshot too large, it tries again for slot.DefaultCreateTimeout.
+func (b *Relay) createWithRetries(ctx context.Context, export bool) (*slot.Created, error) {
+	at := b.source.Slot
+	at.CreateWaits = b.logBlockers()
+	defer b.health.Clear(health.ProblemSlot)
+
+	deadline := time.Now().Add(slot.DefaultCreateTimeout)
+	for attempt := 1; ; attempt++ {
+		created, err := slot.CreateSlot(ctx, at, export)
+		if !errkind.SnapshotTooLarge.Is(err) || time.Now().After(deadline) {
+			return created, err
+		}
+
+		b.health.Report(health.ProblemSlot, "slot creation is waiting for fewer savepoints: "+err.Error())
+		if attempt == 1 {
+			b.log.Warn("slot creation failed; retrying", "slot", b.slotName(), "error", err, "hint", slot.Explain(err))
+			at.CreateWaits = nil // the waits of further attempts would hide the cause
+		}
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // logBlockers returns a function that logs and reports the open transactions for which the creation of the slot waits.

@@ -23,6 +23,8 @@ const (
 	NoPostGIS
 	// Excepted marks a publication of all tables whose EXCEPT clause leaves a table out.
 	Excepted
+	// SnapshotTooLarge marks the refusal to export the snapshot of a new slot. Another attempt may succeed.
+	SnapshotTooLarge
 )
 
 // Marks is embedded in public error types, under an unexported name. Such an error is marked in place, because a caller may assert its
