@@ -95,7 +95,7 @@ func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*hist
 	if err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false); err != nil {
 		return nil, nil, fixFirst(err)
 	}
-	if err := errors.Join(m.loadBaseline(cp), m.readCreatedAt(ctx, sql)); err != nil {
+	if err := errors.Join(m.loadBaseline(cp), m.readOutboxColumns(ctx, sql)); err != nil {
 		return nil, nil, err
 	}
 	return m.checkTwice(ctx, sql)

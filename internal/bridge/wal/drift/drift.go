@@ -10,7 +10,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -46,8 +45,8 @@ type Monitor struct {
 	lastGood Point
 	// confirmedAtStart is the slot's confirmed_flush_lsn when the session began.
 	confirmedAtStart decoder.LSN
-	// createdAt names for each table the column with the creation time of its rows.
-	createdAt map[string]string
+	// columns holds the columns of each outbox, for the advice after drift.
+	columns map[string][]event.Column
 	// held is a check that counts only once earlier commits have reached a standby: see verifyReplicated.
 	held *heldCheck
 	// warned holds the tables and columns that warnUnsent has logged.
@@ -123,27 +122,24 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	if srv.Slot != nil {
 		m.confirmedAtStart = srv.Slot.Confirmed
 	}
-	columnsErr := m.readCreatedAt(ctx, sql) // drift is reported first, because it may be the cause
+	columnsErr := m.readOutboxColumns(ctx, sql) // drift is reported first, because it may be the cause
 	if err := m.check(ctx, sql); err != nil && !errors.Is(err, errAltering) {
 		return err
 	}
 	return columnsErr
 }
 
-// readCreatedAt finds the columns by which rows can be selected by creation time.
-func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
+// readOutboxColumns sets m.columns.
+func (m *Monitor) readOutboxColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	m.createdAt = map[string]string{}
+	m.columns = map[string][]event.Column{}
 	for _, o := range m.source.Outboxes {
 		columns, err := outboxsql.Columns(ctx, sql, o.Table.Name)
 		if err != nil {
 			return fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
 		}
-		name := columnNames(o.Table).CreatedAt
-		if slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == name && !outboxsql.IsInteger(c) }) {
-			m.createdAt[o.Table.Name] = name
-		}
+		m.columns[o.Table.Name] = columns
 	}
 	return nil
 }

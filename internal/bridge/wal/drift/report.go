@@ -8,10 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -62,20 +65,38 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 			continue
 		}
 		query := "SELECT * FROM " + o.Spec().Quoted()
-		if createdAt := m.createdAt[o.Table.Name]; createdAt != "" && !from.IsZero() {
-			query += fmt.Sprintf(" WHERE %s >= '%s'", pgquote.Ident(createdAt), from.Add(-beganEarlier).UTC().Format(time.RFC3339))
+		if t, err := outboxsql.Describe(o.Spec(), m.columns[o.Table.Name]); err == nil {
+			query += whereRecent(t, from) + " (published rows have a message with Nats-Msg-Id " + msgIDForm(m.source.Config.Source.Name, t) + ")"
 		}
-		queries = append(queries, query+fmt.Sprintf(" (published rows have a message with Nats-Msg-Id %s/%s/<%s>)", m.source.Config.Source.Name, o.Table.Name, columnNames(o.Table).ID))
+		queries = append(queries, query)
 	}
 	return "If you want to look at the recent rows yourself: " + strings.Join(queries, "; ")
 }
 
-// columnNames returns the configured names of a table's columns, or the defaults.
-func columnNames(t *event.Table) event.Columns {
-	if t.Columns == (event.Columns{}) {
-		return event.DefaultColumns(t.Kind)
+// whereRecent returns the clause that selects the rows that may have been committed since a time, or "" if none can.
+func whereRecent(t *outboxsql.Table, from time.Time) string {
+	if t.CreatedName() == "" || t.CreatedInMillis() || from.IsZero() {
+		return ""
 	}
-	return t.Columns
+
+	value := pgquote.Literal(from.Add(-beganEarlier).UTC().Format(time.RFC3339))
+	switch {
+	case !t.CreatedWithoutZone():
+	case t.TimeZone != "":
+		value += "::timestamptz AT TIME ZONE " + pgquote.Literal(t.TimeZone)
+	default: // the application may write any zone, and none is further behind UTC
+		value += "::timestamp - interval '12 hours'"
+	}
+	return " WHERE " + pgquote.Ident(t.CreatedName()) + " >= " + value
+}
+
+// msgIDForm returns the message id of a table's rows, with the names of columns in place of their values.
+func msgIDForm(source string, t *outboxsql.Table) string {
+	key := "<" + t.IDName() + ">"
+	if t.TypeOf(t.IDName()) != pgtype.UUIDOID && t.CreatedName() != "" {
+		key += "@<" + t.CreatedName() + " in microseconds since 1970>"
+	}
+	return string(event.AppendMsgID(nil, source, t.Name, []byte(key), ""))
 }
 
 // Explain adds the rows at risk to drift that the replication stream has reported. received is the last LSN received, 0 if the
