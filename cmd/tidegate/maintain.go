@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -61,19 +62,28 @@ func newMaintainCmd(s *settings) *cobra.Command {
 		}
 		m.Progress = func(doing string, rows int64) { s.progress.Set(doing, rows, 0) }
 		end := s.working("reading the outboxes")
+		zones := retentionZones(cmd.Context(), m.Source)
 		results, err := m.Run(cmd.Context())
 		end()
 		if *asJSON && results != nil {
 			return errors.Join(err, printJSON(cmd.OutOrStdout(), map[string]any{"outboxes": results, "dry_run": m.DryRun}))
 		}
-		printMaintained(s.out, results, m.DryRun, err == nil)
+		printMaintained(s.out, results, zones, m.DryRun, err == nil)
 		return err
 	}
 	return cmd
 }
 
+// retentionZones logs the zones that are assumed for the age of rows, and returns them as sentences. Without retention, there are none.
+func retentionZones(ctx context.Context, src *source.Source) []string {
+	if src.Config.Retention.Keep == 0 {
+		return nil
+	}
+	return detect.ZoneNotes(ctx, src)
+}
+
 // printMaintained prints what was done with each outbox. The verdict of a run that is not complete is its error.
-func printMaintained(out *screen.Screen, results []*maintain.Result, dryRun, complete bool) {
+func printMaintained(out *screen.Screen, results []*maintain.Result, zones []string, dryRun, complete bool) {
 	var total int64
 	for _, r := range results {
 		total += r.Deleted
@@ -110,6 +120,9 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, dryRun, com
 		}
 		out.Facts(heading, facts)
 	}
+	for _, note := range zones {
+		out.Say("%s", note)
+	}
 	if dryRun && complete && total > 0 {
 		out.Next("this command without --dry-run deletes " + them(total))
 	}
@@ -133,6 +146,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 	defer cancel()
 	var running sync.WaitGroup
 	running.Go(func() {
+		retentionZones(ctx, m.Source)
 		for ctx.Err() == nil {
 			results, err := m.Run(ctx)
 			if ctx.Err() != nil {

@@ -85,6 +85,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
 	f.describe(v)
+	f.checkZones(ctx, v)
 
 	end := f.settings.working("checking the slot")
 	needed, err := b.ReplayNeeded(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -30,6 +31,7 @@ type verifyFlags struct {
 	polls      bool     // the messages have no position, so their order is not checked
 	leftOut    []string // outboxes whose rows are deleted, and tables
 	tables     []string
+	zones      []string // sentences that name the zones in which --since and --until are compared
 	gap        func() *records.OpenGap
 }
 
@@ -77,6 +79,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			if err := f.checkEmpty(cmd, window, f.repair && window.Bounded()); err != nil {
 				return err
 			}
+			f.checkZones(cmd.Context(), v)
 			return f.verify(cmd.Context(), cmd, v, window)
 		})
 	}
@@ -92,6 +95,14 @@ func (f *verifyFlags) checkEmpty(cmd *cobra.Command, window missing.Window, mayR
 	}
 	f.settings.warnOfEmpty(empty)
 	return nil
+}
+
+// checkZones notes the zones that are assumed if a time selects the rows, and warns of one that seems wrong.
+func (f *verifyFlags) checkZones(ctx context.Context, v *verify.Verifier) {
+	if *f.since != "" || *f.until != "" {
+		defer f.settings.working("reading the outboxes")()
+		f.zones = detect.ZoneNotes(ctx, v.Source)
+	}
 }
 
 // describe notes what the output says about the source: the tables that are not compared, and the gap.

@@ -155,6 +155,9 @@ func (f *verifyFlags) printLeftOut() {
 		}
 		f.settings.out.Say("left out: %s: %s", name, why)
 	}
+	for _, note := range f.zones { // a wrong zone leaves rows out too
+		f.settings.out.Say("%s", note)
+	}
 }
 
 // countsOf returns the four kinds of fault, and the other counts of a table that are not zero.

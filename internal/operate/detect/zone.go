@@ -25,6 +25,7 @@ type ZoneDoubt struct {
 	Seen    string
 	Zone    string // the one that the table shows; "" if it shows none
 	Unclear bool   // the table shows nothing, but the server's zone is not UTC
+	Minor   bool   // with Unclear: only the age of rows depends on the zone, and not when they are published
 }
 
 // Value describes what time_zone should be set to.
@@ -76,11 +77,49 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		d.Seen = read + d.Seen
 		return d, nil
 	}
-	if delays && t.Zone == "" && !sameZone(f.zone, "UTC") {
+	if t.Zone != "" || sameZone(f.zone, "UTC") {
+		return nil, nil
+	}
+
+	if t.isFreshInUTC(ctx, conn, f) { // no proof, because the outbox may have been quiet for just as long as the zones differ
+		return &ZoneDoubt{Seen: read + "the newest " + t.Created + " is the present time in UTC"}, nil
+	}
+	if delays {
 		seen := t.Due + " has no time zone, and is read in the server's, " + f.zone + ": if the application writes another, rows are published hours early or late"
 		return &ZoneDoubt{Seen: seen, Unclear: true}, nil
 	}
-	return nil, nil
+	seen := t.Created + " has no time zone, and is read in the server's, " + f.zone + ": if the application writes another, the age of rows is wrong by hours"
+	return &ZoneDoubt{Seen: seen, Unclear: true, Minor: true}, nil
+}
+
+// isFreshInUTC reports whether the newest row was written just now if its time is UTC, but not in the assumed zone. East of UTC that is
+// the only sign, because such rows are never in the future. Rows that cannot be read show nothing.
+func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeFacts) (is bool) {
+	if f.createdType != "timestamp" {
+		return false
+	}
+
+	created := outboxsql.Column(t.Created)
+	fresh := func(zone string) string {
+		newest := "max(" + created + ") FILTER (WHERE isfinite(" + created + "))"
+		return "(" + newest + " AT TIME ZONE " + outboxsql.Literal(zone) + " BETWEEN now() - interval '10 minutes' AND now() + interval '1 minute')"
+	}
+	condition := fresh("UTC") + " AND NOT " + fresh(f.zone)
+	if f.counter == "" { // a part of the table may lack the newest row
+		condition += fmt.Sprintf(" AND count(*) < %d", labelRows)
+	}
+
+	_ = readRows(ctx, conn, "SELECT "+condition+t.fromSample(f), func(row decoder.Tuple) { is = outboxsql.IsTrue(row[0]) })
+	return is
+}
+
+// fromSample returns the FROM clause of a bounded sample. It has the newest rows if the table has a counter.
+func (t Times) fromSample(f timeFacts) string {
+	rows := fmt.Sprintf("LIMIT %d", labelRows)
+	if f.counter != "" {
+		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", outboxsql.Column(f.counter), documentRows)
+	}
+	return " FROM (SELECT * FROM " + outboxsql.Quote(t.Table) + " AS t " + rows + ") AS t"
 }
 
 // judgeRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
@@ -108,11 +147,7 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 	default:
 		return nil
 	}
-	rows := fmt.Sprintf("LIMIT %d", labelRows)
-	if f.counter != "" {
-		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", outboxsql.Column(f.counter), documentRows)
-	}
-	sql := "SELECT " + contradicts + ", " + fitsUTC + " FROM (SELECT * FROM " + outboxsql.Quote(t.Table) + " AS t " + rows + ") AS t"
+	sql := "SELECT " + contradicts + ", " + fitsUTC + t.fromSample(f)
 	_ = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 		if !outboxsql.IsTrue(row[0]) {
 			return
@@ -151,6 +186,8 @@ func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
 	case d.Zone != "":
 		g.Keys["time_zone"] = d.Zone
 		g.note("Check time_zone: without it, " + d.Seen + ".")
+	case d.Minor:
+		g.note(d.Seen + ". Set time_zone to " + d.Value() + ".")
 	case d.Unclear:
 		g.pollingNotes = append(g.pollingNotes, d.Seen+". Set time_zone to "+d.Value()+".")
 	default:

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -32,6 +33,30 @@ func TestAnotherZoneThanTheServersIsSetOrNoted(t *testing.T) {
 		f := finds[0].For(true)
 		if noted := strings.Contains(strings.Join(f.Notes, " "), "time_zone"); f.Keys["time_zone"] != c.key || noted != c.noted {
 			t.Errorf("%+v: time_zone is %v, with the notes %q", c, f.Keys["time_zone"], f.Notes)
+		}
+	}
+}
+
+func TestOnlyAFreshRowInUTCSpeaksAgainstAnEasternZone(t *testing.T) {
+	t.Parallel()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = %L', current_database(), 'Asia/Tokyo'); END $$`)
+	conn := testkit.Connect(t, url)
+
+	const utc, local = "(now() AT TIME ZONE 'UTC')", "(now() AT TIME ZONE 'Asia/Tokyo')"
+	for rows, warns := range map[string]bool{
+		utc:                    true,
+		utc + ", ('infinity')": true,
+		local:                  false,
+		utc + ", " + local:     false,
+		"('2020-01-01')":       false,
+	} {
+		for _, id := range []string{"serial PRIMARY KEY", "uuid"} {
+			testkit.Exec(t, url, "DROP TABLE IF EXISTS outbox; CREATE TABLE outbox (id "+id+", at timestamp); INSERT INTO outbox (at) VALUES "+rows)
+			d, err := detect.Times{Table: "public.outbox", Created: "at"}.Doubt(t.Context(), conn)
+			if err != nil || d == nil || d.Minor == warns || d.Zone != "" {
+				t.Errorf("id %s, rows %s: %+v, %v", id, rows, d, err)
+			}
 		}
 	}
 }

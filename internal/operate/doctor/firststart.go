@@ -89,6 +89,8 @@ func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
 			all = append(all, unseen("the zone of its times", err).of(o.Table.Name))
 		case d == nil:
 			continue
+		case d.Minor:
+			all = append(all, ok("%s", d.Seen).of(o.Table.Name))
 		case d.Zone != "":
 			all = append(all, found(Warn, d.Seen, step(Config, "outboxes[%d].time_zone: %s", i, d.Zone)).of(o.Table.Name))
 		default:
