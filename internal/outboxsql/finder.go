@@ -20,7 +20,8 @@ type Finder struct {
 }
 
 // Finders returns the columns by which new rows can be found, the best first: those that grow come before those that are only likely to,
-// and of each kind those with an index come first.
+// and of each kind those with an index come first. Of two that grow and are otherwise equal, created_at comes last: a recovery can publish
+// its gap first only if verification has used another column.
 func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 	indexes, err := t.readLeadingColumns(ctx, q)
 	if err != nil {
@@ -45,13 +46,17 @@ func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 }
 
 func (t *Table) rank(f Finder) (rank int) {
-	if t.GrowthOf(f.Column).Grows() {
-		rank += 3
+	grows := t.GrowthOf(f.Column).Grows()
+	if grows {
+		rank += 6
 	}
 	if f.Indexed {
-		rank += 2
+		rank += 4
 	}
 	if f.Where != "" {
+		rank -= 2
+	}
+	if grows && f.Column == t.CreatedName() {
 		rank--
 	}
 	return rank

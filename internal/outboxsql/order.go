@@ -198,7 +198,7 @@ func (o Order) TieBreakers() (sql string) {
 	if created == "" && o.ByTime {
 		created = o.Columns[0]
 	}
-	return sql + ", " + written(created)
+	return sql + ", " + o.table.written(created)
 }
 
 // PublishingKeys returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
@@ -221,9 +221,14 @@ func (o Order) Compare(operator string, values []string) string {
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as
 // soon as a row is updated or fills a gap. xmin is second choice, because savepoints and updates change it.
-func written(created string) string {
-	transaction := "age(t.xmin) DESC"
-	if created != "" {
+func (t *Table) written(created string) string {
+	var transaction string
+	switch {
+	case created == "":
+		transaction = "age(t.xmin) DESC"
+	case t.GrowthOf(created).Nullable: // rows that are older than the column keep the order that they had without it
+		transaction = Column(created) + " NULLS FIRST, CASE WHEN " + Column(created) + " IS NULL THEN age(t.xmin) END DESC"
+	default:
 		transaction = Column(created)
 	}
 	return transaction + ", t.cmin::text::bigint, t.tableoid, t.ctid"
