@@ -29,6 +29,9 @@ func addAllowed(facts *screen.Facts, r *capability.Report) {
 		facts.AddValue(label, "in the file: order_by: "+r.Cure.OrderBy)
 		label = ""
 	}
+	for _, line := range r.Cure.Columns {
+		facts.AddValue(label, "in the file, under columns: "+line)
+	}
 	facts.AddAll(label, r.Cure.Notes...)
 	facts.AddAll("caution", sqlcaution.Of(strings.Join(r.Cure.SQL, ";\n")))
 }

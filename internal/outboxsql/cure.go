@@ -26,11 +26,24 @@ func AddColumn(table, name string) string {
 	)
 }
 
+// AddCreated returns one statement that adds a column for created_at. The default follows the column, so the existing rows stay NULL and
+// keep their message ids. name must not need quotes.
+func (t *Table) AddCreated(name string) string {
+	alter := "ALTER TABLE " + t.Quoted()
+	return briefly(
+		alter+" ADD COLUMN IF NOT EXISTS "+name+" timestamptz", // the fix for ids that can repeat adds it too
+		alter+" ALTER "+name+" SET DEFAULT now()",
+	)
+}
+
 // FreeSeq returns the name for an identity column that is to be added.
-func (t *Table) FreeSeq() string {
-	name := Seq
+func (t *Table) FreeSeq() string { return t.FreeName(Seq) }
+
+// FreeName returns the name for a column that is to be added: the usual one, with a number if that is taken.
+func (t *Table) FreeName(usual string) string {
+	name := usual
 	for n := 2; t.Has(name); n++ {
-		name = Seq + strconv.Itoa(n)
+		name = usual + strconv.Itoa(n)
 	}
 	return name
 }

@@ -45,21 +45,29 @@ func (s *system) cure(f finding) (restart bool) {
 			restart = restart || strings.HasPrefix(step.Text, "restart the bridge")
 		}
 	}
-	if after := s.allows(); after.Level != "ok" {
+	if after := s.allows(); after.Level != "ok" || len(after.Fix) > 0 {
 		s.Fatalf("after %+v, doctor says: %s", f.Fix, after.Seen)
 	}
 	return restart
 }
 
-// setOutboxKey writes a line of YAML into the file's outbox.
+// setOutboxKey writes a line of YAML into the file's outbox. Its key may begin with "columns.".
 func (s *system) setOutboxKey(line string) {
 	s.Helper()
 	var file map[string]any
 	if err := yaml.Unmarshal([]byte(read(s.T, s.file)), &file); err != nil {
 		s.Fatal(err)
 	}
-	outbox := file["outboxes"].([]any)[0].(map[string]any)
-	if err := yaml.Unmarshal([]byte(line), &outbox); err != nil {
+
+	keys := file["outboxes"].([]any)[0].(map[string]any)
+	line, isColumn := strings.CutPrefix(line, "columns.")
+	if isColumn {
+		if keys["columns"] == nil {
+			keys["columns"] = map[string]any{}
+		}
+		keys = keys["columns"].(map[string]any)
+	}
+	if err := yaml.Unmarshal([]byte(line), &keys); err != nil {
 		s.Fatal(err)
 	}
 	text, err := yaml.Marshal(file)

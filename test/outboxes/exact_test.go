@@ -61,6 +61,11 @@ func (r *rivals) write(insert string) (ids []string) {
 // insertInto returns an insert as an application would write it, which returns the event's id. It copies a row if there is one. It leaves
 // out what has a default, takes times from the beginning of its transaction, and raises the version.
 func (s *system) insertInto(t *outboxsql.Table) string {
+	return s.insertAt(t, "now() - interval '2 s'")
+}
+
+// insertAt is insertInto with an SQL expression for the times.
+func (s *system) insertAt(t *outboxsql.Table, at string) string {
 	const query = `SELECT quote_ident(attname), attname, format_type(atttypid, atttypmod), typcategory::text, attnotnull,
 		EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND attnum = ANY (indkey)),
 		coalesce((SELECT quote_literal(min(enumlabel::text)) FROM pg_enum WHERE enumtypid = atttypid), quote_literal('1'))
@@ -80,9 +85,13 @@ func (s *system) insertInto(t *outboxsql.Table) string {
 		case name == t.Binding.Field("version").Column:
 			value = "(SELECT coalesce(max(" + quoted + "), 0) + 1 FROM " + t.Quoted() + ")"
 		case category == "D" && (required || name == t.CreatedName()):
-			value = "now() - interval '2 s'"
+			value = at
+		case name == t.CreatedName():
+			value = "extract(epoch FROM " + at + ") * 1000"
 		case name == t.Due:
 			value = "NULL"
+		case typ == "xid8":
+			value = "pg_current_xact_id()"
 		case differs && category == "N":
 			value = "(random() * 2e9)::int"
 		case differs:

@@ -30,6 +30,8 @@ type system struct {
 	insert string // the file's rows
 	file   string // of the configuration
 	env    map[string]string
+	// skipped counts the rows that the first start leaves out.
+	skipped int
 }
 
 func newEmptySystem(t *testing.T) *system {

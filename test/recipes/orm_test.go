@@ -30,7 +30,6 @@ type tableChange struct {
 
 const (
 	slotOfPlain   = "source: {name: app}\noutboxes: [{table: public.plain, columns: {created_at: ''}}]\n"
-	slotOfStamped = "source: {name: app}\noutboxes: [{table: public.stamped, order_by: created_at}]\n"
 	pollOfPlain   = "source: {name: app, kind: poll}\noutboxes: [{table: public.plain, columns: {created_at: ''}}]\n"
 	pollOfStamped = "source: {name: app, kind: poll}\npoll: {published: delete}\noutboxes: [{table: public.stamped, order_by: created_at}]\n"
 	pollOfBare    = "source: {name: app, kind: poll}\npoll: {published: delete}\noutboxes: [{table: public.bare}]\n"
@@ -42,13 +41,15 @@ func hasIndex(table, definition string) string {
 
 // tableChanges are applied one after the other.
 var tableChanges = []tableChange{
-	{name: "seq", check: "order", config: slotOfPlain, effect: "max(seq) > 0 AND " + hasIndex("plain", "(seq)") + " FROM plain"},
+	{
+		name: "seq and created_at", check: "order", config: slotOfPlain,
+		effect: "max(seq) > 0 AND count(created_at) > 0 AND " + hasIndex("plain", "(seq)") + " FROM plain",
+	},
 	{name: "published_at", check: "polling", config: pollOfPlain, effect: hasIndex("plain", "published_at IS NULL")},
 	{name: "order for polling", check: "polling", config: pollOfBare, effect: "max(seq) > 0 FROM bare"},
 	{
-		name: "clock", check: "order", config: slotOfStamped, row: "SET DEFAULT clock_timestamp()", column: "created_at",
-		effect: "column_default = 'clock_timestamp()' AND " + hasIndex("stamped", "(created_at)") +
-			" FROM information_schema.columns WHERE table_name = 'stamped' AND column_name = 'created_at'",
+		name: "clock", check: "order", config: pollOfStamped, row: "SET DEFAULT clock_timestamp()", column: "created_at",
+		effect: "column_default = 'clock_timestamp()' FROM information_schema.columns WHERE table_name = 'stamped' AND column_name = 'created_at'",
 	},
 	{
 		name: "index of init", command: `tidegate init --sql -c stamped.yaml | psql -q -v ON_ERROR_STOP=1 "$DATABASE_URL"`,
@@ -65,10 +66,6 @@ var tableChanges = []tableChange{
 	{
 		name: "version", sql: "ALTER TABLE later ADD COLUMN version bigint NOT NULL DEFAULT 1", row: "ADD COLUMN version", column: "version",
 		effect: "bool_and(version = 1) FROM later",
-	},
-	{
-		name: "created_at", sql: "ALTER TABLE plain ADD created_at timestamptz, ALTER created_at SET DEFAULT now()",
-		effect: "count(created_at) > 0 FROM plain",
 	},
 	{name: "replica identity", sql: "ALTER TABLE later REPLICA IDENTITY FULL", effect: "relreplident = 'f' FROM pg_class WHERE relname = 'later'"},
 	{

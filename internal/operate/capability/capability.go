@@ -1,5 +1,6 @@
 // Package capability says what an outbox's table allows: an exact order, verification and recovery. All three need a column that grows.
-// If one is missing, it proposes the change that gives all three. It reads the catalog, and a sample of a due column.
+// With a slot, a recovery that publishes its gap first needs both created_at and another such column.
+// The package proposes the change that gives all of that. It reads the catalog, and a sample of a due column.
 package capability
 
 import (
@@ -14,7 +15,7 @@ import (
 
 // Aspect is one thing that a table may allow.
 type Aspect struct {
-	// Lacking is set if a change of the table or of its order would improve it.
+	// Lacking is set if a change of the table or of its order would make it more reliable. A recovery that is only slow lacks nothing.
 	Lacking bool   `json:"lacking"`
 	Text    string `json:"text"`
 }
@@ -24,8 +25,13 @@ type Report struct {
 	Order        Aspect `json:"order"`
 	Verification Aspect `json:"verification"`
 	Recovery     Aspect `json:"recovery"`
-	// Cure is nil if nothing is lacking.
+	// Cure is nil if no change would improve anything.
 	Cure *Cure `json:"cure,omitempty"`
+}
+
+// Lacking reports whether any aspect is.
+func (r *Report) Lacking() bool {
+	return r.Order.Lacking || r.Verification.Lacking || r.Recovery.Lacking
 }
 
 func (r *Report) String() string {
@@ -57,7 +63,8 @@ func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Tabl
 	o.dueDecides = dueDecides(ctx, q, t)
 
 	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery()}
-	if r.Order.Lacking || r.Verification.Lacking || r.Recovery.Lacking {
+	r.Recovery.Text += o.gapCondition()
+	if r.Lacking() || o.whyGapWaits() != "" {
 		r.Cure, err = o.cure(ctx, q)
 	}
 	return r, err

@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
@@ -14,7 +17,9 @@ type Cure struct {
 	SQL []string `json:"sql,omitempty"`
 	// OrderBy is what outboxes[].order_by must be after the SQL, as YAML. It is empty if the key stays as it is.
 	OrderBy string `json:"order_by,omitempty"`
-	// Notes are further steps, conditions and alternatives.
+	// Columns holds the keys to set under outboxes[].columns after the SQL, each as a line of YAML.
+	Columns []string `json:"columns,omitempty"`
+	// Notes are further steps, costs, conditions and alternatives.
 	Notes []string `json:"notes,omitempty"`
 }
 
@@ -26,9 +31,14 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	case column == "":
 		column = t.FreeSeq()
 		c.SQL = []string{outboxsql.AddColumn(t.Name, column)}
+		c.Notes = []string{column + " costs 8 bytes and an index entry for each new row; the table is not rewritten"}
 	case !o.isReliable(column):
 		c.SQL = []string{t.MakeGrow(column)}
 	}
+	if o.recoversGaps() && t.CreatedName() == "" {
+		o.addCreated(c)
+	}
+
 	order := o.orderBy(column)
 	index, err := o.index(ctx, q, column, order)
 	if err != nil {
@@ -36,10 +46,11 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	}
 	c.SQL = append(c.SQL, index...)
 
-	if o.unordered || !slices.Equal(order, o.order.Columns) {
-		if !o.isDefault(column) {
-			c.OrderBy = yamlOf(order)
-		}
+	reordered := o.unordered || !slices.Equal(order, o.order.Columns)
+	if reordered && !o.isDefault(column) {
+		c.OrderBy = yamlOf(order)
+	}
+	if reordered || len(c.Columns) > 0 {
 		c.Notes = append(c.Notes, "restart the bridge afterwards, if it runs")
 	}
 	if t.GrowthOf(column).Filler == outboxsql.ByTransactionStart {
@@ -55,20 +66,56 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	return c, nil
 }
 
+// addCreated extends a cure by a column for created_at.
+func (o *outbox) addCreated(c *Cure) {
+	t := o.table
+	column := t.FreeName("created_at")
+	c.SQL = append(c.SQL, t.AddCreated(column))
+	c.Columns = MapCreated(t, column)
+
+	cost := column + " costs 8 bytes for each new row"
+	if t.TypeOf(t.IDName()) != pgtype.UUIDOID {
+		cost += ", and becomes a part of its message id; existing rows keep their ids (docs/running.md#change-created_at)"
+	}
+	c.Notes = append(c.Notes, cost, "if the slot exists, keep the bridge running until it has published the rows from before the SQL, or it will park them")
+}
+
+// MapCreated returns the lines under outboxes[].columns that map a column as created_at, and leave the rest of the mapping as it is.
+func MapCreated(t *outboxsql.Table, column string) []string {
+	lines := []string{"created_at: " + column}
+	if t.Columns != (event.Columns{}) {
+		return lines
+	}
+
+	// Debezium's names are recognized only while the file names no column.
+	for _, key := range []string{"aggregate_type", "aggregate_id", "event_type"} {
+		if name := t.Binding.Field(key).Column; name != "" && name != key {
+			lines = append(lines, key+": "+name)
+		}
+	}
+	return lines
+}
+
 // curableColumn returns the existing column that needs the least change, or "".
 func (o *outbox) curableColumn() string {
 	t, lead := o.table, o.order.Lead()
 	for _, name := range append([]string{lead}, t.GrowingColumns()...) {
-		if o.isReliable(name) {
+		if o.isReliable(name) && o.suffices(name) {
 			return name
 		}
 	}
 	for _, name := range append([]string{lead}, t.Counters()...) {
-		if t.MakeGrow(name) != "" {
+		if t.MakeGrow(name) != "" && o.suffices(name) {
 			return name
 		}
 	}
 	return ""
+}
+
+// suffices reports whether the table needs no other column that grows, once this one does. The proof that a row of a gap is new takes
+// two columns, and created_at is one of them.
+func (o *outbox) suffices(column string) bool {
+	return !o.recoversGaps() || column != o.table.CreatedName()
 }
 
 // orderBy returns the order that begins with a column. The rows that are older than an added column all have 0 in it, so they keep
@@ -97,8 +144,7 @@ func (o *outbox) isDefault(column string) bool {
 // index returns the statements for the index that polling or verification needs after the change, if it is missing.
 func (o *outbox) index(ctx context.Context, q outboxsql.Querier, column string, order []string) ([]string, error) {
 	if !o.polled {
-		indexed := slices.ContainsFunc(o.finders, func(f outboxsql.Finder) bool { return f.Column == column && f.Indexed })
-		if indexed {
+		if o.hasFullIndex(column) {
 			return nil, nil
 		}
 		return o.table.IndexOn(ctx, q, column)

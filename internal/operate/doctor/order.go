@@ -27,6 +27,14 @@ func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
+// setColumns returns the steps that write lines of YAML under the columns of an outbox.
+func setColumns(outbox int, lines []string) (steps []Step) {
+	for _, line := range lines {
+		steps = append(steps, step(Config, "outboxes[%d].columns.%s", outbox, line))
+	}
+	return steps
+}
+
 func orderFinding(r *capability.Report, outbox int) Finding {
 	if r.Cure == nil {
 		return ok("%s", r)
@@ -38,8 +46,15 @@ func orderFinding(r *capability.Report, outbox int) Finding {
 	if r.Cure.OrderBy != "" {
 		fix = append(fix, step(Config, "outboxes[%d].order_by: %s", outbox, r.Cure.OrderBy))
 	}
+	fix = append(fix, setColumns(outbox, r.Cure.Columns)...)
 	for _, note := range r.Cure.Notes {
 		fix = append(fix, step(Do, "%s", note))
+	}
+
+	if !r.Lacking() { // the fix only makes a recovery quicker
+		finding := found(OK, r.String(), fix...)
+		finding.notable = true
+		return finding
 	}
 	return found(Warn, r.String(), fix...)
 }

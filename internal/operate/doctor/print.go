@@ -13,7 +13,7 @@ import (
 var general = []string{"postgres-messages", "role-monitor", "nats-login", "stream-puback"}
 
 // Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it also prints
-// the routine findings, and the fixes of general ones. Checks that were skipped for the same reason share one line.
+// the routine findings, and the fixes of general and of ok ones. Checks that were skipped for the same reason share one line.
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count := map[Level]int{}
 	for _, f := range all {
@@ -32,8 +32,9 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
 		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), f.name()+"  "+screen.Cause(f.Seen))
 
-		hasAdvice := f.Level != OK && !f.skipped
-		if hasAdvice && (everything || !f.isGeneral()) {
+		hasAdvice := !f.skipped && (f.Level != OK || len(f.Fix) > 0)
+		canWait := f.Level == OK || f.isGeneral()
+		if hasAdvice && (everything || !canWait) {
 			f.printFix(out)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
@@ -118,9 +119,8 @@ func (t *tableFacts) dateRows(i int) []Step {
 	if t.mapped() {
 		return []Step{step(Do, "set outboxes[%d].columns.created_at to a column with the time of the insert. If the application tolerates a new one: %s", i, add)}
 	}
-	return []Step{
-		step(SQL, "%s", add), step(Do, "if a bridge runs, let it publish the earlier rows first"), step(Config, "outboxes[%d].columns.created_at: created_at", i),
-	}
+	fix := []Step{step(SQL, "%s", add), step(Do, "if a bridge runs, let it publish the earlier rows first")}
+	return append(fix, setColumns(i, capability.MapCreated(t.outbox, "created_at"))...)
 }
 
 // missingPart returns the key below columns for which the table has no column, or "" if the error has another cause. The field is not
