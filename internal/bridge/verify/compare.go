@@ -166,8 +166,8 @@ func (v *verifying) newComparison(tx pgx.Tx, upto decoder.LSN, cp *publish.Check
 		Window: v.o.Window, OnlyMissing: v.o.OnlyMissing,
 		Memory: v.o.Memory, Recent: v.o.Recent,
 		Each: v.o.Each, Progress: v.o.Progress,
-		Begun:         v.Source.Config.Slot.Snapshot == "skip" || v.o.forReplay, // rows older than the first slot may never have been published
-		DeletedBefore: v.Source.DeletedBefore(time.Now()),
+		FromFirstMessage: v.Source.Config.Slot.Snapshot == "skip" || v.o.forReplay, // rows older than the first slot may never have been published
+		DeletedBefore:    v.Source.DeletedBefore(time.Now()),
 	}
 	if v.o.Memory == nil { // a repair has one, and needs every message to settle the boundaries
 		c.StoredSince = v.o.Window.Since

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -17,16 +16,6 @@ import (
 
 // CatchUp is how long a bridge may take for the rows that were written during a replay.
 const CatchUp = time.Hour
-
-// NewBridge returns a relay that finishes its replays by itself.
-func NewBridge(cfg *config.Config, log *slog.Logger) (*relay.Relay, error) {
-	b, err := relay.New(cfg, log)
-	if err != nil {
-		return nil, err
-	}
-	b.FinishReplay = func(ctx context.Context) error { return FinishInBridge(ctx, cfg, log, 0) }
-	return b, nil
-}
 
 // FinishInBridge is FinishReplay for a process that is the bridge. It logs its progress. rate is as in RepairOptions.
 func FinishInBridge(ctx context.Context, cfg *config.Config, log *slog.Logger, rate float64) error {
@@ -124,7 +113,7 @@ func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison) (*mi
 	if !v.gap.OnlyOwesComparison() {
 		return nil, anotherIncident()
 	}
-	c.Begun = true
+	c.FromFirstMessage = true
 	c.NotBefore = v.gap.Until.Add(-missing.LookBack)
 	for i := range c.Sides {
 		c.Sides[i].Replay = true

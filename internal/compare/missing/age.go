@@ -2,7 +2,6 @@ package missing
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -24,121 +23,126 @@ import (
 const zoneStep = 15 * time.Minute
 
 // grows reports whether the catalog says that new rows come last in the table's order.
-func (s *side) grows() bool { return s.ordered && s.t.GrowthOf(s.order.Columns[0]).Grows() }
+func (t *table) grows() bool { return t.ordered && t.sql.GrowthOf(t.order.Columns[0]).Grows() }
 
 // counter returns a column that grows, or "". With a due column, rows are not published in the order of their inserts.
-func (s *side) counter() string {
-	growing := s.t.GrowingColumns()
+func (t *table) counter() string {
+	growing := t.sql.GrowingColumns()
 	switch {
-	case s.t.Due != "" || len(growing) == 0:
+	case t.sql.Due != "" || len(growing) == 0:
 		return ""
-	case s.grows():
-		return s.order.Columns[0]
-	case s.t.GrowthOf(growing[0]).Filler == outboxsql.BySequence:
+	case t.grows():
+		return t.order.Columns[0]
+	case t.sql.GrowthOf(growing[0]).Filler == outboxsql.BySequence:
 		return growing[0]
 	}
 	return ""
 }
 
 // timeSlack returns how far the time of a row may be from that of its message, unless the application has dated it on purpose.
-func (s *side) timeSlack() time.Duration {
-	if s.t.CreatedWithoutZone() {
+func (t *table) timeSlack() time.Duration {
+	if t.sql.CreatedWithoutZone() {
 		return zoneSlack
 	}
 	return clockSlack
 }
 
-// readAhead sets s.ahead from the rows that are dated in the future, if their time has no zone.
-func (s *side) readAhead(ctx context.Context, tx pgx.Tx, now time.Time) error {
-	if !s.t.CreatedWithoutZone() {
-		return nil
+// readAhead returns how far the table's times are ahead of the clock, as when the application writes them in another time zone than tidegate
+// assumes. It is 0 if the times have a zone, or if no row is dated in the future.
+func (t *table) readAhead(ctx context.Context, tx pgx.Tx, now time.Time) (time.Duration, error) {
+	if !t.sql.CreatedWithoutZone() {
+		return 0, nil
 	}
+
 	var newest *time.Time
-	future := outboxsql.And(s.t.Ours(), s.t.Created(">", now), s.t.Created("<=", now.Add(zoneSlack)))
-	if err := tx.QueryRow(ctx, "SELECT max("+s.t.CreatedAt()+")"+s.t.From()+" WHERE "+future, pgx.QueryExecModeExec).Scan(&newest); err != nil || newest == nil {
-		return err
+	future := outboxsql.And(t.sql.Ours(), t.sql.Created(">", now), t.sql.Created("<=", now.Add(zoneSlack)))
+	err := tx.QueryRow(ctx, "SELECT max("+t.sql.CreatedAt()+")"+t.sql.From()+" WHERE "+future, pgx.QueryExecModeExec).Scan(&newest)
+	if err != nil || newest == nil {
+		return 0, err
 	}
-	s.noteAhead(newest.Sub(now))
-	return nil
+	return max(0, t.roundUpToZone(newest.Sub(now))), nil
 }
 
-// noteAhead takes in that a row was dated later than it existed. A row is seen some time after its insert, so a zone's offset is rounded up.
-func (s *side) noteAhead(by time.Duration) {
-	if s.t.CreatedWithoutZone() && by > clockSlack && by <= zoneSlack {
-		by = max(by, (by-clockSlack).Truncate(zoneStep)+zoneStep)
+// roundUpToZone turns the lead of a row's time into the offset of a time zone, if that can explain it. A row is seen some time after its
+// insert, so a lead of 1 h 52 min means 2 h.
+func (t *table) roundUpToZone(lead time.Duration) time.Duration {
+	if t.sql.CreatedWithoutZone() && lead > clockSlack && lead <= zoneSlack {
+		return max(lead, (lead-clockSlack).Truncate(zoneStep)+zoneStep)
 	}
-	s.ahead = max(s.ahead, by)
+	return lead
 }
 
 // dated returns the condition that compares a row's time with another. It is false if one of them is not known.
-func (s *side) dated(operator string, at time.Time) string {
-	if s.t.CreatedName() == "" || at.IsZero() {
+func (t *table) dated(operator string, at time.Time) string {
+	if !t.isDated() || at.IsZero() {
 		return "false"
 	}
-	return s.t.Ready(operator, at)
+	return t.sql.Ready(operator, at)
 }
 
-// datedAfter returns the time after which a row must be dated to show that it was created after a moment.
-func (s *side) datedAfter(moment time.Time) time.Time {
-	return latest(moment.Add(s.ahead), s.As.Redated)
+// datedAfter returns the time after which a row must be dated to show that it was created after a moment, if dates can be ahead by so much.
+func (t *table) datedAfter(moment time.Time, ahead time.Duration) time.Time {
+	return latest(moment.Add(ahead), t.As.Redated)
 }
 
-// start is where a table begins in its stream.
+// start describes the rows of a table's first messages. Its methods return SQL conditions that compare any row with them.
 type start struct {
-	*side
-	// rows holds the rows of the table's first messages, and first the earliest of them that has a place in the order.
+	*table
+	// rows holds the rows of those messages, and first the earliest of them that has a place in the order.
 	rows  []firstRow
 	first firstRow
 	// floor is the lowest transaction id of the rows. Some of them may have been updated.
 	floor uint64
 	// since is the time after which a row is dated if its message cannot have been removed.
 	since time.Time
-	// now is when the snapshot was taken.
-	now time.Time
+	// latestDate is the latest time that an existing row can have, unless it is dated in the future on purpose.
+	latestDate time.Time
+	atRisk     rowsAtRisk
 }
 
-// startAt returns the start that some rows show. complete is a time since which the stream should have every row, or zero.
-func (s *side) startAt(rows []firstRow, complete, now time.Time) *start {
-	b := &start{side: s, rows: rows, floor: rows[0].xid, now: now}
-	b.first = rows[max(0, slices.IndexFunc(rows, func(row firstRow) bool { return row.orderValues != nil }))]
+// startAt returns the start that the first rows show. completeSince is a time since which the stream should have every row, or zero.
+func (f *facts) startAt(completeSince time.Time, atRisk rowsAtRisk) *start {
+	rows := f.stream.firstRows
+	floor := rows[0].xid
+	ahead := f.ahead
 	for i, row := range rows {
-		b.floor = min(b.floor, row.xid)
-		if by := row.ready.Sub(row.at); i == 0 || by <= s.timeSlack() {
-			s.noteAhead(by)
+		floor = min(floor, row.xid)
+		if lead := row.ready.Sub(row.at); i == 0 || lead <= f.timeSlack() { // a row that is dated after its own message is ahead
+			ahead = max(ahead, f.roundUpToZone(lead))
 		}
 	}
-	b.since = s.datedAfter(earliest(complete, rows[0].at))
-	return b
+
+	firstInOrder := slices.IndexFunc(rows, func(row firstRow) bool { return row.orderValues != nil })
+	return &start{
+		table:      f.table,
+		rows:       rows,
+		first:      rows[max(0, firstInOrder)],
+		floor:      floor,
+		since:      f.datedAfter(earliest(completeSince, rows[0].at), ahead),
+		latestDate: f.snapshot.at.Add(ahead + clockSlack),
+		atRisk:     atRisk,
+	}
 }
 
 // newer returns the condition for the rows that were published after the start, if at all. It may be NULL.
 func (b *start) newer() string {
-	return outboxsql.Or(b.byClock(), b.byOrder(), b.byTransaction(), b.byCounter())
+	return outboxsql.Or(b.byClock(), b.byCounter(), b.byOrder(), b.byTransaction())
 }
 
-func written(operator string, xid uint64) string {
-	return fmt.Sprint(outboxsql.RowXID, " ", operator, " ", xid)
-}
-
-// all is outboxsql.And, but returns "false" if a term is.
-func all(terms ...string) string {
-	if slices.Contains(terms, "false") {
-		return "false"
-	}
-	return outboxsql.And(terms...)
-}
-
-// byClock is for rows that are dated after the stream began. An older transaction shows that the date is wrong, unless it is before the first message too.
+// byClock is for rows that are dated after the stream began. A row that is dated after the table's first message, but was written before that
+// message's row, has a wrong date and does not count.
 func (b *start) byClock() string {
-	return all(b.dated(">", b.since), b.plausible(), outboxsql.Or(written(">=", b.floor), b.dated("<=", b.rows[0].at)))
+	dateIsConsistent := outboxsql.Or(written(">=", b.floor), b.dated("<=", b.rows[0].at))
+	return all(b.dated(">", b.since), b.notInFuture(), dateIsConsistent)
 }
 
-// plausible keeps a date in the future from overruling a counter.
-func (b *start) plausible() string {
+// notInFuture leaves out the rows that are dated in the future, so that byCounter decides about them: an old row that is dated next year must
+// not count as new. Without a counter, the date is the best hint, and no row is left out.
+func (b *start) notInFuture() string {
 	if b.first.counter == "" {
 		return "true"
 	}
-	return b.dated("<=", b.now.Add(b.ahead+clockSlack))
+	return b.dated("<=", b.latestDate)
 }
 
 // byOrder is for rows that follow the first one in the table's order, if neither time nor transaction contradicts that.
@@ -147,7 +151,7 @@ func (b *start) byOrder() string {
 		return "false"
 	}
 	follows := all(b.order.Compare(">", b.first.orderValues), written(">=", b.floor), b.notBefore(b.first.ready))
-	if b.t.Marks || b.first.copied {
+	if b.sql.Marks || b.first.copied {
 		return follows
 	}
 	// A slot sends the rows of a transaction in the order of their inserts.
@@ -159,6 +163,7 @@ func (b *start) notBefore(at time.Time) string { return "(" + b.dated("<", at) +
 // byTransaction is for rows that were both written and dated after a row that has a message. It finds those that were created shortly before the
 // stream began, or in a time zone that is behind.
 func (b *start) byTransaction() string {
+	// Only a row that was published at once, and is dated about then, links a transaction id to a time.
 	var floor uint64
 	var after time.Time
 	for _, row := range b.rows {
@@ -168,20 +173,22 @@ func (b *start) byTransaction() string {
 		if after.IsZero() || row.xid < floor {
 			floor = row.xid
 		}
-		if after.IsZero() || b.t.CreatedWithoutZone() {
+		if after.IsZero() || b.sql.CreatedWithoutZone() { // writers may be in different zones
 			after = earliest(after, row.ready)
 		}
 	}
 	if after.IsZero() {
 		return "false"
 	}
-	rows := all(written(">", floor), b.dated(">", latest(after, b.As.Redated)), b.plausible())
+
+	rows := all(written(">", floor), b.dated(">", latest(after, b.As.Redated)), b.notInFuture())
 	if b.first.counter == "" {
 		return rows
 	}
 	return all(rows, b.counted(">="))
 }
 
+// counted compares a row's counter with that of the first row.
 func (b *start) counted(operator string) string {
 	return outboxsql.Column(b.counter()) + " " + operator + " " + outboxsql.Literal(b.first.counter)
 }
@@ -193,11 +200,12 @@ func (b *start) byCounter() string {
 	if b.first.counter == "" || copiedInOtherOrder {
 		return "false"
 	}
+
 	hints := []string{written(">", b.floor), b.dated(">", b.since)}
-	if b.exact {
-		hints = append(hints, b.candidate)
+	if b.atRisk.byTransaction {
+		hints = append(hints, b.atRisk.possible)
 	}
-	if b.grows() {
+	if b.grows() { // one transaction, such as an import or a rewrite, may have written the first row and later ones
 		var oldest time.Time
 		for _, row := range b.rows {
 			oldest = earliest(oldest, row.ready)

@@ -1,10 +1,7 @@
-// Package missing compares outbox tables with their streams, and reads the rows that a stream lacks.
 package missing
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,11 +52,11 @@ type Comparison struct {
 	Upto   decoder.LSN
 	Sides  []TableAndStream
 	Window Window
-	// NotBefore leaves out rows that were created earlier. Begun leaves out rows from before the table's first message, even if
-	// the stream still has all its messages. Both are ignored if the window has a start of its own.
+	// NotBefore leaves out the rows that were created earlier. A window with a start of its own ignores it, and the next two fields.
 	NotBefore time.Time
-	Begun     bool
-	// Dismissed is when an operator last left rows out. For older rows, the stream counts as Begun.
+	// FromFirstMessage leaves out the rows from before the table's first message, even if the stream has never removed one.
+	FromFirstMessage bool
+	// Dismissed is when an operator last left rows out. Older rows are expected only from the table's first message on.
 	Dismissed time.Time
 	// Memory is what earlier comparisons have read of the streams. It may be nil.
 	Memory *Memory
@@ -183,151 +180,5 @@ func (f *Found) Clean() bool {
 // bytes for each, and compared in parts.
 func Compare(ctx context.Context, c Comparison) (*Found, error) {
 	r := &run{Comparison: &c, found: &Found{}}
-	return r.compare(ctx, r.readStreams, r.readTables, r.readSkipped, r.join, r.checkOrder)
-}
-
-// step is a part of a comparison.
-type step func(context.Context) error
-
-// compare opens the tables and the temporary files, and takes the steps.
-func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) {
-	if r.Memory == nil {
-		r.Memory = &Memory{}
-		defer r.Memory.Close()
-	}
-	defer func() {
-		err = errors.Join(err, r.close())
-		if err != nil && r.found.missing != nil {
-			err = errors.Join(err, r.found.Close())
-			f = nil
-		}
-	}()
-
-	for _, take := range append([]step{r.open, r.openSides, r.createFiles}, steps...) {
-		err := take(ctx)
-		if full, ok := errors.AsType[*TempFileError](err); ok {
-			r.addNeeds(ctx, full)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	r.suspectLosses()
-	r.found.Streams = r.states
-	r.Memory.complete = true
-	r.Memory.floor = r.floor
-	return r.found, nil
-}
-
-// openSides reads the definition of each table, and sets its conditions.
-func (r *run) openSides(ctx context.Context) error {
-	c := r.Comparison
-	for _, s := range c.Sides {
-		opened := &side{TableAndStream: s, heldFrom: c.HeldFrom}
-		err := opened.open(ctx, c.Tx, c.Window)
-		if err == nil {
-			err = opened.openPublishedAs(ctx, c.Now, c.Window)
-		}
-		if err == nil {
-			err = opened.readAhead(ctx, c.Tx, r.found.At)
-		}
-		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
-			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
-		}
-		if err == nil {
-			err = opened.openBoundary(ctx, c.Tx, c.Window)
-		}
-		if err != nil {
-			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
-		}
-		r.found.sides = append(r.found.sides, opened)
-		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})
-	}
-	return nil
-}
-
-// run is a comparison in progress.
-type run struct {
-	*Comparison
-	found *Found
-	// states holds the state of each side's stream.
-	states []publish.State
-	// rows has a record for each row, in the bucket of its id. pairOf decodes its numbers, and its bytes are the row's key.
-	rows *spool
-	// key is a buffer that each call of rowKey overwrites.
-	key []byte
-	// floor becomes Memory.floor, and nextXID is the lowest transaction id above all that Tx sees.
-	floor, nextXID uint64
-	// overtaken holds the messages that are out of order, by rowKey, until their rows show whether the window has them.
-	overtaken map[string]Finding
-	// skipped is set if StoredSince has left messages out.
-	skipped bool
-	// tails holds, by stream, the sequence after which CompareGap reads first. It is nil for Compare.
-	tails map[string]uint64
-}
-
-// open reads the states of the snapshot and the streams.
-func (r *run) open(ctx context.Context) (err error) {
-	const query = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, " + outboxsql.NextXID + ", now()"
-	if err := r.Tx.QueryRow(ctx, query).Scan(&r.floor, &r.nextXID, &r.found.At); err != nil {
-		return err
-	}
-	if _, err := r.Tx.Exec(ctx, "SET LOCAL jit = off"); err != nil { // compiling the long conditions can take longer than the scan
-		return err
-	}
-
-	byName := map[string]publish.State{}
-	for _, s := range r.Sides {
-		state, known := byName[s.Stream.Name]
-		if !known && !s.Absent {
-			if state, err = s.Stream.Info(ctx); err != nil {
-				return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
-			}
-		}
-		byName[s.Stream.Name] = state
-		r.states = append(r.states, state)
-		r.Recent = r.Recent && s.Stream.MaxMsgsPerSubject <= 0 // a row may be superseded by one that is not recent
-	}
-	return nil
-}
-
-// createFiles creates the temporary files.
-func (r *run) createFiles(context.Context) (err error) {
-	if err := r.Memory.open(r.Dir, r.Sides, r.states); err != nil {
-		return err
-	}
-	r.Recent = r.Recent && r.Memory.floor > 0
-	r.found.recent = r.Recent
-	if r.rows, err = newSpool(r.Dir, r.Memory.seed, buckets); err == nil {
-		r.found.missing, err = newSpool(r.Dir, r.Memory.seed, buckets)
-	}
-	return err
-}
-
-func (r *run) close() error {
-	if r.rows == nil {
-		return nil
-	}
-	return r.rows.close()
-}
-
-// progressEvery is the number of records between two calls of Progress.
-const progressEvery = 1000
-
-func (r *run) showProgress(doing string, done, of int64) {
-	if r.Progress != nil && (done%progressEvery == 0 || done == of) {
-		r.Progress(Progress{doing, done, of})
-	}
-}
-
-func (r *run) report(f Finding) {
-	if r.Each != nil {
-		r.Each(&f)
-	}
-}
-
-// rowKey returns the key of a row (event.AppendKey), with its table in front.
-func (r *run) rowKey(side int, key string) []byte {
-	r.key = append(append(r.key[:0], byte(side), byte(side>>8)), key...)
-	return r.key
+	return r.compare(ctx, r.readStreams, r.makeSelections, r.readTables, r.readSkipped, r.join, r.checkOrder)
 }

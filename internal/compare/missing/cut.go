@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -46,26 +45,19 @@ func CompareGap(ctx context.Context, c Comparison) (*Found, error) {
 	}
 	c.Memory = nil // a later comparison must not take the end of a stream for all of it
 	r := &run{Comparison: &c, found: &Found{}, tails: map[string]uint64{}}
-	return r.compare(ctx, r.beginAtCuts, r.readTails, r.readTables, r.extendTails, r.join)
+	return r.compare(ctx, r.beginAtCuts, r.makeSelections, r.readTails, r.readTables, r.extendTails, r.join)
 }
 
 // onlyGap reports whether the run is that of CompareGap.
 func (r *run) onlyGap() bool { return r.tails != nil }
 
-// beginAtCuts selects the rows that are after their cut. All other rows that have to be read become doubtful.
+// beginAtCuts checks the cuts, and notes for each stream the lowest one.
 func (r *run) beginAtCuts(context.Context) error {
 	r.Recent = true
 	r.found.recent = true
-	for i, s := range r.found.sides {
-		if why := s.whyNoProof(r.states[i], r.Dismissed); why != "" {
+	for _, s := range r.found.sides {
+		if why := s.whyNoProof(r.Gap, r.Dismissed); why != "" {
 			return &NoProofError{why}
-		}
-
-		above := s.t.InRange(outboxsql.Range{Column: s.Cut.Column, After: s.Cut.After})
-		s.recent = outboxsql.And(above, written(">=", s.Cut.XID), s.t.Created(">=", s.Cut.At))
-		s.candidate = outboxsql.Or(s.candidate, s.unsent, above)
-		if r.Window.Bounded() {
-			s.candidate = outboxsql.Or(s.candidate, outboxsql.And(s.terms...))
 		}
 
 		if after, shared := r.tails[s.Stream.Name]; !shared || s.Cut.Seq < after {
@@ -75,23 +67,23 @@ func (r *run) beginAtCuts(context.Context) error {
 	return nil
 }
 
-// whyNoProof returns why the side's cut cannot be used, or "".
-func (s *side) whyNoProof(state publish.State, dismissed time.Time) string {
-	cut := s.Cut
-	counts := s.t.GrowthOf(cut.Column).Grows() && cut.Column != s.t.CreatedName()
+// whyNoProof returns why the table's Cut cannot be used, or "".
+func (f *facts) whyNoProof(gap *Gap, dismissed time.Time) string {
+	cut := f.Cut
+	counts := f.sql.GrowthOf(cut.Column).Grows() && cut.Column != f.sql.CreatedName()
 	switch {
-	case s.limited || s.RemovesConsumed():
-		return "stream " + s.Stream.Name + " removes messages that are consumed or superseded"
-	case !s.exact:
+	case f.keepsOnlyNewest() || f.RemovesConsumed():
+		return "stream " + f.Stream.Name + " removes messages that are consumed or superseded"
+	case !gap.hasUsableFloor(f.snapshot.nextXID):
 		return "no transaction id shows where the gap begins"
-	case cut.Column == "" || s.t.TypeOf(cut.Column) != cut.Type || s.As.Moved.After(cut.At):
-		return "no record shows how far the bridge had verified " + s.Table.Name
-	case !counts || s.t.CreatedName() == "":
-		return s.Table.Name + " does not have both created_at and another column that grows with each insert"
+	case cut.Column == "" || f.sql.TypeOf(cut.Column) != cut.Type || f.As.Moved.After(cut.At):
+		return "no record shows how far the bridge had verified " + f.Table.Name
+	case !counts || !f.isDated():
+		return f.Table.Name + " does not have both created_at and another column that grows with each insert"
 	case !dismissed.Before(cut.At):
-		return "rows were dismissed since the bridge last verified " + s.Table.Name
+		return "rows were dismissed since the bridge last verified " + f.Table.Name
 	}
-	return whyIncomplete(s.Stream.Name, state, cut.Seq)
+	return whyIncomplete(f.Stream.Name, f.stream.State, cut.Seq)
 }
 
 // whyIncomplete returns why a stream may lack a message that it has stored after a sequence, or "".

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // A stream keeps only the events of one aggregate in order. So a row that follows the row of the stream's first message may have been stored
@@ -17,25 +16,26 @@ const edgeSpan = time.Minute
 // peerSpan is how soon after the table's first message another one is stored if both were in flight together. Its row is then a peer.
 const peerSpan = time.Second
 
-// edge holds what shows that a row cannot have been stored before the table's first message.
+// edge is the part of a selection that says which rows can be at the edge.
 type edge struct {
-	// rows is the condition for the rows that existed by then, and that no gap or boundary concerns.
+	// rows is the condition for the rows that existed before the table's first message, and that no gap or boundary concerns.
 	rows string
 	// began is when that message was stored.
 	began time.Time
+}
+
+// edgeEvidence holds what shows that a row cannot have been stored before the table's first message.
+type edgeEvidence struct {
 	// start is the number of that message's row. With outboxes[].due, lower numbers can be of later rows.
 	start int64
 	// end is the number of the first row that was stored more than edgeSpan later, and firsts has each aggregate's first stored row.
-	// firsts is nil until findEdge has run.
 	end    int64
 	firsts map[uint64]rank
 	// lastPeer is the highest row number of a peer.
 	lastPeer int64
 	// peerAge is the age of the newest transaction that has written a peer. With polling, that transaction has marked it.
 	peerAge uint64
-	// removed is how many messages the stream has removed.
-	removed uint64
-	// disproved is set if more rows are at the edge than that.
+	// disproved is set if more rows are at the edge than the stream has removed messages.
 	disproved bool
 }
 
@@ -45,44 +45,45 @@ type rank struct {
 	age       uint64
 }
 
-// openEdge gives a table an edge if its earlier messages have expired, or are in another stream. If single messages were deleted, any row may have lost its own.
-// Rows that are dated after since are not at the edge.
-func (s *side) openEdge(state publish.State, began, since time.Time) {
-	beginsLater := state.First > 1 || !s.As.Moved.IsZero()
-	if !beginsLater || state.Deleted > 0 {
-		return
+// edgeAt returns an edge if the table's earlier messages have expired, or are in another stream. There is none if single messages were
+// deleted, because any row may then have lost its own.
+func (f *facts) edgeAt(start *start, doubtful string) *edge {
+	beginsLater := f.stream.isTrimmed() || !f.As.Moved.IsZero()
+	if !beginsLater || f.stream.Deleted > 0 {
+		return nil
 	}
-	expected := outboxsql.Or(s.candidate, s.dated(">", since))
-	s.edge = &edge{rows: "(" + expected + ") IS NOT TRUE", began: began, removed: max(state.First, 1) - 1}
+	return &edge{rows: not(outboxsql.Or(doubtful, f.dated(">", start.since))), began: f.stream.firstMessages[0].at}
 }
 
-// mayHaveExpired reports whether a selected row without a message is at the edge.
-func (r *run) mayHaveExpired(p *pair) (bool, error) {
+// mayHaveExpired reports whether an expected row without a message is at the edge.
+func (r *run) mayHaveExpired(p *pair) (_ bool, err error) {
 	if p.doubt != nearEdge {
 		return false, nil
 	}
-	e := r.found.sides[p.side].edge
-	if e.firsts == nil {
-		if err := r.findEdge(p.side, e); err != nil {
+	s := r.found.sides[p.side]
+	if s.edgeEvidence == nil {
+		if s.edgeEvidence, err = r.findEdgeEvidence(p.side); err != nil {
 			return false, err
 		}
 	}
-	return !e.disproved && r.found.sides[p.side].isAtEdge(p), nil
+	return !s.edgeEvidence.disproved && s.isAtEdge(p, s.edgeEvidence), nil
 }
 
-// isAtEdge reports whether a row may have been stored before the table's first message.
-func (s *side) isAtEdge(p *pair) bool {
-	e := s.edge
+// isAtEdge reports whether a row may have been stored before the table's first message. It was not if an earlier row of its aggregate is still
+// stored, or if it lies far from the first row in the table's order.
+func (s *side) isAtEdge(p *pair, e *edgeEvidence) bool {
 	if first, ok := e.firsts[p.aggregateID]; ok && s.follows(p, first) {
 		return false
 	}
+
 	// A slot sends a row as soon as it exists, which edge.rows has checked. With polling, the mark shows when it was sent.
-	dated := s.t.CreatedName() != "" && !s.t.Marks
+	dated := s.isDated() && !s.sql.Marks
 	oldEnough := dated || p.age >= e.peerAge
 	if s.order.ByVersion { // row numbers do not order different aggregates
 		return oldEnough
 	}
-	within := p.rowNumber < e.end && (p.rowNumber > e.start || s.t.Due == "")
+
+	within := p.rowNumber < e.end && (p.rowNumber > e.start || s.sql.Due == "")
 	if s.sentInOrder() && !within {
 		return false
 	}
@@ -90,7 +91,7 @@ func (s *side) isAtEdge(p *pair) bool {
 }
 
 // sentInOrder reports whether rows of different aggregates are sent roughly in the table's order.
-func (s *side) sentInOrder() bool { return s.grows() || s.t.Due != "" }
+func (s *side) sentInOrder() bool { return s.grows() || s.sql.Due != "" }
 
 // follows reports whether a row was published after another one of its aggregate.
 func (s *side) follows(p *pair, other rank) bool {
@@ -103,40 +104,40 @@ func (s *side) follows(p *pair, other rank) bool {
 	return p.rowNumber >= other.rowNumber && p.age <= other.age
 }
 
-// findEdge completes an edge. That takes two passes over all rows, which most comparisons do not need.
-func (r *run) findEdge(side int, e *edge) error {
-	e.end = math.MaxInt64
-	e.peerAge = math.MaxUint64
-	e.firsts = map[uint64]rank{}
-	lowest := uint64(math.MaxUint64) // stream sequence
+// findEdgeEvidence takes two passes over all rows, which most comparisons do not need.
+func (r *run) findEdgeEvidence(side int) (*edgeEvidence, error) {
+	s := r.found.sides[side]
+	e := &edgeEvidence{end: math.MaxInt64, peerAge: math.MaxUint64, firsts: map[uint64]rank{}}
+
+	lowestSeq := uint64(math.MaxUint64)
 	err := r.eachPair(func(p *pair, _ string) {
 		if p.side != side || p.inOrderAt == 0 {
 			return
 		}
-		if p.seq < lowest {
-			lowest = p.seq
+		if p.seq < lowestSeq {
+			lowestSeq = p.seq
 			e.start = p.rowNumber
 		}
-		e.addStored(p)
+		e.addStored(p, time.UnixMicro(p.inOrderAt).Sub(s.selection.edge.began))
 	})
-	s := r.found.sides[side]
 	if err != nil || !s.As.Moved.IsZero() { // another stream may have any number of messages
-		return err
+		return e, err
 	}
+
 	var atEdge uint64
 	err = r.eachPair(func(p *pair, key string) {
 		undecided := p.side == side && p.seq == 0 && p.doubt == nearEdge
-		if undecided && s.isAtEdge(p) && !r.isParked(side, key) {
+		if undecided && s.isAtEdge(p, e) && !r.isParked(side, key) {
 			atEdge++
 		}
 	})
-	e.disproved = atEdge > e.removed
-	return err
+	removed := max(s.stream.First, 1) - 1
+	e.disproved = atEdge > removed
+	return e, err
 }
 
-// addStored takes the evidence of a row that was stored in order.
-func (e *edge) addStored(p *pair) {
-	after := time.UnixMicro(p.inOrderAt).Sub(e.began)
+// addStored takes the evidence of a row that was stored in order, some time after the table's first message.
+func (e *edgeEvidence) addStored(p *pair, after time.Duration) {
 	if after > edgeSpan {
 		e.end = min(e.end, p.rowNumber)
 		return

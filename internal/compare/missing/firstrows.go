@@ -28,48 +28,60 @@ type firstRow struct {
 	ctid string
 	// ready is its Table.ReadyAt, or zero.
 	ready time.Time
-	// counter is its value in side.counter, or "".
+	// counter is its value in table.counter, or "".
 	counter string
 	// orderValues is nil if the table has no order, or the row no place in it.
 	orderValues []string
 }
 
 // readFirstRows returns the rows of the messages, in the order of the messages. It leaves out those that were deleted.
-func (s *side) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMessage) (rows []firstRow, err error) {
+func (t *table) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMessage) (rows []firstRow, err error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
+
 	var ids []string
 	byID := map[string][]int{}
 	for i, m := range messages {
 		ids = append(ids, event.KeyID(m.key))
 		byID[undated(m.key)] = append(byID[undated(m.key)], i)
 	}
-	columns := []string{outboxsql.RowXID, "t.ctid", micros(s.t.ReadyAt()), outboxsql.Column(s.counter())}
+
+	columns := []string{outboxsql.RowXID, "t.ctid", micros(t.sql.ReadyAt()), outboxsql.Column(t.counter())}
 	keysAt := len(columns)
-	if s.ordered {
-		columns = append(columns, s.order.PublishingKeys()...)
+	if t.ordered {
+		columns = append(columns, t.order.PublishingKeys()...)
 	}
+
 	found := make([]*firstRow, len(messages))
 	var ev event.Event
-	sql := "SELECT " + strings.Join(columns, ", ") + ", " + s.identity() + s.t.From() + " WHERE "
+	sql := "SELECT " + strings.Join(columns, ", ") + ", " + t.identity() + t.sql.From() + " WHERE "
 	take := func(row decoder.Tuple, _ outboxsql.Omitted) error { //nolint:unparam // Rows needs this type
-		s.identify(&ev, row[len(columns):])
+		t.identify(&ev, row[len(columns):])
 		xid, _ := strconv.ParseUint(string(row[0].Data), 10, 64) // a frozen row of an old cluster counts as 0
 		for _, i := range byID[undated(string(ev.Key))] {
-			if messages[i].isOf(string(ev.Key), hashID(ev.AggregateID), &s.As) {
-				found[i] = &firstRow{messages[i], xid, string(row[1].Data), fromMicros(row[2]), string(row[3].Data), comparableValues(row[keysAt:len(columns)])}
+			if messages[i].isOf(string(ev.Key), hashID(ev.AggregateID), &t.As) {
+				found[i] = &firstRow{
+					firstMessage: messages[i],
+					xid:          xid,
+					ctid:         string(row[1].Data),
+					ready:        fromMicros(row[2]),
+					counter:      string(row[3].Data),
+					orderValues:  comparableValues(row[keysAt:len(columns)]),
+				}
 			}
 		}
 		return nil
 	}
+
 	// Values of the column's type can use its index. If an id is none, the savepoint keeps the error from ending the transaction.
 	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		return s.t.Rows(ctx, tx, sql+s.t.ID()+" IN ("+outboxsql.List(ids, outboxsql.Literal)+")", nil, len(columns), take)
+		return t.sql.Rows(ctx, tx, sql+t.sql.ID()+" IN ("+outboxsql.List(ids, outboxsql.Literal)+")", nil, len(columns), take)
 	})
 	if outboxsql.NotOfType(err) {
-		err = s.t.Rows(ctx, tx, sql+s.t.HasID(ids), nil, len(columns), take)
+		err = t.sql.Rows(ctx, tx, sql+t.sql.HasID(ids), nil, len(columns), take)
 	}
+
 	for _, row := range found {
 		if row != nil {
 			rows = append(rows, *row)

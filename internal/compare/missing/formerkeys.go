@@ -86,21 +86,23 @@ func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 		id := string(r.rowKey(b.pairs[at].side, undated(key)))
 		byID[id] = append(byID[id], at)
 	}
-	joins := func(m extra) bool {
+
+	// joins gives the message to the first such row that has none. If all have one, it may be a duplicate.
+	joins := func(m message) bool {
 		var first uint64
 		outside := false
 		for _, at := range byID[string(r.rowKey(m.side, undated(m.key)))] {
 			switch p := &b.pairs[at]; {
 			case !m.isOf(b.keys[at], p.aggregateID, &r.found.sides[m.side].As):
 			case p.seq == 0:
-				p.take(m.Seq, m.storedKey, m.flags)
+				p.take(&m)
 				return true
 			case m.key == undated(m.key) && createdBy(b.keys[at], m.at): // otherwise the row may have reused the id
 				first, outside = p.seq, p.outside
 			}
 		}
 		if first != 0 && !outside {
-			twice(m.side, Finding{Duplicated, m.Table, m.ID, m.Stream, max(m.Seq, first), min(m.Seq, first)})
+			twice(m.side, r.duplicate(&m, first))
 		}
 		return first != 0
 	}

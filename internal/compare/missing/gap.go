@@ -1,7 +1,6 @@
 package missing
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -10,9 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // LookBack is how much older than its commit a row's created_at is assumed to be at most: it is when the transaction began.
@@ -89,91 +85,4 @@ func (g *Gap) End(ctx context.Context, sql *pgx.Conn) error {
 		return fmt.Errorf("read the end of the gap: %w", err)
 	}
 	return nil
-}
-
-// Rows returns the condition for the rows of a table that the gap may concern, and for those that it certainly does.
-func (g *Gap) Rows(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, stream string) (doubtful, certain string, err error) {
-	s := side{t: t, TableAndStream: TableAndStream{Stream: &publish.Stream{Name: stream}}}
-	err = s.openGap(ctx, tx, g, false)
-	return s.candidate, s.certain, err
-}
-
-// openGap sets the conditions for the rows of a gap. With doubtful, all of them count as certain.
-//
-// The rows are found by their transaction ids, which works even if the stream's messages have expired. Without a usable id, they are
-// estimated from created_at, beginning LookBack before the gap. The rows of a Loss are estimated in the same way, unless it is Whole.
-//
-// Such a row is certain if it is dated after the gap began. Otherwise it is doubtful: it may be a new row that the application has
-// backdated, or an old row that was updated.
-//
-// A certain row is stored twice in two cases, if its first message has expired:
-//
-//   - The bridge was killed after it stored the row, and before it saved its checkpoint.
-//   - The row is dated in the future, and it was updated or there is no usable transaction id.
-func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) error {
-	var next uint64
-	if err := tx.QueryRow(ctx, "SELECT "+outboxsql.NextXID).Scan(&next); err != nil {
-		return err
-	}
-	// xmin has 32 bits. It is extended to the latest id with these bits, so a very old row may seem recent, but never the reverse.
-	xid := fmt.Sprintf("%[1]d - ((%[1]d - t.xmin::text::bigint) & 4294967295)", next)
-	dated := s.t.CreatedName() != ""
-	from, certain := "false", "false"
-	// add takes in the rows that were committed since a time. known is the condition for them, or "" if they have to be estimated.
-	add := func(since time.Time, known string) {
-		if !dated || since.IsZero() {
-			from += " OR " + cmp.Or(known, "true")
-			return
-		}
-		rows := cmp.Or(known, s.t.Ready(">=", since.Add(-LookBack)))
-		from += " OR " + rows
-		certain += " OR " + rows + " AND " + s.t.Ready(">", since)
-	}
-	s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31
-	if s.exact {
-		add(g.Since, outboxsql.And(mayBeWrittenSince(g.Floor, next), fmt.Sprint(xid, " >= ", g.Floor)))
-		if dated { // after a restore that has left no trace, transaction ids are used again
-			from += " OR " + s.createdSince(g.Since)
-		}
-	} else if !g.Since.IsZero() {
-		add(g.Since, "")
-	}
-	if loss, lost := g.Losses[s.Stream.Name]; lost && loss.Whole {
-		add(loss.Since, "true")
-	} else if lost {
-		add(loss.Since, "")
-	}
-	to := "true"
-	if g.Ceiling > 0 {
-		to = fmt.Sprint(xid, " < ", g.Ceiling)
-		if dated { // an update gives a row a new xmin
-			to = "(" + to + " OR " + s.t.Created("<", g.Until) + ")"
-		}
-	}
-	s.candidate = "(" + from + ") AND " + to
-	s.certain = "(" + certain + ") AND " + to
-	if doubtful {
-		s.certain = s.candidate
-	}
-	return nil
-}
-
-// mayBeWrittenSince returns a condition that every row of a transaction, or a later one, meets. It spares the server the conversion of most
-// rows' xmin, which is half the work of a scan. next is the next transaction id.
-func mayBeWrittenSince(xid, next uint64) string {
-	if next-xid >= 1<<30 { // age has only 31 bits, and counts from a later id
-		return "true"
-	}
-	return fmt.Sprintf("age(t.xmin) <= age('%d'::xid)", uint32(xid))
-}
-
-// createdSince returns the condition for the rows that may have been created after a time. A row that is still dated in the future comes from
-// a time zone that is ahead, so its offset is taken off.
-func (s *side) createdSince(at time.Time) string {
-	if s.ahead == 0 {
-		return s.t.Ready(">", at)
-	}
-	offset := s.ahead.Truncate(zoneStep)
-	notAhead := s.t.ReadyAt() + " <= now() + interval '1 minute'"
-	return outboxsql.Or(s.t.Ready(">", at.Add(offset)), outboxsql.And(s.t.Ready(">", at), notAhead))
 }

@@ -10,8 +10,7 @@ import (
 // The caller closes it.
 type Memory struct {
 	seed maphash.Seed
-	// messages has a record for each message, in the bucket of the row's id. Its numbers are the side, the stream sequence, the flags,
-	// the hash of the aggregate's id, when it was stored, and how long after its commit. Its bytes are the row's key.
+	// messages has a record for each message, in the bucket of the row's id. messageOf decodes it.
 	messages *spool
 	// positions has a record for each message whose order is checked, in the bucket of its aggregate. Its numbers are the side, the
 	// stream sequence, the timeline, the LSN, the index and the aggregate. Its bytes are the row's key.

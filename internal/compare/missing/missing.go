@@ -53,7 +53,7 @@ func (f *Found) sideOf(name string) int {
 // ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the
 // comparison, because rows are found by their position in its snapshot.
 func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, maxPayload int, each func(outboxsql.Row) error) error {
-	t := *f.sides[f.sideOf(name)].t
+	t := *f.sides[f.sideOf(name)].sql
 	t.Spec = t.Within(maxPayload)
 	var addresses []outboxsql.Address
 	read := func() error {

@@ -24,7 +24,7 @@ func (r *run) checkOrder(context.Context) error {
 
 // noteOvertaken reports a message that is out of order. If flags have chosen the rows, reportOvertaken does that later.
 func (r *run) noteOvertaken(side int, key string, f Finding) {
-	if len(r.found.sides[side].terms) == 0 {
+	if !r.found.sides[side].filter.narrows {
 		r.found.Tables[side].OutOfOrder++
 		r.report(f)
 		return
@@ -35,6 +35,7 @@ func (r *run) noteOvertaken(side int, key string, f Finding) {
 	r.overtaken[string(r.rowKey(side, key))] = f
 }
 
+// reportOvertaken reports the messages that noteOvertaken has kept, unless their rows are outside the window.
 func (r *run) reportOvertaken() error {
 	if len(r.overtaken) == 0 {
 		return nil
@@ -46,7 +47,7 @@ func (r *run) reportOvertaken() error {
 			}
 		}
 		for _, m := range b.extra { // its row may not have been fetched
-			if m.flags&unchosen != 0 {
+			if m.is(unchosen) {
 				delete(r.overtaken, string(r.rowKey(m.side, m.key)))
 			}
 		}
@@ -58,6 +59,7 @@ func (r *run) reportOvertaken() error {
 	return err
 }
 
+// checkBucketOrder checks a bucket in parts that fit into memory. The messages of an aggregate stay in one part.
 func (r *run) checkBucketOrder(bucket int) error {
 	all := part{r.Memory.positions, bucket, positionNumbers}
 	// The remainder has chosen the bucket, so it is the same in all records.

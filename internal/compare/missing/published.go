@@ -89,15 +89,14 @@ func (p PublishedAs) isRedated(key string) bool {
 	return !p.Redated.IsZero() && createdBy(key, p.Redated)
 }
 
-// openPublishedAs adds the changes that no bridge has recorded yet. Only a recovery takes another stream for a move, because tidegate verify
-// may compare the outbox with a mirror.
-func (s *side) openPublishedAs(ctx context.Context, conn *pgx.Conn, w Window) (err error) {
-	stream := s.As.Stream
+// readPublishedAs returns the stored record with the changes that no bridge has recorded yet. Only a recovery takes another stream for a move,
+// because tidegate verify may compare the outbox with a mirror.
+func (t *table) readPublishedAs(ctx context.Context, conn *pgx.Conn, w Window) (PublishedAs, error) {
+	stream := t.As.Stream
 	if w.Recovery {
-		stream = s.Stream.Name
+		stream = t.Stream.Name
 	}
-	s.As, err = s.As.Next(ctx, conn, s.t, stream)
-	return err
+	return t.As.Next(ctx, conn, t.sql, stream)
 }
 
 // PublishedAs returns how the i-th table is published now.

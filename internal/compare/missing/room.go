@@ -47,7 +47,7 @@ func (r *run) addNeeds(ctx context.Context, e *TempFileError) {
 	var rows, messages int64
 	for _, s := range r.found.sides {
 		var n int64
-		if r.Tx.QueryRow(ctx, "SELECT count(*)"+s.t.From(), pgx.QueryExecModeExec).Scan(&n) != nil {
+		if r.Tx.QueryRow(ctx, "SELECT count(*)"+s.sql.From(), pgx.QueryExecModeExec).Scan(&n) != nil {
 			return
 		}
 		rows += n - s.unread.rows

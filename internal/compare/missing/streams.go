@@ -3,24 +3,12 @@ package missing
 import (
 	"context"
 	"fmt"
-	"hash/maphash"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Flags in a message's record.
-const (
-	redelivered = 1 << iota // deliberately delivered once more
-	unseen                  // committed later: the snapshot may not have the row
-	beforeTable             // its row may have been deleted because it is old
-	reused                  // another event had the same id shortly before
-	outOfTurn               // published again, or after it was parked
-	republished             // by a repair or a replay, so newer events of its aggregate may precede it
-	unchosen                // its own headers put it outside the window
-)
-
+// maxFirsts is how many of a table's first messages are remembered. One is not enough, because its row may be deleted or updated.
 const maxFirsts = 1000
 
 // readStreams reads each stream once, up to its present end.
@@ -75,9 +63,7 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream, state publish.
 		known := &r.Memory.sides[i]
 		known.state = state
 		known.foreignUpTo = r.Sides[i].ForeignUpTo
-		if err := r.begin(ctx, i, afterRead); err != nil {
-			return err
-		}
+		r.found.sides[i].stream.State = afterRead
 	}
 	return nil
 }
@@ -105,78 +91,13 @@ func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publis
 		}
 		read++
 		r.showProgress(doing, read, int64(min(state.Messages, state.Last-after)))
-		if i, ok := sides[id.Table]; ok {
-			if err := r.takeMessage(i, m, &id, state.First > 1); err != nil {
+		if i, ok := sides[id.Table]; ok && !id.Left { // Left is a second message of the row, for the place that a feature has left
+			if err := r.takeMessage(i, m, &id); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-// takeMessage writes a message to the spools for the join and for the order check. trimmed means that the stream has removed older ones.
-func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bool) error {
-	if id.Left { // a second message of the row, for the place that the feature left
-		return nil
-	}
-	s, known := r.found.sides[i], &r.Memory.sides[i]
-	p := m.Position()
-	late := m.Header.Get(event.HeaderLate)
-	var flags uint64
-	if id.Run != "" {
-		flags |= redelivered
-	}
-	if late != "" && late != event.LateInitial {
-		flags |= outOfTurn
-	}
-	if late == event.LateRepair || late == event.LateReplay {
-		flags |= republished
-	}
-	afterSnapshot := p.Commit >= r.Upto && m.Seq > s.ForeignUpTo
-	if afterSnapshot || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
-		flags |= unseen
-	}
-	made := earliest(m.CommittedAt(), m.At)
-	if made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
-		flags |= beforeTable
-	}
-	aggType, aggID, _ := m.Aggregate()
-	concerned := r.Window.concerns(id.Table, aggType, aggID)
-	if !concerned || !r.Window.spans(made) {
-		flags |= unchosen
-	}
-	stored := storedKey{id.Key, hashID(aggID), m.At}
-	// An old row that was published again does not show that the stream still has the messages of the rows after it.
-	showsBeginning := !trimmed || flags&outOfTurn == 0
-	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && showsBeginning {
-		known.firsts = append(known.firsts, firstMessage{stored, late != ""})
-	}
-	if id.Reused {
-		flags |= reused
-	}
-	at := uint64(m.At.UnixMicro())
-	delay := at - uint64(made.UnixMicro())
-	if err := r.Memory.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, at, delay); err != nil {
-		return err
-	}
-	unordered := late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo
-	if unordered || !concerned {
-		return nil
-	}
-	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))
-	return r.Memory.positions.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.Memory.positions.seed, key))
-}
-
-// mayBeDeleted reports whether the row of a message may be old enough to have been deleted, although the message is not. A late message
-// is younger than its row by any amount, and its key shows the row's age only if the id is no uuid.
-func (r *run) mayBeDeleted(late, key string) bool {
-	if r.DeletedBefore.IsZero() {
-		return false
-	}
-	if createdBy(key, r.DeletedBefore) {
-		return true
-	}
-	return late != "" && undated(key) == key
 }
 
 // earliest returns the earlier of two times. It ignores one that is zero.

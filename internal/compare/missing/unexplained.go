@@ -9,8 +9,8 @@ import (
 // suspectLosses sets Counts.Suspect for each table whose rows of unknown age cannot all be skipped or expired.
 func (r *run) suspectLosses() {
 	for i, s := range r.found.sides {
-		if counts := &r.found.Tables[i]; counts.UnknownAge > 0 && !s.limited && !s.RemovesConsumed() {
-			counts.Suspect = r.evidenceOfLoss(s, r.states[i], counts.UnknownAge-counts.Unproven)
+		if counts := &r.found.Tables[i]; counts.UnknownAge > 0 && !s.keepsOnlyNewest() && !s.RemovesConsumed() {
+			counts.Suspect = r.evidenceOfLoss(s, s.stream.State, counts.UnknownAge-counts.Unproven)
 		}
 	}
 }
@@ -21,7 +21,7 @@ func (r *run) evidenceOfLoss(s *side, state publish.State, n int64) string {
 		return "single messages were deleted from stream " + s.Stream.Name
 	}
 	skipped := s.Boundary.Skipped
-	skippedUnknown := skipped.More || (r.Begun && skipped.At.IsZero())
+	skippedUnknown := skipped.More || (r.FromFirstMessage && skipped.At.IsZero())
 	othersLeftOut := !r.Dismissed.IsZero() || !s.As.Moved.IsZero()
 	explained := int64(skipped.Rows) + int64(max(state.First, 1)-1)
 	if skippedUnknown || othersLeftOut || n <= explained {

@@ -36,7 +36,7 @@ func TestRowsOfUnknownAgeAreSuspectOnlyOnEvidence(t *testing.T) {
 			}
 			counts, findings := s.compare(func(c *missing.Comparison) {
 				side := &c.Sides[0]
-				side.Table.Optional, side.Table.Sparse, c.Begun = []string{"created_at"}, true, true
+				side.Table.Optional, side.Table.Sparse, c.FromFirstMessage = []string{"created_at"}, true, true
 				table, err := outboxsql.Open(t.Context(), c.Tx, side.Table)
 				if err == nil {
 					side.Boundary, err = table.NewBoundary(t.Context(), c.Tx)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // A row that is older than the stream, or outside the window, is never called missing. So the server only counts such rows. A few of them have a
@@ -30,29 +29,18 @@ type unread struct {
 	counts Counts
 }
 
-// unreadRows returns the condition for the rows that are not fetched. It may be NULL.
-func (s *side) unreadRows() string {
-	if len(s.unread.conditions) == 0 {
-		return "false"
-	}
-	mayBeUnpublished := outboxsql.Or(s.candidate, s.unsent)
-	return outboxsql.And(s.unread.conditions[0], not(mayBeUnpublished), s.t.ID()+" IS NOT NULL", not(s.t.HasID(s.unread.except)))
-}
-
-func not(condition string) string { return "(" + condition + ") IS NOT TRUE" }
-
 // chooseUnread decides which rows of a table need not be fetched.
 func (r *run) chooseUnread(i int) {
 	s := r.found.sides[i]
-	if r.Recent || s.limited { // any row may supersede another
+	if r.Recent || s.keepsOnlyNewest() { // any row may supersede another
 		return
 	}
 	except := slices.Clone(r.ParkedIDs[s.Table.Name])
-	for _, m := range r.Memory.sides[i].firsts { // the first rows are not newer than themselves
+	for _, m := range s.stream.firstMessages { // the first rows are not newer than themselves
 		except = append(except, event.KeyID(m.key))
 	}
 	if canList(except) {
-		conditions := slices.DeleteFunc(s.unreadChoices(r.states[i]), func(c string) bool { return c == "false" })
+		conditions := slices.DeleteFunc(s.unreadChoices(), func(c string) bool { return c == "false" })
 		s.unread = unread{conditions: conditions, except: except}
 	}
 }
@@ -61,31 +49,8 @@ func canList(ids []string) bool {
 	return len(ids) <= mostExcepted && !slices.ContainsFunc(ids, func(id string) bool { return !outboxsql.IsListable(id) })
 }
 
-// unreadChoices returns unread.conditions. Some may be "false".
-func (s *side) unreadChoices(state publish.State) []string {
-	unjudged := "coalesce(" + s.state() + " IN (" + doneBefore + ", " + excluded + "), true)"
-	if len(s.terms) == 0 {
-		return []string{all(s.expired, unjudged)}
-	}
-
-	outside := not(outboxsql.And(s.terms...))
-	if s.aggregate != "" { // the server cannot count the rows of the window
-		unjudged = outside
-	}
-	proven := not(s.unproven) // a repair has to find the messages of the others, also outside its window
-	expired := all(s.expired, unjudged)
-	if !s.ignoresUnchosen() {
-		return []string{all(expired, proven)}
-	}
-	longBefore := all(outside, s.dated("<", state.FirstAt.Add(-LookBack)))
-	if state.Messages == 0 {
-		longBefore = "false"
-	}
-	return []string{all(outboxsql.Or(outside, expired), proven), all(outboxsql.Or(longBefore, expired), proven)}
-}
-
 // ignoresUnchosen reports whether the rows of messages outside the window are of no interest. An edge needs them as evidence.
-func (s *side) ignoresUnchosen() bool { return len(s.terms) > 0 && s.edge == nil }
+func (s *side) ignoresUnchosen() bool { return s.filter.narrows && s.selection.edge == nil }
 
 // countUnread counts the rows that are not fetched. If they are few, it has them fetched, because the check of the messages would cost more.
 func (r *run) countUnread(ctx context.Context, s *side) error {
@@ -96,11 +61,9 @@ func (r *run) countUnread(ctx context.Context, s *side) error {
 	}
 
 	var group unreadGroup
-	sql := "SELECT (" + outboxsql.And(s.terms...) + ") IS TRUE, coalesce((" + s.state() + ")::text, ''), (" + s.unproven + ") IS TRUE, count(*)" +
-		s.t.From() + " WHERE " + s.unreadRows() + " GROUP BY 1, 2, 3"
-	rows, _ := r.Tx.Query(ctx, sql, pgx.QueryExecModeExec) // ForEachRow returns its error
+	rows, _ := r.Tx.Query(ctx, s.unreadQuery(), pgx.QueryExecModeExec) // ForEachRow returns its error
 	_, err := pgx.ForEachRow(rows, []any{&group.inside, &group.state, &group.unproven, &group.rows}, func() error {
-		u.add(group, s.ageless)
+		u.add(group, s.selection.ageless)
 		return nil
 	})
 	if u.rows <= r.Memory.messages.count()/4 {
@@ -112,11 +75,11 @@ func (r *run) countUnread(ctx context.Context, s *side) error {
 // unreadGroup counts rows that are alike.
 type unreadGroup struct {
 	inside, unproven bool
-	state            string
+	state            rowState
 	rows             int64
 }
 
-// add counts some rows as readTable and settle would, for rows that have no message and are not parked.
+// add counts some rows as readTable and countPart would, for rows that have no message and are not parked.
 func (u *unread) add(g unreadGroup, ageless bool) {
 	u.rows += g.rows
 	if g.unproven {
@@ -124,9 +87,9 @@ func (u *unread) add(g unreadGroup, ageless bool) {
 	}
 	switch {
 	case !g.inside:
-	case g.state == doneBefore:
+	case g.state == stateTakenOver:
 		u.counts.DoneBefore += g.rows
-	case g.state == excluded:
+	case g.state == stateExcluded:
 		u.counts.Excluded += g.rows
 	default:
 		u.counts.Older += g.rows
@@ -151,7 +114,7 @@ func (r *run) checkUnread() (again bool, err error) {
 		again = again || len(ids) > 0
 		if except := slices.Concat(u.except, ids); canList(except) {
 			u.except, u.checked = except, true
-		} else {
+		} else { // too many to list: fewer rows stay unread
 			u.conditions = u.conditions[1:]
 		}
 	}
@@ -163,10 +126,10 @@ func (r *run) idsWithoutRow(side int) (ids []string, err error) {
 	s := r.found.sides[side]
 	err = r.eachJoined(func(b *joined) {
 		for _, m := range slices.Concat(b.extra, b.repeated) {
-			ignored := m.flags&unchosen != 0 && s.ignoresUnchosen()
-			ofNewRow := m.at.After(r.found.At) && m.flags&outOfTurn == 0
+			ignored := m.is(unchosen) && s.ignoresUnchosen()
+			ofNewRow := m.at.After(r.found.At) && !m.is(outOfTurn)
 			if m.side == side && !ignored && !ofNewRow && len(ids) <= mostExcepted {
-				ids = append(ids, m.ID)
+				ids = append(ids, event.KeyID(m.key))
 			}
 		}
 	})

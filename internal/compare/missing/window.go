@@ -65,96 +65,77 @@ func (e *WindowError) Error() string { return "select rows of " + e.Table + ": "
 // Hint returns how to fix it.
 func (e *WindowError) Hint() string { return e.Fix }
 
-// side is a table that is being compared.
-type side struct {
-	TableAndStream
-	t     *outboxsql.Table
-	order outboxsql.Order
-	// ordered means that order is more than a guess.
-	ordered bool
-	// before is the condition for the rows of the Takeover.
-	before string
-	// terms holds the conditions for the rows of the window, and recent the one for those that are not older than the stream.
-	terms  []string
-	recent string
-	// ahead is how much later than its insert a row may be dated.
-	ahead time.Duration
-	// ageless means that nothing shows whether a row is older than the stream's first message.
-	ageless bool
-	// aggregate is the type/id of the selected rows, if terms cannot tell them from others.
+// filter is a Window, applied to one table.
+type filter struct {
+	// rows is the SQL condition for the rows in the window.
+	rows string
+	// narrows means that the window names times, ids, an aggregate or another table.
+	narrows bool
+	// aggregate is the window's type/id if SQL cannot test it, as when it is inside a JSON column. table.identify tests it then.
 	aggregate string
-	// candidate is the condition for the rows that a gap may have left unpublished, and certain for those that were not published before
-	// it. exact means that transaction ids select the candidates.
-	candidate, certain string
-	exact              bool
-	// unsent is the condition for the rows that the slot has not sent, and unproven for those about which nothing is known.
-	unsent, unproven string
-	// listed says for each origin whether the table has such a row.
-	listed  [3]bool
-	lacking lacking
-	// began is when the oldest row was created. It is nil until isBeforeOldestRow has needed it.
-	began *time.Time
-	// expired is the condition for the rows that are older than a stream which has removed messages.
-	expired string
-	unread  unread
-	// heldFrom is Comparison.HeldFrom.
-	heldFrom uint64
-	// limited means that the stream keeps only the newest messages of a subject.
-	limited bool
-	// edge is nil if every selected row must have a message.
-	edge *edge
 }
 
-// open reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.
-func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
-	s.limited = s.Stream != nil && s.Stream.MaxMsgsPerSubject > 0
-	var err error
-	if s.t, err = outboxsql.OpenToRead(ctx, tx, s.Table); err != nil {
-		return err
+// readFilter applies a window to the table. It reads the rows that FromID and ToID name.
+func (t *table) readFilter(ctx context.Context, tx pgx.Tx, w Window) (filter, error) {
+	byTime := !w.Since.IsZero() || !w.Until.IsZero()
+	if byTime && !t.isDated() {
+		return filter{}, &WindowError{t.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
 	}
-	acceptsRepeats := w.Recovery || (s.Replay && w.Bounded())
-	if s.RemovesConsumed() && !acceptsRepeats {
-		fix := "compare with a mirror of the stream that has retention limits"
-		if s.Replay {
-			fix = "run tidegate recover, or select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
+	if w.Table != "" && w.Table != t.Table.Name {
+		return filter{rows: "false", narrows: true}, nil
+	}
+
+	var terms []string
+	if !w.Since.IsZero() {
+		terms = append(terms, t.sql.Ready(">=", w.Since))
+	}
+	if !w.Until.IsZero() {
+		terms = append(terms, t.sql.Ready("<", w.Until))
+	}
+
+	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
+		if end.id == "" {
+			continue
 		}
-		return &WindowError{s.Table.Name, "stream " + s.Stream.Name + " removes consumed messages: a missing message may have been delivered", fix}
+		orderValues, err := t.readWindowEnd(ctx, tx, end.id)
+		if err != nil {
+			return filter{}, err
+		}
+		terms = append(terms, t.order.Compare(end.operator, orderValues))
 	}
-	s.candidate, s.certain = "false", "false"
-	s.order, err = s.t.Order()
-	s.ordered = err == nil
-	s.before = "false"
-	if w.FromID == "" {
-		s.before = s.t.Before(s.Takeover)
+
+	var untested string
+	if w.Aggregate != "" {
+		if !strings.Contains(w.Aggregate, "/") {
+			return filter{}, &WindowError{t.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", w.Aggregate), "write it as order/1001"}
+		}
+		condition, exact := t.sql.OfAggregateNamed(w.Aggregate)
+		terms = append(terms, condition)
+		if !exact {
+			untested = w.Aggregate
+		}
 	}
-	s.recent = "true"
-	s.expired = "false"
-	return s.choose(ctx, tx, w)
+	return filter{rows: outboxsql.And(terms...), narrows: len(terms) > 0, aggregate: untested}, nil
 }
 
-// selects returns the condition for the selected rows.
-func (s *side) selects() string {
-	return outboxsql.And(s.published(), "("+s.before+") IS NOT TRUE", outboxsql.And(s.terms...), s.recent)
-}
-
-// published returns the condition for rows that should have a message.
-func (s *side) published() string {
-	if s.t.Marks {
-		return outboxsql.And(s.t.Done(), s.t.IsDue())
+// readWindowEnd returns the values of the order columns in the row that FromID or ToID names.
+func (t *table) readWindowEnd(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
+	if !t.ordered {
+		return nil, &WindowError{t.Table.Name, "no column defines their order", "select them by time"}
 	}
-	return outboxsql.And(s.t.Ours(), s.t.IsDue())
+	orderValues, err := t.readOrderValues(ctx, tx, id, "")
+	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
+		return nil, &WindowError{t.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time. With several outboxes, write schema.table:id"}
+	}
+	return orderValues, err
 }
-
-// showsAge reports whether a column tells recent rows from old ones.
-func (s *side) showsAge() bool { return s.ordered || s.t.CreatedName() != "" }
 
 // Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
 // table does not support, or because no column shows which rows are recent.
 func Check(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
-	opened := &side{TableAndStream: s}
-	err := opened.open(ctx, tx, w)
+	t, err := openTable(ctx, tx, s, w)
 	selectsRecent := !w.Bounded() && !w.Recovery
-	if err == nil && selectsRecent && !opened.showsAge() {
+	if err == nil && selectsRecent && !t.showsAge() {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
 	}
 	if err != nil {
@@ -165,93 +146,26 @@ func Check(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
 
 // CheckWindow returns an error if a comparison would refuse the window.
 func CheckWindow(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
-	if err := (&side{TableAndStream: s}).open(ctx, tx, w); err != nil {
+	if _, err := openTable(ctx, tx, s, w); err != nil {
 		return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 	}
 	return nil
 }
 
-// choose sets the condition for a window.
-func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
-	byTime := !w.Since.IsZero() || !w.Until.IsZero()
-	if byTime && s.t.CreatedName() == "" {
-		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
+// Select calls each with the keys (event.AppendKey) of the rows that a window selects, in the table's order. It reads no stream.
+func Select(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each func(key string) error) error {
+	t, err := openTable(ctx, tx, of, w)
+	if err == nil {
+		var ev event.Event
+		err = t.sql.Rows(ctx, tx, t.windowQuery(), nil, 0, func(row decoder.Tuple, _ outboxsql.Omitted) error {
+			if !t.identify(&ev, row) {
+				return nil
+			}
+			return each(string(ev.Key))
+		})
 	}
-	if w.Table != "" && w.Table != s.Table.Name {
-		s.terms = append(s.terms, "false")
-		return nil
-	}
-	if !w.Since.IsZero() {
-		s.terms = append(s.terms, s.t.Ready(">=", w.Since))
-	}
-	if !w.Until.IsZero() {
-		s.terms = append(s.terms, s.t.Ready("<", w.Until))
-	}
-	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
-		if end.id == "" {
-			continue
-		}
-		orderValues, err := s.orderValuesOf(ctx, tx, end.id)
-		if err != nil {
-			return err
-		}
-		s.terms = append(s.terms, s.order.Compare(end.operator, orderValues))
-	}
-	return s.chooseAggregate(w.Aggregate)
-}
-
-func (s *side) chooseAggregate(name string) error {
-	if name == "" {
-		return nil
-	}
-	if !strings.Contains(name, "/") {
-		return &WindowError{s.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", name), "write it as order/1001"}
-	}
-	condition, exact := s.t.OfAggregateNamed(name)
-	s.terms = append(s.terms, condition)
-	if !exact {
-		s.aggregate = name
+	if err != nil {
+		return fmt.Errorf("select rows of %s: %w", of.Table.Name, err)
 	}
 	return nil
-}
-
-// identity returns the list for SELECT that identify reads.
-func (s *side) identity() string { return s.t.Identity(s.limited || s.aggregate != "") }
-
-// identify reads the key and the aggregate of a row into ev. It returns false if the window selects another aggregate.
-func (s *side) identify(ev *event.Event, row decoder.Tuple) bool {
-	_ = s.t.Binding.Fill(ev, row) // the other columns are NULL
-	return s.aggregate == "" || s.aggregate == string(ev.AggregateType)+"/"+string(ev.AggregateID)
-}
-
-// orderValuesOf returns the values of the order columns in the row that has an id.
-func (s *side) orderValuesOf(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
-	if !s.ordered {
-		return nil, &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
-	}
-	orderValues, err := s.readOrderValues(ctx, tx, id, nil)
-	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
-		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time. With several outboxes, write schema.table:id"}
-	}
-	return orderValues, err
-}
-
-// readOrderValues does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
-// none.
-func (s *side) readOrderValues(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (orderValues []string, err error) {
-	keys := s.order.PublishingKeys()
-	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
-	var ev event.Event
-	err = s.t.Rows(ctx, tx, sql, []any{id}, len(keys), func(row decoder.Tuple, _ outboxsql.Omitted) error {
-		s.identify(&ev, row[len(keys):])
-		if matches != nil && !matches(ev.Key, ev.AggregateID) {
-			return nil
-		}
-		orderValues = comparableValues(row[:len(keys)])
-		return nil
-	})
-	if err == nil && orderValues == nil {
-		err = pgx.ErrNoRows
-	}
-	return orderValues, err
 }

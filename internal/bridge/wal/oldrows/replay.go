@@ -216,17 +216,17 @@ func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, lef
 		return nil, err
 	}
 	return &missing.Comparison{
-		Source:      b.Config.Source.Name,
-		Sides:       sides,
-		Memory:      r.Memory,
-		Recent:      true,
-		OnlyMissing: true,
-		Dismissed:   dismissed,
-		Window:      r.Window,
-		Begun:       !r.Window.Recovery || b.Config.Slot.Snapshot == "skip",
-		Parked:      parked,
-		Progress:    r.report(s),
-		NotBefore:   records.GapStart(left),
+		Source:           b.Config.Source.Name,
+		Sides:            sides,
+		Memory:           r.Memory,
+		Recent:           true,
+		OnlyMissing:      true,
+		Dismissed:        dismissed,
+		Window:           r.Window,
+		FromFirstMessage: !r.Window.Recovery || b.Config.Slot.Snapshot == "skip",
+		Parked:           parked,
+		Progress:         r.report(s),
+		NotBefore:        records.GapStart(left),
 	}, nil
 }
 
