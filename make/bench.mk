@@ -42,7 +42,7 @@ bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the
 	go build -o bin/bench-consumer ./bench/consumer
 	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/bin/released/$(LAST_RELEASE)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
 
-bench-recover: setup bin/released/$(V0_7)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.7.0 (ONLY=AGap)
+bench-recover: setup bin/released/$(V0_8)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.8.0 (ONLY=AGap)
 	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
 
 bench-deliver: programs bin/released/$(V0_8)/tidegate ## measure tidegate deliver in turn with 0.8.0, and its memory (ONLY=Memory)

@@ -163,6 +163,10 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	if window.Bounded() && replay.Missing > replay.Parked {
 		out.Say("Consumers may get %s after newer events.", them(replay.Missing-replay.Parked))
 	}
+	if replay.NotExamined > 0 {
+		out.Say("Not examined: %s without a message, older than the stream or more than a day older than the gap. "+
+			"tidegate recover shows whether any is missing.", rows(replay.NotExamined))
+	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
 	if *f.json {
@@ -198,10 +202,11 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 	replay.Missing += done.Published.Total
 	replay.Parked += done.Published.Total - done.Published.Rows
 	if done.Published.Total == 0 {
-		out.Say("Compared %s, and no other is missing.", rows(done.Compared))
+		out.Say("Compared %s, and found none missing.", rows(done.Compared))
 	} else {
 		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", rows(done.Compared), done.Published.Rows)
 	}
+	replay.NotExamined = done.NotExamined
 	return nil
 }
 

@@ -177,6 +177,16 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 		twice("doubtful", o.Doubtful, dismissible(o.Doubtful))
 	}
 
+	if n := o.OlderDoubtful; n > 0 {
+		p.Twice = append(p.Twice, Cost{"doubtful", o.Table, n, fmt.Sprintf("up to %s of %s, %s: %s older than the stream's first message, and may have been "+
+			"published before. The last step publishes such a row if it has no message. --dismiss leaves it out, and its plan has the exact count",
+			plural(n, "row"), o.Table, o.underID(), agree(n, "it is", "they are"))})
+	}
+	if n := min(o.Redated, s.toPublish(o)); n > 0 {
+		p.Twice = append(p.Twice, Cost{"redated", o.Table, n, fmt.Sprintf("%s of %s whose id the stream has with another created_at. "+
+			"If that column was changed, so was the message id, and consumers cannot recognize the repeat", plural(n, "row"), o.Table)})
+	}
+
 	// Polling sets marks itself, so they point to another relay only if no incident explains the missing messages.
 	if o.Marked > 0 && (s.Slot != Polled || s.lacksRowsWithoutCause()) {
 		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent %s, "+
@@ -200,7 +210,9 @@ func (o *Outbox) underID() string {
 	switch {
 	case o.OtherIDs:
 		return "perhaps under a new message id, because the table's name, id or created_at has changed"
-	case o.UnknownIDs:
+	case o.Redated > 0:
+		return "perhaps under a new message id"
+	case o.DatedIDs:
 		return "under the same message id, unless created_at was added or changed since"
 	}
 	return "under the same message id"

@@ -42,6 +42,8 @@ func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
 		"of any age":                 {state: State{All: true, Gap: "open"}, outbox: Outbox{Missing: 1}},
 		"in doubt":                   {state: State{Gap: "open"}, outbox: Outbox{Missing: 1}, stream: Stream{InDoubt: true}},
 		"doubtful and unsent":        {outbox: Outbox{Doubtful: 1, Unsent: 1}},
+		"doubtful, and not compared": {outbox: Outbox{OlderDoubtful: 1}},
+		"redated":                    {outbox: Outbox{Missing: 1, Redated: 1}},
 		"deleted":                    {outbox: Outbox{Deleted: 1}},
 	} {
 		s := test.state

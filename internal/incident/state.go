@@ -119,8 +119,8 @@ type Outbox struct {
 	ReusesIDs bool
 	// OtherIDs means that rows may have been published under other message ids than they have now.
 	OtherIDs bool
-	// UnknownIDs means that created_at can change its message ids, and that no record shows whether it has.
-	UnknownIDs bool
+	// DatedIDs means that a change of created_at changes its message ids.
+	DatedIDs bool
 
 	// Missing counts the rows that the stream lacks and should have.
 	Missing int64
@@ -128,6 +128,10 @@ type Outbox struct {
 	Marked int64
 	// Doubtful counts the rows that it lacks, and that may have been published before.
 	Doubtful int64
+	// Redated counts the missing and doubtful rows whose id is in the stream with another created_at.
+	Redated int64
+	// OlderDoubtful is how many more rows may be doubtful at most, if only the gap was compared.
+	OlderDoubtful int64
 	// Older counts the rows that were not examined, because the stream cannot show whether they were published.
 	Older int64
 	// UnknownAge means that nothing shows the age of those rows. Suspect says why some of them seem to be lost, if there is evidence.

@@ -21,6 +21,8 @@ type Boundary struct {
 	// Parts holds the attached partitions that were examined, by OID.
 	Parts   map[uint32]Attached `json:"parts,omitempty"`
 	Skipped Skipped             `json:"skipped,omitzero"`
+	// BeforeStart holds the rows that Skipped counts, and its Until is always set. It stays when they are dismissed.
+	BeforeStart RowSet `json:"before_start,omitzero"`
 	// Left is how far the slot had come when the outbox was taken out of the configuration.
 	Left Moment `json:"left,omitzero"`
 
@@ -151,6 +153,28 @@ func (t *Table) Unproven(b Boundary) string {
 		rewritten = fmt.Sprint(t.changedSince(b.Withheld, b.Withheld.XID), " AND ", RowXID, " < ", b.RewrittenBefore)
 	}
 	return t.pendingIf(Or(t.In(b.Unproven), rewritten))
+}
+
+// BeforeStart returns the condition for the rows that the first start has skipped. Unlike In, it rather misses a row of the set than
+// includes a later one.
+func (t *Table) BeforeStart(b Boundary) string {
+	rows := b.BeforeStart
+	started := rows.Until
+
+	// A time is no bound, because a later row may be backdated.
+	rows.Until = time.Time{}
+	if t.GrowthOf(rows.Column).Filler != BySequence {
+		rows.Column = ""
+	}
+	if t.CreatedName() == "" {
+		return t.In(rows)
+	}
+
+	// Ids and transaction ids can be used again, as after a restore.
+	if t.CreatedWithoutZone() {
+		started = started.Add(24 * time.Hour)
+	}
+	return And(t.In(rows), "("+t.Created(">", started)+") IS NOT TRUE")
 }
 
 // PendingIn returns the condition for the pending rows of a set.

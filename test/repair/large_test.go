@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-const released = "../../bin/released/9bf97ec7/tidegate"
+const released = "../../bin/released/a3de8b98/tidegate"
 
 // BenchmarkRecoverAStream copies a large outbox at a first start. Then it deletes the stream, and lets each program restore it for at most a minute.
 func BenchmarkRecoverAStream(b *testing.B) {
@@ -33,7 +33,7 @@ func BenchmarkRecoverAStream(b *testing.B) {
 		name, began := "recover --yes", time.Now()
 		p := program.Start(b, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config})
 		if i == 2 {
-			name = "0.7.0"
+			name = "0.8.0"
 			defer time.AfterFunc(limit, func() { _ = syscall.Kill(p.PID(), syscall.SIGKILL) }).Stop()
 		}
 		peak := peakMemory(p)

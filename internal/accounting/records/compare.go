@@ -43,6 +43,7 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
+		side.Accepted = cp.AcceptedAt
 		if side.Cut, err = r.cutOf(ctx, o, cp); err != nil {
 			return side, err
 		}

@@ -64,6 +64,7 @@ func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 			// After a restore, transaction ids are used again.
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
 			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)
+			b.BeforeStart.XID = min(b.BeforeStart.XID, now.XID)
 			if s.Replaced {
 				b.Parts = reattached(b.Parts, attached)
 			}

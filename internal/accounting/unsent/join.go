@@ -94,12 +94,29 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 		err = records.Of(s.Source, s.NATS).BeginVerifiedAnew(ctx, t.Name)
 	}
 	if err == nil && s.Checkpoint == nil && s.Source.Config.Slot.Snapshot == "skip" {
-		b.Skipped, err = s.countSkipped(ctx, t)
+		err = s.noteSkipped(ctx, t, &b)
 	}
 	if err != nil {
 		return err
 	}
 	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+}
+
+// noteSkipped adds to a boundary the pending rows that a first start leaves out.
+func (s *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outboxsql.Boundary) error {
+	now, err := outboxsql.OldRows(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	sets, err := s.describe(ctx, t, t.Unpublished())
+	if err != nil {
+		return err
+	}
+	b.BeforeStart = sets[0]
+	b.BeforeStart.Until = now.Until
+
+	b.Skipped, err = s.countSkipped(ctx, t)
+	return err
 }
 
 // countSkipped counts the pending rows of a table, if the role may read it.
@@ -186,6 +203,7 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
 	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
 		b.Parts = stored.Parts
+		b.BeforeStart = stored.BeforeStart
 		if t.HasBound(stored.AddedOutbox) {
 			b.AddedOutbox = stored.AddedOutbox
 		}

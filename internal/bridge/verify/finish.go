@@ -38,16 +38,16 @@ func FinishInBridge(ctx context.Context, cfg *config.Config, log *slog.Logger, r
 	}
 	done, err := v.FinishReplay(ctx, o)
 	if err == nil && done != nil {
-		log.Info("the replay is complete", "compared", done.Compared, "published_late", done.Published.Rows)
+		log.Info("the replay is complete", "compared", done.Compared, "published_late", done.Published.Rows, "not_examined", done.NotExamined)
 	}
 	return err
 }
 
 // Finished is the result of FinishReplay.
 type Finished struct {
-	// Compared counts rows.
-	Compared  int64
-	Published Published
+	// Compared counts rows. NotExamined counts the others that have no message: they are older than the stream, or long before the gap.
+	Compared, NotExamined int64
+	Published             Published
 }
 
 // OwesComparison reports whether a replay has published its gap, and has not compared the older rows. It may narrow that gap.
@@ -95,7 +95,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 			Hint: "tidegate recover --yes publishes them, or shows why it cannot",
 		}
 	}
-	done = &Finished{Published: r.Published}
+	done = &Finished{Published: r.Published, NotExamined: r.After.NotExamined()}
 	for i := range r.After.Tables {
 		done.Compared += r.After.Tables[i].Rows
 	}

@@ -63,3 +63,21 @@ func (f *facts) neverRemovedRows() string {
 	// A created_at that was added later may have given old rows a new time.
 	return f.dated(">=", latest(since, f.As.Redated.Add(time.Microsecond)))
 }
+
+// skippedRows returns the condition for the rows that the first start has left out, because of slot.snapshot: skip.
+func (f *facts) skippedRows(atRisk rowsAtRisk) string {
+	if !f.Boundary.BeforeStart.IsZero() {
+		return f.sql.BeforeStart(f.Boundary)
+	}
+	// Releases up to 0.8.0 have recorded only the time. A backdated row looks like a skipped one then, so those of an incident stay expected.
+	return all(f.dated("<", f.Boundary.Skipped.At), not(atRisk.possible))
+}
+
+// acceptedRows returns the condition for the rows whose messages may have been in a loss that an operator has accepted. There are none while
+// the stream is empty, so that accept and replay together can fill a deleted stream again.
+func (f *facts) acceptedRows(atRisk rowsAtRisk) string {
+	if f.stream.Messages == 0 {
+		return "false"
+	}
+	return all(f.dated("<", f.Accepted), f.dated("<", f.stream.FirstAt), not(atRisk.possible))
+}

@@ -25,6 +25,8 @@ type TableAndStream struct {
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked, and their positions say nothing about their age.
 	ForeignUpTo uint64
+	// Accepted is when an operator last accepted an incident, such as the loss of a stream. It may be zero.
+	Accepted time.Time
 	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
 	Replay bool
 	// Absent means that the stream does not exist. Stream then has only its name.
@@ -162,6 +164,14 @@ func (f *Found) Missing() (n int64) {
 func (f *Found) LeftOut() (n int64) {
 	for i := range f.Tables {
 		n += f.Tables[i].LeftOut
+	}
+	return n
+}
+
+// NotExamined returns how many rows have no message, and are too old to be called missing.
+func (f *Found) NotExamined() (n int64) {
+	for i := range f.Tables {
+		n += f.Tables[i].NotExamined
 	}
 	return n
 }

@@ -396,3 +396,12 @@ func TestEveryCountIsRestrictedToTheWindow(t *testing.T) {
 		t.Errorf("found %v", findings)
 	}
 }
+
+func TestARowWhoseTimeHasChangedIsCountedAsRedated(t *testing.T) {
+	s := newSetup(t, 10, jetstream.StreamConfig{})
+	s.putRows(1, 9)
+	testkit.Exec(t, s.url, "UPDATE outbox SET created_at = created_at + interval '1 s' WHERE id = 5")
+	if counts, _ := s.compare(nil); counts.Missing != 2 || counts.Redated != 1 {
+		t.Errorf("%+v", counts)
+	}
+}

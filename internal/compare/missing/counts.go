@@ -55,6 +55,10 @@ type Counts struct {
 	Unproven int64 `json:"-"`
 	// Marked counts those of Missing that their table shows as published.
 	Marked int64 `json:"-"`
+	// Redated counts those of Missing and LeftOut whose id and aggregate are in the stream with another created_at.
+	Redated int64 `json:"-"`
+	// OlderDoubtful is set by CompareGap for the plan of a recovery: how many of the rows that it has not compared may be published twice, at most.
+	OlderDoubtful int64 `json:"-"`
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -75,7 +79,7 @@ func (c *Counts) numbers() []*int64 {
 	return []*int64{
 		&c.Rows, &c.Messages, &c.Missing, &c.Extra, &c.Duplicated, &c.OutOfOrder, &c.Parked, &c.Unpublished, &c.NotDue, &c.Late, &c.Redelivered, &c.Republished,
 		&c.Superseded, &c.Older, &c.UnknownAge, &c.LeftOut, &c.BeforeTable, &c.WithoutID, &c.DoneBefore, &c.Excluded, &c.NotExamined, &c.Unsent, &c.Unproven,
-		&c.Marked,
+		&c.Marked, &c.Redated, &c.OlderDoubtful,
 	}
 }
 

@@ -45,7 +45,7 @@ func CompareGap(ctx context.Context, c Comparison) (*Found, error) {
 	}
 	c.Memory = nil // a later comparison must not take the end of a stream for all of it
 	r := &run{Comparison: &c, found: &Found{}, tails: map[string]uint64{}}
-	return r.compare(ctx, r.beginAtCuts, r.makeSelections, r.readTails, r.readTables, r.extendTails, r.join)
+	return r.compare(ctx, r.beginAtCuts, r.makeSelections, r.readTails, r.readTables, r.extendTails, r.join, r.countOlderDoubtful)
 }
 
 // onlyGap reports whether the run is that of CompareGap.
@@ -100,7 +100,7 @@ func whyIncomplete(stream string, state publish.State, after uint64) string {
 // readTails reads each stream from its lowest cut on.
 func (r *run) readTails(ctx context.Context) error {
 	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
-		if err := r.readMessages(ctx, st, state, r.tails[st.Name], sides); err != nil {
+		if _, err := r.readMessages(ctx, st, state, r.tails[st.Name], sides); err != nil {
 			return err
 		}
 		now, err := st.Info(ctx) // messages may have expired before the read came to them
@@ -137,7 +137,7 @@ func (r *run) extendTails(ctx context.Context) error {
 			state.Last = after
 			after -= span
 			left -= span
-			if err := r.readMessages(ctx, st, state, after, sides); err != nil {
+			if _, err := r.readMessages(ctx, st, state, after, sides); err != nil {
 				return err
 			}
 		}

@@ -41,7 +41,7 @@
 //  5. The order of each aggregate's messages is checked (order.go).
 //
 // CompareGap (cut.go) takes the same steps, but reads only what follows the Cut. It gives up unless each row without a message is provably new,
-// which rows 3 and 10 are not.
+// which rows 3 and 10 are not. For a plan, it also counts the older rows that may be published twice (older.go).
 //
 // # A new kind of selection
 //

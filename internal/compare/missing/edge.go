@@ -111,7 +111,7 @@ func (r *run) findEdgeEvidence(side int) (*edgeEvidence, error) {
 
 	lowestSeq := uint64(math.MaxUint64)
 	err := r.eachPair(func(p *pair, _ string) {
-		if p.side != side || p.inOrderAt == 0 {
+		if p.side != side || p.inOrderAt == 0 || p.seq < r.Memory.sides[side].beganAnewAt {
 			return
 		}
 		if p.seq < lowestSeq {

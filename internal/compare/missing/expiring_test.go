@@ -2,6 +2,7 @@ package missing_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -43,5 +44,61 @@ func TestMessagesThatExpireDuringAComparisonAreNotMissing(t *testing.T) {
 	})
 	if len(findings) > 0 || counts.Rows != 6 || counts.Older != 9 {
 		t.Errorf("%v, %+v", findings, counts)
+	}
+}
+
+// removeBefore removes the messages below a stream sequence, as a limit does.
+func (s *setup) removeBefore(seq uint64) {
+	stream, err := s.js.Stream(s.t.Context(), "OUT")
+	if err == nil {
+		err = stream.Purge(s.t.Context(), jetstream.WithPurgeSequence(seq))
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestALimitThatOvertakesTheReadMakesNoRowMissing(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		first uint64
+		want  []string
+	}{
+		"in the middle": {2300, []string{"missing 2400"}},
+		"up to the end": {2500, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSetup(t, 2500, jetstream.StreamConfig{})
+			s.putRows(1, 2298)
+			s.put(message(2301)) // it is removed, although the stream begins with an earlier row
+			s.putRows(2299, 2500, 2301, 2400)
+
+			remove := sync.OnceFunc(func() { s.removeBefore(c.first) })
+			counts, findings := s.compare(func(c *missing.Comparison) {
+				c.Progress = func(missing.Progress) { remove() } // the reader has asked for 2,000 messages
+			})
+			if !slices.Equal(findings, c.want) || counts.NotExamined < 299 || counts.Rows+counts.NotExamined != 2500 {
+				t.Errorf("%d findings, %+v", len(findings), counts)
+			}
+		})
+	}
+}
+
+func TestALimitBetweenTwoComparisonsAddsAndHidesNoMissingRow(t *testing.T) {
+	t.Parallel()
+	s := newSetup(t, 40, jetstream.StreamConfig{})
+	s.putRows(1, 40, 25)
+	var memory missing.Memory
+	defer memory.Close()
+	remembering := func(c *missing.Comparison) { c.Memory = &memory }
+	s.compare(remembering)
+
+	testkit.Exec(t, s.url, "INSERT INTO outbox SELECT n, 'order', n % 10, 'e', '{}', "+createdAtSQL+" FROM generate_series(41, 60) n")
+	s.putRows(41, 60)
+	s.removeBefore(50)
+	for range 2 {
+		if counts, findings := s.compare(remembering); !slices.Equal(findings, []string{"missing 25"}) || counts.NotExamined != 10 {
+			t.Errorf("%v, %+v", findings, counts)
+		}
 	}
 }

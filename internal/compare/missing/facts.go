@@ -50,6 +50,8 @@ type streamFacts struct {
 	// firstMessages holds the table's first messages, and firstRows those of their rows that still exist.
 	firstMessages []firstMessage
 	firstRows     []firstRow
+	// coveredBelow, if set, is a transaction id. A limit may have removed the messages of rows from there on before they were read.
+	coveredBelow uint64
 }
 
 // isTrimmed reports whether the stream has removed its oldest messages.
@@ -89,6 +91,7 @@ func (r *run) makeSelections(ctx context.Context) (err error) {
 	for i, s := range r.found.sides {
 		s.request = r.request()
 		s.stream.firstMessages = r.Memory.sides[i].firsts
+		s.stream.coveredBelow = r.Memory.sides[i].coveredBelow
 		if s.needsFirstRows() {
 			if s.stream.firstRows, err = s.readFirstRows(ctx, r.Tx, s.stream.firstMessages); err != nil {
 				return fmt.Errorf("compare table %s: %w", s.Table.Name, err)

@@ -87,7 +87,12 @@ func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
 		counts.Unproven++
 		s.lacking.add(key, p.rowNumber)
 	}
-	switch categoryOf(known, chosen) {
+
+	category := categoryOf(known, chosen)
+	if p.redated && (category == asMissing || category == asLeftOut) {
+		counts.Redated++
+	}
+	switch category {
 	case notCounted:
 	case asLeftOut:
 		counts.LeftOut++

@@ -94,6 +94,7 @@ func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 		for _, at := range byID[string(r.rowKey(m.side, undated(m.key)))] {
 			switch p := &b.pairs[at]; {
 			case !m.isOf(b.keys[at], p.aggregateID, &r.found.sides[m.side].As):
+				p.redated = p.redated || m.aggregate == p.aggregateID
 			case p.seq == 0:
 				p.take(&m)
 				return true

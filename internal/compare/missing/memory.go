@@ -20,6 +20,8 @@ type Memory struct {
 	complete bool
 	// floor is a transaction id. The last comparison has found no row below it that has to be published.
 	floor uint64
+	// nextXID is that of the last comparison's snapshot.
+	nextXID uint64
 }
 
 // remembered is what was read for one table.
@@ -30,6 +32,10 @@ type remembered struct {
 	state publish.State
 	// firsts holds the table's first messages. Their rows show where the stream begins.
 	firsts []firstMessage
+
+	// These are 0 unless a limit has removed messages before they were read. beganAnewAt is the stream sequence from which firsts was
+	// collected again. coveredBelow becomes streamFacts.coveredBelow.
+	beganAnewAt, coveredBelow uint64
 }
 
 // isValidFor reports whether a comparison may go on from what was read, now that the side's stream is in some state.

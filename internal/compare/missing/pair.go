@@ -26,6 +26,8 @@ type pair struct {
 	outside bool
 	// marked means that the table shows the row as published.
 	marked bool
+	// redated means that a message has its id and aggregate, but another created_at. Either that was changed, or the id was used again.
+	redated bool
 	// inOrderAt is when its message was stored, in microseconds, and storedAggregate that message's aggregateID. Both are 0 for one out of turn.
 	inOrderAt       int64
 	storedAggregate uint64

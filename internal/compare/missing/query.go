@@ -102,6 +102,14 @@ func (s *side) unreadQuery() string {
 	return "SELECT " + groups + ", count(*)" + s.sql.From() + " WHERE " + s.unreadRows() + " GROUP BY 1, 2, 3"
 }
 
+// countUnfetchedQuery returns the statement that counts the rows of the window which meet a condition and are not fetched, except those with
+// some ids.
+func (s *side) countUnfetchedQuery(condition string, except []string) string {
+	others := outboxsql.And(not(s.selection.fetched), not(s.sql.HasID(except))) // in FILTER, these cost nothing for most rows
+	where := outboxsql.And(s.windowRows(), s.sql.ID()+" IS NOT NULL", condition)
+	return "SELECT count(*) FILTER (WHERE " + others + ")" + s.sql.From() + " WHERE " + where
+}
+
 // unreadRows returns the condition for the rows that are only counted. It may be NULL.
 func (s *side) unreadRows() string {
 	if len(s.unread.conditions) == 0 {

@@ -40,6 +40,7 @@ func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) 
 	r.found.Streams = r.states
 	r.Memory.complete = true
 	r.Memory.floor = r.floor
+	r.Memory.nextXID = r.snapshot.nextXID
 	return r.found, nil
 }
 

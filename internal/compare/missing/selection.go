@@ -55,6 +55,11 @@ func (f *facts) selectForVerify(atRisk rowsAtRisk) selection {
 	begins := f.beginning(atRisk)
 	expected := outboxsql.Or(f.neverRemovedRows(), begins.since)
 
+	// A replay shows no plan, so it must not undo an accepted loss. Usually the table's first message keeps it from that.
+	if f.Replay && begins.start == nil {
+		expected = all(expected, not(f.acceptedRows(atRisk)))
+	}
+
 	if !f.request.notBefore.IsZero() && f.isDated() {
 		recent := f.sql.Ready(">=", f.request.notBefore)
 		if atRisk.byTransaction && begins.start != nil { // the stream would have such a row if it had been published, however it is dated
@@ -76,6 +81,13 @@ func (f *facts) selectForRecovery(atRisk rowsAtRisk) selection {
 // selectFrom returns the selection for a window that begins where the stream does. The rows that an incident has certainly cost are expected
 // too, whatever their age. With Window.Doubtful, so are those that it may have cost.
 func (f *facts) selectFrom(begins beginning, expected string, atRisk rowsAtRisk) selection {
+	if f.stream.coveredBelow > 0 {
+		expected = all(expected, written("<", f.stream.coveredBelow))
+	}
+	if f.request.fromFirstMessage && begins.start == nil { // no message separates the skipped rows from the later ones
+		expected = all(expected, not(f.skippedRows(atRisk)))
+	}
+
 	ofAnyAge := atRisk.certain
 	if f.request.window.Doubtful {
 		ofAnyAge = atRisk.possible

@@ -104,7 +104,17 @@ func TestSelection(t *testing.T) {
 		expired   = func(f *facts) { f.stream = streamFacts{State: publish.State{First: 7, Last: 6}} }
 		quiet     = func(f *facts) { f.stream.firstMessages, f.stream.firstRows = nil, nil }
 		workQueue = func(f *facts) { f.Stream.Retention = jetstream.WorkQueuePolicy }
-		unsent2   = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
+		overtaken = func(f *facts) { f.stream.coveredBelow = o.xid[7] }
+		skipped   = func(f *facts) { f.Boundary.BeforeStart = outboxsql.RowSet{IDs: []string{"2", "3"}, Until: hour(3.5)} }
+		skippedBy = func(column, upTo string) func(*facts) {
+			return func(f *facts) {
+				f.Boundary.BeforeStart = outboxsql.RowSet{XID: o.xid[4], Column: column, UpTo: upTo, Until: hour(3.5)}
+			}
+		}
+		skippedAt  = func(f *facts) { f.Boundary.Skipped.At = hour(3.5) }
+		olderThan2 = func(f *facts) { f.stream.FirstAt = hour(0) }
+		accepted   = func(f *facts) { f.Accepted = hour(3.5) }
+		unsent2    = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
 	)
 
 	// The states are grouped as in the picture: row 1, rows 2 and 3, rows 4 to 7, row 8, rows 9 to 12.
@@ -135,6 +145,15 @@ func TestSelection(t *testing.T) {
 		{"t .d ...e e eexe", "replay expects only recent rows, and those of the gap", given{replay, gap, lastHours}},
 		{"t .d .eee e eexe", "it leaves unsent rows to a recovery", given{replay, gap, unsent2}},
 		{"t ee eeee e eexe", "it expects every row of a table that has never had a message", given{replay, gap, untrimmed, quiet}},
+		{"t .e eeee e eexe", "except those of an accepted loss, unless they may be in the gap", given{replay, gap, untrimmed, quiet, accepted}},
+
+		{"t .. eeee e eexe", "skipped rows are not expected, even updated ones, but a backdated row is", given{skip, untrimmed, quiet, skipped}},
+		{"t .. eeee e eexe", "many skipped rows are known by their counter", given{skip, untrimmed, quiet, skippedBy("id", "3")}},
+		{"t .e eeee e eexe", "a date cannot stand in for it", given{skip, untrimmed, quiet, skippedBy("created_at", "2026-01-01 03:00Z")}},
+		{"t .. eeee e eexe", "a counter that begins anew hides no later row", given{skip, untrimmed, quiet, skippedBy("id", "9")}},
+		{"t .e eeee e eexe", "with a record of 0.8.0, the rows of a gap stay expected", given{replay, gap, untrimmed, quiet, skippedAt}},
+		{"t .. eeee e e.xe", "skipped rows may be younger than a shared stream", given{recovery, skip, quiet, olderThan2, skipped}},
+		{"t .d .ee. . edxe", "after a limit has overtaken a second read, newer rows need a gap", given{recovery, gap, overtaken}},
 
 		{"- -d ---- e edxe", "the short way expects only rows that are provably new", given{onlyGap, gap}},
 		{"- dd ---- e edxe", "it has to find unsent rows too", given{onlyGap, replay, gap, unsent2}},

@@ -41,50 +41,75 @@ func (r *run) eachStream(each func(st *publish.Stream, state publish.State, side
 	return nil
 }
 
+// readStream reads the messages that the Memory does not have yet.
 func (r *run) readStream(ctx context.Context, st *publish.Stream, state publish.State, sides map[string]int) error {
-	var before publish.State // all sides of a stream remember the same
+	var remembered uint64 // all sides of a stream remember the same
 	for _, i := range sides {
-		before = r.Memory.sides[i].state
+		remembered = r.Memory.sides[i].state.Last
 	}
-	afterRead := state
-	if state.Last > before.Last {
+
+	if state.Last > remembered {
 		skipped, err := r.skipOld(ctx, st, state)
 		if err != nil {
 			return err
 		}
-		if err := r.readMessages(ctx, st, state, max(before.Last, skipped), sides); err != nil {
+		after := max(remembered, skipped)
+		if after == 0 {
+			after = max(state.First, 1) - 1
+		}
+		firstUnread, err := r.readMessages(ctx, st, state, after, sides)
+		if err != nil {
 			return err
 		}
-		if afterRead.FirstAt, err = r.completeSince(ctx, st, state); err != nil {
+		if err := r.noteRemovals(ctx, st, state, firstUnread, sides); err != nil {
 			return err
 		}
 	}
+
 	for _, i := range sides {
-		known := &r.Memory.sides[i]
-		known.state = state
-		known.foreignUpTo = r.Sides[i].ForeignUpTo
-		r.found.sides[i].stream.State = afterRead
+		r.Memory.sides[i].state = state
+		r.Memory.sides[i].foreignUpTo = r.Sides[i].ForeignUpTo
 	}
 	return nil
 }
 
-// completeSince returns the time since which a read of a stream has had every message. The oldest ones may have expired after state was read.
-func (r *run) completeSince(ctx context.Context, st *publish.Stream, state publish.State) (time.Time, error) {
+// noteRemovals corrects the facts of some sides for what the stream has removed since its state was read.
+func (r *run) noteRemovals(ctx context.Context, st *publish.Stream, state publish.State, firstUnread uint64, sides map[string]int) error {
 	now, err := st.Info(ctx)
-	if now.Messages == 0 && state.Messages > 0 {
-		return r.found.At, err
+	if err != nil {
+		return err
 	}
-	return latest(state.FirstAt, now.FirstAt), err
+	completeSince := latest(state.FirstAt, now.FirstAt)
+	if now.Messages == 0 && state.Messages > 0 {
+		completeSince = r.snapshot.at
+	}
+	removedUnread := firstUnread <= state.Last && firstUnread < now.First
+
+	for _, i := range sides {
+		r.found.sides[i].stream.FirstAt = completeSince
+		if removedUnread {
+			if err := r.catchUpWithLimit(i, now); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
-// readMessages takes the messages of the sides, which are given by their tables, after a stream sequence.
-func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publish.State, after uint64, sides map[string]int) error {
+// readMessages takes the messages of the sides, which are given by their tables, after a stream sequence and up to state.Last. firstUnread is
+// the lowest later sequence that NATS has not delivered: its message was removed, has a subject of others, or is beyond that end.
+func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publish.State, after uint64, sides map[string]int) (firstUnread uint64, _ error) {
 	var read int64
 	doing := "reading stream " + st.Name
+	firstUnread = after + 1
 	for m, err := range st.ReadWithRetry(ctx, max(state.First, after+1)-1, state.Last) {
 		if err != nil {
-			return err
+			return 0, err
 		}
+		if m.Seq == firstUnread {
+			firstUnread++
+		}
+
 		id, ok := m.ID(r.Source)
 		if !ok {
 			continue
@@ -93,11 +118,11 @@ func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publis
 		r.showProgress(doing, read, int64(min(state.Messages, state.Last-after)))
 		if i, ok := sides[id.Table]; ok && !id.Left { // Left is a second message of the row, for the place that a feature has left
 			if err := r.takeMessage(i, m, &id); err != nil {
-				return err
+				return 0, err
 			}
 		}
 	}
-	return nil
+	return firstUnread, nil
 }
 
 // earliest returns the earlier of two times. It ignores one that is zero.

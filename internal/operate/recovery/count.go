@@ -83,9 +83,9 @@ func (r *Recovery) takeCounts(found *missing.Found) {
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
 		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
-		out.Marked = c.Marked
+		out.Marked, out.Redated, out.OlderDoubtful = c.Marked, c.Redated, c.OlderDoubtful
 		as := found.PublishedAs(i)
-		out.OtherIDs, out.UnknownIDs = as.OtherIDs, as.Unrecorded && !as.Keys.IsUUID()
+		out.OtherIDs, out.DatedIDs = as.OtherIDs, !as.Keys.IsUUID() && (as.Unrecorded || as.Keys.IsDated())
 	}
 	r.State.Counted, r.State.OnlyGap = true, false
 	r.Compared = slices.Clone(found.Tables)

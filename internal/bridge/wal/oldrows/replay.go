@@ -49,6 +49,8 @@ type ReplayOptions struct {
 	Streams []publish.State
 	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
 	Missing, LeftOut int64
+	// NotExamined counts the rows without a message that were too old to be judged.
+	NotExamined int64
 	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
 	Parked int64
 
@@ -85,7 +87,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			return errorpolicy.FromNATS(err)
 		}
 		defer func() { _ = found.Close() }()
-		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		r.Missing, r.LeftOut, r.NotExamined = found.Missing(), found.LeftOut(), found.NotExamined()
 		r.Gap, r.Streams = gap, found.Streams
 		bucket, err := s.Resources.Bucket.Info(ctx)
 		if err != nil {
@@ -104,7 +106,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 				return err
 			}
 		}
-		s.Log.Info("rows missing from the streams", "rows", r.Missing)
+		s.Log.Info("rows missing from the streams", "rows", r.Missing, "not_examined", r.NotExamined)
 		for i := range found.Tables {
 			if n := found.Tables[i].WithoutID; n > 0 {
 				s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", found.Tables[i].Table, "rows", n)
