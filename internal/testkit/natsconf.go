@@ -66,6 +66,11 @@ func NATSSyncAlways() NATSOption {
 	return func(o *natsOptions) { o.jetStream += ", sync_interval: always" }
 }
 
+// NATSMaxRequestBatch limits how many messages a consumer may request at once.
+func NATSMaxRequestBatch(messages int) NATSOption {
+	return func(o *natsOptions) { o.jetStream += fmt.Sprintf(", limits { max_request_batch: %d }", messages) }
+}
+
 // NATSWithoutJetStream switches JetStream off on the server.
 func NATSWithoutJetStream() NATSOption { return func(o *natsOptions) { o.withoutJetStream = true } }
 

@@ -21,6 +21,7 @@ type Proxy struct {
 	rate     atomic.Int64                 // bytes per second; 0: unlimited
 	cuts     atomic.Pointer[[]*CommitCut] // nil: none
 	paused   atomic.Pointer[pause]        // nil: not paused
+	before   atomic.Pointer[func([]byte)] // nil: none
 
 	mu    sync.Mutex
 	state proxyState
@@ -109,6 +110,10 @@ func (p *Proxy) Resume() {
 		close(paused.over)
 	}
 }
+
+// BeforeSending calls do with each chunk of data from a client, and holds the chunk back until do returns. Calls for different connections
+// may overlap.
+func (p *Proxy) BeforeSending(do func(data []byte)) { p.before.Store(&do) }
 
 // pause lasts until over is closed.
 type pause struct{ over chan struct{} }
@@ -201,6 +206,9 @@ func (p *Proxy) pass(l *link, to, from *net.TCPConn) {
 	for {
 		data := make([]byte, 4<<10)
 		n, err := from.Read(data)
+		if do := p.before.Load(); do != nil && n > 0 && from == l.client {
+			(*do)(data[:n])
+		}
 		if n > 0 && !l.isDead() && p.forwards(l, from, data[:n]) {
 			p.limitRate(l, n)
 			underway <- chunk{data[:n], time.Now().Add(time.Duration(p.latency.Load()))}

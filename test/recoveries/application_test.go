@@ -61,6 +61,13 @@ func (o outbox) id() string {
 	return "id"
 }
 
+func (o outbox) mark() string {
+	if o.mapping != "" {
+		return "sent_at"
+	}
+	return "published_at"
+}
+
 func (o outbox) number() string { return "(" + o.payload + "->>'n')::int" }
 
 // nature is what is special about a row.
@@ -69,6 +76,7 @@ type nature string
 const (
 	ordinary      nature = "ordinary"
 	backdated     nature = "backdated"
+	skipped       nature = "skipped"       // another relay has sent it before the first start
 	unpublishable nature = "unpublishable" // its headers are no object, so it is parked
 )
 

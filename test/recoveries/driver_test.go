@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -42,7 +40,7 @@ type announcement struct {
 	Rows              int
 }
 
-// recovery is what the plans have announced before anything was done, and what they could know.
+// recovery is what the plans have announced, and what they could know.
 type recovery struct {
 	lost              []announcement
 	twice, unexamined map[string]int  // by table, the most rows that one plan has named
@@ -66,12 +64,13 @@ func (s *system) recover() *recovery {
 	kill, round := s.killAt > 0, 0
 	testkit.Eventually(s, 2*timeout, func() bool {
 		s.announce(r)
+		s.limit.armed.Store(true)
 		if kill {
 			kill = !s.killRecovery(r)
 			s.announce(r)
 		}
 		code, p := s.runRecover("--yes")
-		r.add(p) // a bridge may have changed the state since the dry run
+		r.addLosses(p) // the last comparison can show more of them
 		if code == 0 && !p.Done {
 			s.Error("recover --yes ends with 0, but is not done")
 		}
@@ -82,6 +81,8 @@ func (s *system) recover() *recovery {
 		}
 		return code == 0
 	}, "the recovery is done")
+	s.wantOvertaken()
+	s.wantChosenWay(r)
 	s.wantNothingMissing()
 	s.publishDoneBefore(r)
 	return r
@@ -146,13 +147,18 @@ func (s *system) announce(r *recovery) {
 	r.add(p)
 }
 
-// add adds the announcements of a plan.
+// add adds the announcements of a dry run. Only that can announce a repeat, because the operator decides before --yes.
 func (r *recovery) add(p *plan) {
-	r.lost = append(r.lost, p.Lost...)
+	r.addLosses(p)
 	raise(r.twice, p.Twice)
 	for _, a := range p.Twice {
 		r.uncounted[a.Table] = r.uncounted[a.Table] || a.Rows == 0
 	}
+}
+
+// addLosses adds what a plan does not restore or examine.
+func (r *recovery) addLosses(p *plan) {
+	r.lost = append(r.lost, p.Lost...)
 	raise(r.unexamined, ofKind(p.Lost, "not_examined"))
 	raise(r.doneBefore, ofKind(p.Lost, "done_before"))
 }
@@ -263,17 +269,15 @@ func (s *system) killRecovery(r *recovery) bool {
 	}
 	code := p.Wait(s, timeout)
 	s.tell("exit code %d\n%s", code, p.Log())
-	printed := &plan{}
-	for _, found := range regexp.MustCompile(`(\d+) rows? of (\S+), under the same message id`).FindAllStringSubmatch(p.Log(), -1) {
-		rows, _ := strconv.Atoi(found[1])
-		printed.Twice = append(printed.Twice, announcement{Table: found[2], Rows: rows})
-	}
-	r.add(printed)
 	if code > 0 && code != exitToDo {
 		s.Fatalf("recover --yes ends with %d:\n%s", code, p.Log())
 	}
 	if !s.bridges.isUp() {
 		s.awaitSessionsEnded()
 	}
-	return code != exitToDo
+	if code == exitToDo {
+		return false
+	}
+	s.wantRepeatsCounted(r)
+	return true
 }

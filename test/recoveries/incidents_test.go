@@ -57,8 +57,11 @@ const (
 
 var wipe = incident{name: natsWiped, cause: wipeNATS, meets: []condition{killed, killed, stopped, frozen}}
 
+// slotLoss meets no frozen reader, which would hold up the checkpoint that invalidates the slot.
+var slotLoss = incident{name: "slot-lost", cause: loseSlot, meets: down, concerns: slot}
+
 var incidents = []incident{
-	{name: "slot-lost", cause: loseSlot, meets: down, concerns: slot}, // a frozen reader would hold up the checkpoint that invalidates the slot
+	slotLoss,
 	{name: "slot-dropped", cause: dropSlot, meets: stillOrDown, concerns: slot, removes: true},
 	{name: "stream-purged", cause: purgeStream, meets: stillOrDown, concerns: messages},
 	{name: "stream-deleted", cause: deleteStream, meets: stillOrDown, concerns: messages, removes: true},

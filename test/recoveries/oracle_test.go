@@ -34,7 +34,17 @@ func (s *system) check(r *recovery) {
 	s.wantNothingToDo()
 	s.wantNoGap()
 	s.observeAll()
-	for _, fault := range s.faults(r) {
+	s.report(s.faults(r))
+}
+
+// wantRepeatsCounted checks the repeats so far, so that no later plan can excuse them.
+func (s *system) wantRepeatsCounted(r *recovery) {
+	s.observe()
+	s.report(s.repetitions(r))
+}
+
+func (s *system) report(faults []string) {
+	for _, fault := range faults {
 		s.tell("FAULT: %s", fault)
 		s.Error(fault)
 	}
@@ -42,7 +52,7 @@ func (s *system) check(r *recovery) {
 
 // faults returns everything in the record that the announcements do not excuse.
 func (s *system) faults(r *recovery) []string {
-	return slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r), s.overtakings())
+	return slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.unskipped(), s.silentEvents(r), s.overtakings())
 }
 
 // settle waits until nothing is absent. If that does not happen, the comparison shows what is.
@@ -79,7 +89,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 		}
 	}
 	for _, row := range s.rows[:s.recovered] {
-		if row.undone || isParked(row) || slices.ContainsFunc(row.messages, func(m *message) bool { return !m.destroyed }) {
+		if row.undone || row.nature == skipped || isParked(row) || slices.ContainsFunc(row.messages, func(m *message) bool { return !m.destroyed }) {
 			continue
 		}
 		table, what := row.outbox.name, "was never stored"
@@ -177,8 +187,9 @@ func (s *system) doubles(r *recovery) (faults []string) {
 	return faults
 }
 
-// repetitions returns the tables of which more was delivered again than was announced. A repeat needs a number in the plan, unless
-// it is sent in the ordinary way, or its first message is from the last seconds before the incidents, or later.
+// repetitions returns the tables of which more was delivered again than was announced. A repeat needs a number in a plan from before
+// --yes. An announcement without a number covers no old message. It covers a repeat that is sent in the ordinary way, or whose first message is from
+// the last seconds before the incidents, or later.
 func (s *system) repetitions(r *recovery) (faults []string) {
 	first, repeated := map[string]*message{}, map[string][]string{}
 	for _, m := range s.messages {
@@ -194,13 +205,24 @@ func (s *system) repetitions(r *recovery) (faults []string) {
 			continue
 		}
 		recent := m.late == "" || !s.mode.Polls() && first[what].storedAt.After(s.struckAt.Add(-recordLag))
-		if (!recent || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
+		excused := r.uncounted[table] && recent && !first[what].old
+		if !excused && !slices.Contains(repeated[table], what) {
 			repeated[table] = append(repeated[table], what)
 		}
 	}
 	for table, rows := range repeated {
 		if len(rows) > r.twice[table] {
 			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, r.twice[table], rows))
+		}
+	}
+	return faults
+}
+
+// unskipped returns the skipped rows that were published. Only --all may do that, so no plan excuses it.
+func (s *system) unskipped() (faults []string) {
+	for _, row := range s.rows {
+		if row.nature == skipped && len(row.messages) > 0 {
+			faults = append(faults, fmt.Sprintf("%s was published without --all", row))
 		}
 	}
 	return faults

@@ -61,6 +61,18 @@ func (o outcome) announceRepeat() {
 	o.recovery.add(&plan{Twice: []announcement{{Table: plainOutbox.name, Rows: 1}}})
 }
 
+func (o outcome) announceUncounted() {
+	o.recovery.add(&plan{Twice: []announcement{{Table: plainOutbox.name}}})
+}
+
+// repeatExpired stores all rows, and the first again after its message has expired. It returns the expired message.
+func (o outcome) repeatExpired() *message {
+	o.store(1, 2, 3, 4)
+	o.messages[0].held = false
+	o.storeLate(event.LateRepair, 1)
+	return o.messages[0]
+}
+
 func (o outcome) judge() {
 	for _, fault := range o.faults(o.recovery) {
 		o.Error(fault)
@@ -102,6 +114,22 @@ func TestOracleOfTheRecordFails(t *testing.T) {
 			o.store(all...)
 			o.destroy(2, 3)
 			o.storeLate(repair, 2, 3)
+			o.announceRepeat()
+		}},
+		"repeated, announced only with --yes": {"1 rows .* again, but 0 were announced", func(o outcome) {
+			o.repeatExpired()
+			o.recovery.addLosses(&plan{Twice: []announcement{{Table: plainOutbox.name, Rows: 1}}})
+		}},
+		"recent repeat, announced without a number": {"", func(o outcome) { o.repeatExpired(); o.announceUncounted() }},
+		"old repeat, announced without a number": {"1 rows .* again, but 0 were announced", func(o outcome) {
+			o.repeatExpired().old = true
+			o.announceUncounted()
+		}},
+		"old repeat, counted": {"", func(o outcome) { o.repeatExpired().old = true; o.announceRepeat() }},
+		"skipped":             {"", func(o outcome) { o.rows[0].nature = skipped; o.store(2, 3, 4) }},
+		"skipped, but published": {"row 1 .* was published without --all", func(o outcome) {
+			o.rows[0].nature = skipped
+			o.store(all...)
 			o.announceRepeat()
 		}},
 		"repeated before any plan, after an expiry": {"1 rows .* again, but 0 were announced", func(o outcome) {

@@ -62,6 +62,7 @@ type message struct {
 	change    *mirror.Message // of the published table; nil for an event
 	resent    bool            // see isResent
 	held      bool            // the stream had it when it was last read
+	old       bool            // a bridge has recorded it as published, and has stopped in order, before the incidents
 	consumed  bool            // the work queue's consumer has acknowledged it
 	destroyed bool            // an incident has removed it before its time
 	// unrecorded means that an incident has left no trace of it: it is gone, and neither the checkpoint nor the slot had passed it.
@@ -242,7 +243,7 @@ func (s *system) awaitPublished() {
 		s.observe()
 		isParked := s.parkedNow()
 		for _, r := range committed {
-			if r.parked = isParked(r); len(r.messages) == 0 && !r.parked {
+			if r.parked = isParked(r); len(r.messages) == 0 && !r.parked && r.nature != skipped {
 				return false
 			}
 		}

@@ -58,6 +58,9 @@ func TestEveryHistoryIsRecovered(t *testing.T) {
 				return
 			}
 			s.sufferOutage()
+			if s.replays {
+				s.awaitReplay()
+			}
 			s.check(s.recover())
 		})
 	}
@@ -86,7 +89,7 @@ func histories() (all []history) {
 			history{kind + "-healthy-with-all-messages", kind, nil, healthy(false)},
 			history{kind + "-healthy-with-expired-messages", kind, nil, healthy(true)})
 	}
-	return all
+	return append(all, historiesWithPast()...)
 }
 
 // wipedTable makes sure that the published rows are kept, and that a bridge meets the empty NATS.
@@ -120,6 +123,14 @@ func (h history) has(name string) bool {
 	return slices.ContainsFunc(h.incidents, func(i incident) bool { return i.name == name })
 }
 
+// sparesData reports whether the history is a pair of incidents that leave all messages, records and rows as they are. After any other,
+// old rows may belong to the gap.
+func (h history) sparesData() bool {
+	return len(h.incidents) == 2 && !slices.ContainsFunc(h.incidents, func(i incident) bool {
+		return i.concerns != slot && i.concerns != publication && i.name != postgresFailedOver
+	})
+}
+
 // random returns the choices of a run. They depend on the seed and the name alone, so a history can be repeated by itself.
 func (h history) random(seed uint64) *rand.Rand {
 	name := fnv.New64a()
@@ -141,6 +152,9 @@ func (h history) order(r *rand.Rand) []incident {
 
 // variant is what the seed chooses besides the order and the details of the incidents.
 type variant struct {
+	past
+	way
+
 	mode        env.Mode
 	replicas    int
 	supervised  bool          // otherwise the bridges are down from before the first incident until after the recovery
@@ -150,6 +164,7 @@ type variant struct {
 	mapped      bool // the outbox has serial ids, and its own names for columns
 	undated     bool // the mapped outbox has no created_at, so its message ids can recur
 	quietOutbox bool
+	staysQuiet  bool // the quiet outbox has only the rows of its past
 	table       bool
 	rowsDeleted bool // outboxes[].rows: deleted
 	deletes     bool // rows are deleted during the outage
@@ -184,6 +199,10 @@ func (h history) variant(r *rand.Rand) variant {
 		v.killAt = 1 + r.IntN(8)
 	}
 	v.replicas, v.supervised, v.pace = 1+r.IntN(2), !oneIn(6), usualPace
+	if h.sparesData() && !v.workQueue && !v.rowsDeleted {
+		v.past = past{skipped: oneIn(2), accepted: oneIn(2), overtaken: oneIn(2)}
+		v.staysQuiet = oneIn(2)
+	}
 	if h.fix != nil {
 		h.fix(&v)
 	}

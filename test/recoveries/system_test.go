@@ -41,6 +41,7 @@ type system struct {
 	main            outbox
 	app             application
 	bridges         supervisor
+	limit           limit
 	standby         *testkit.PG
 	formerPrimary   *testkit.PG
 	natsCopy        string // the backup of NATS
@@ -117,18 +118,23 @@ func (s *system) options() env.Options {
 	if s.table {
 		setup, tables = setup+piersSetup, "tables: [{table: "+piers+", columns: [version]}]\n"
 	}
-	return env.Options{Mode: s.mode, Setup: setup, Config: fmt.Sprintf(`
+	o := env.Options{Mode: s.mode, Setup: setup, Config: fmt.Sprintf(`
 source: {name: app}
 postgres: {url: "{{.PG}}"}
 nats: {url: "{{.NATS}}"}
 streams: [{name: OUTBOX, duplicate_window: %s}]
 outboxes: [%s]
-%s`, duplicateWindow, outboxes, tables)}
+%s`, duplicateWindow, outboxes, tables+s.slotKeys())}
+	if s.overtaken {
+		o.NATS = []testkit.NATSOption{testkit.NATSMaxRequestBatch(readBatch)}
+		o.Through = s.throughLimit
+	}
+	return o
 }
 
 func (s *system) createStream() {
 	config := jetstream.StreamConfig{Name: env.Stream, Subjects: []string{"outbox.>"}, Duplicates: duplicateWindow, MaxAge: maxAge}
-	if s.pushesOut {
+	if s.pushesOut || s.overtaken {
 		config.MaxMsgs = streamHolds
 	}
 	if !s.workQueue {
@@ -149,10 +155,24 @@ const (
 
 // workNormally publishes rows before and after the backups. The backups are taken while some rows wait.
 func (s *system) workNormally() {
+	if s.skipped {
+		s.writeSkippedRows()
+	}
 	s.startActive()
 	if !s.mode.Polls() {
 		testkit.Eventually(s, timeout, s.hasFinishedFirstStart, "the first start is complete")
 	}
+
+	if s.accepted {
+		s.publishOldRows()
+		s.acceptLoss()
+		s.startActive()
+	}
+	if s.overtaken {
+		s.publishOldRows()
+		s.startActive()
+	}
+
 	s.app.start(s.Context(), s.pace)
 	s.writeAndPublish(beforeBackup)
 	if s.history.has(postgresRestored) || s.history.has(streamRestored) {
@@ -162,10 +182,13 @@ func (s *system) workNormally() {
 		s.startActive()
 	}
 	s.writeAndPublish(afterBackup)
+	if s.gapFirst {
+		s.awaitVerified()
+	}
 }
 
 func (s *system) writeAndPublish(phase int) {
-	if s.quietOutbox && phase == beforeBackup {
+	if s.quietOutbox && !s.staysQuiet && phase == beforeBackup {
 		s.write(quietOutbox, 3, ordinary)
 	}
 	if s.parkIn == phase {
@@ -267,7 +290,7 @@ func (s *system) writeDuringOutage() {
 		s.write(s.main, 1, backdated)
 	}
 	s.write(s.main, 3, ordinary)
-	if s.quietOutbox {
+	if s.quietOutbox && !s.staysQuiet {
 		s.write(quietOutbox, 1, ordinary)
 	}
 	s.editTable()
