@@ -123,6 +123,8 @@ func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error 
 			info.created.UTC().Format(time.RFC3339), info.state.Last, m.Seq))
 	case info.state.Last < m.Seq:
 		return w.setBack(ctx, info, m)
+	case info.state.Last < w.fingerprint.Seq && !createdAgain: // a checkpoint's mark stays behind while rows are in flight
+		return w.setBack(ctx, info, Mark{Seq: w.fingerprint.Seq})
 	case w.fingerprint.Seq == 0:
 		return w.sinceBegun(info, m)
 	}

@@ -114,7 +114,7 @@ func (s *Session) hasNews(c *pendingCheckpoint) bool {
 // no further row, so it leaves that check to watchStreams.
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if !c.onlyRenews {
-		if err := s.streamChecker.QuickCheck(ctx, c.newest); err != nil {
+		if err := s.streamChecker.BeforeCheckpoint(ctx, c.newest, c.checkpoint.Streams); err != nil {
 			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
 		}
 	}

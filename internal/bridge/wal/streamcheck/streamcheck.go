@@ -70,10 +70,23 @@ func (c *Checker) Check(ctx context.Context, newest Newest, also func(context.Co
 	return err
 }
 
-// QuickCheck returns an error unless all streams are still those that acknowledged the newest messages.
-func (c *Checker) QuickCheck(ctx context.Context, newest Newest) error {
+// BeforeCheckpoint returns an error unless all streams are still those that acknowledged the newest messages. marks are those of the
+// checkpoint. While rows are in flight, a mark stays before messages whose rows the checkpoint confirms. The fingerprint is then brought up to
+// the newest message, so that the next start notices if the stream has lost them.
+func (c *Checker) BeforeCheckpoint(ctx context.Context, newest Newest, marks map[string]publish.Mark) error {
 	return c.ConfirmTwice(ctx, func(ctx context.Context) error {
-		return c.each(func(v *publish.Verifier) error { return v.QuickCheck(ctx, newest[v.Stream()]) })
+		return c.each(func(v *publish.Verifier) error {
+			last := newest[v.Stream()]
+			if recorded := max(marks[v.Stream().Name].Seq, v.Fingerprint().Seq); recorded >= last.Seq {
+				return v.QuickCheck(ctx, last)
+			}
+
+			err := v.Check(ctx, last)
+			if errors.As(err, new(*publish.NotCoveredError)) { // a removed subject loses no message, and Checker.Check reports it
+				return nil
+			}
+			return err
+		})
 	})
 }
 
