@@ -146,8 +146,9 @@ func (s *system) awaitVerified() {
 	}, "the rows are verified")
 }
 
-// awaitReplay lets the bridges replace the slot by themselves. They print no plan, so they may repeat nothing.
-func (s *system) awaitReplay() {
+// awaitReplay lets the bridges replace the slot by themselves. They print no plan, so they may repeat nothing. It returns the
+// losses that their log announces.
+func (s *system) awaitReplay() []announcement {
 	earlier := len(s.bridges.processes())
 	s.limit.armed.Store(true)
 	s.startActive()
@@ -159,6 +160,9 @@ func (s *system) awaitReplay() {
 	}
 	s.wantOvertaken()
 	s.wantRepeatsCounted(newRecovery(true, true))
+
+	s.awaitLog(earlier, "lost if their rows were already deleted")
+	return []announcement{{Kind: "deleted", Table: s.main.name}}
 }
 
 // wantChosenWay checks that the history has tested the way to recover after which it is named.

@@ -58,10 +58,13 @@ func TestEveryHistoryIsRecovered(t *testing.T) {
 				return
 			}
 			s.sufferOutage()
+			var logged []announcement
 			if s.replays {
-				s.awaitReplay()
+				logged = s.awaitReplay()
 			}
-			s.check(s.recover())
+			r := s.recover()
+			r.addLosses(&plan{Lost: logged})
+			s.check(r)
 		})
 	}
 }

@@ -46,7 +46,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		if i := slices.IndexFunc(streams, func(st *publish.Stream) bool { return st.Name == out.StreamName }); i >= 0 {
 			side.Stream = streams[i]
 		}
-		if err := missing.Check(ctx, tx, side, b.replayOptions().Window); err != nil {
+		if err := missing.CheckReplay(ctx, tx, side, b.replayOptions().Window); err != nil {
 			return err
 		}
 	}

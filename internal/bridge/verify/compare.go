@@ -233,7 +233,7 @@ func narrowToReplay(ctx context.Context, cp *publish.Checkpoint, c *missing.Comp
 
 	for i := range c.Sides {
 		c.Sides[i].Replay = true
-		if err := missing.Check(ctx, c.Tx, c.Sides[i], c.Window); err != nil {
+		if err := missing.CheckReplay(ctx, c.Tx, c.Sides[i], c.Window); err != nil {
 			return err
 		}
 	}

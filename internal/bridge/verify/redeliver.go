@@ -104,7 +104,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 		if err != nil {
 			return err
 		}
-		err = missing.Select(ctx, tx, side, r.Window, func(key string) error {
+		err = missing.EachKey(ctx, tx, side, r.Window, func(key string) error {
 			if isParked(o.Table.Name, key) {
 				*parked++
 				return nil

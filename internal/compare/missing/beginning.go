@@ -73,10 +73,10 @@ func (f *facts) skippedRows(atRisk rowsAtRisk) string {
 	return all(f.dated("<", f.Boundary.Skipped.At), not(atRisk.possible))
 }
 
-// acceptedRows returns the condition for the rows whose messages may have been in a loss that an operator has accepted. There are none while
-// the stream is empty, so that accept and replay together can fill a deleted stream again.
+// acceptedRows returns the condition for the rows whose messages may have been in a loss that an operator has accepted. There are none if
+// nothing was published between that and the gap, so that accept and replay together can fill a deleted stream again.
 func (f *facts) acceptedRows(atRisk rowsAtRisk) string {
-	if f.stream.Messages == 0 {
+	if gap := f.request.gap; gap != nil && !f.Accepted.Before(gap.Since) {
 		return "false"
 	}
 	return all(f.dated("<", f.Accepted), f.dated("<", f.stream.FirstAt), not(atRisk.possible))

@@ -17,9 +17,9 @@ type TableAndStream struct {
 	Table outboxsql.Spec
 	// Takeover describes the rows of another relay. They are left out, unless the window begins at an id.
 	Takeover outboxsql.Takeover
-	// Boundary is the stored one, which may no longer apply. The rows that the slot has not sent are doubtful.
+	// Boundary is the stored one, until readTableFacts replaces it with what still applies. The rows that the slot has not sent are doubtful.
 	Boundary outboxsql.Boundary
-	// As is the stored record of how the table is published.
+	// As is the stored record of how the table is published, until readTableFacts brings it up to date.
 	As     PublishedAs
 	Stream *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
@@ -190,5 +190,12 @@ func (f *Found) Clean() bool {
 // bytes for each, and compared in parts.
 func Compare(ctx context.Context, c Comparison) (*Found, error) {
 	r := &run{Comparison: &c, found: &Found{}}
-	return r.compare(ctx, r.readStreams, r.makeSelections, r.readTables, r.readSkipped, r.join, r.checkOrder)
+	return r.compare(ctx,
+		r.readStreams,     // fills Memory
+		r.makeSelections,  // needs the first messages in Memory, and gives each side its selection
+		r.readTables,      // fills r.rows by these selections
+		r.readOldMessages, // fills Memory anew if StoredSince has left out too much
+		r.join,            // pairs r.rows with Memory, and fills r.found
+		r.checkOrder,      // adds the overtaken messages to r.found
+	)
 }

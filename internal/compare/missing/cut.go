@@ -53,7 +53,7 @@ func (r *run) onlyGap() bool { return r.tails != nil }
 
 // beginAtCuts checks the cuts, and notes for each stream the lowest one.
 func (r *run) beginAtCuts(context.Context) error {
-	r.Recent = true
+	r.Recent = true // old rows are not fetched, so their messages are not extra
 	r.found.recent = true
 	for _, s := range r.found.sides {
 		if why := s.whyNoProof(r.Gap, r.Dismissed); why != "" {

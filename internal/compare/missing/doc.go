@@ -46,6 +46,8 @@
 // # A new kind of selection
 //
 // A new way to narrow the rows, like --aggregate, is a field of Window, a term in readFilter, and a test of messages in Window.concerns. It
-// also belongs in Window.IsOpenEnded, or a partial repair would close a gap. A new rule for which rows are expected is a case in selectRows:
-// add what it must know to facts, and a line to TestSelection.
+// also belongs in Window.IsOpenEnded, or a partial repair would close a gap. If SQL cannot always test it, follow filter.aggregate.
+//
+// A new rule for which rows are expected is a case in selectRows. Add what it must know to facts, and a line to TestSelection. Check
+// rowsAtRisk and needsFirstRows too, which depend on the kind. Package verify decides whether a result closes a gap.
 package missing

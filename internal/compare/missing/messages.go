@@ -121,6 +121,12 @@ func (f *facts) canBeginAt(m *message) bool {
 	if m.at.Before(f.As.Moved) {
 		return false
 	}
+
+	// After an accepted loss, theirs may have been in the former stream. Only a repair goes on to publish them.
+	released := m.is(outOfTurn) && !m.is(republished)
+	if !f.Accepted.IsZero() && (released || m.is(redelivered)) {
+		return false
+	}
 	return !f.stream.isTrimmed() || !m.is(outOfTurn)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -16,11 +17,13 @@ func TestTheShortWayCountsTheOlderRowsThatMayBeRepeated(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		othersFirst, firstRow int
+		released              []int
 		skip                  bool
 		atMost, doubtful      int64
 	}{
 		"a complete stream":                {firstRow: 1},
 		"a stream that has begun anew":     {firstRow: 21, atMost: 20, doubtful: 20},
+		"a released row comes first":       {released: []int{5}, firstRow: 21, atMost: 20, doubtful: 19},
 		"skipped rows":                     {firstRow: 21, skip: true},
 		"a table without a message":        {othersFirst: 3, firstRow: 31, atMost: 30, doubtful: 30},
 		"a table that begins after others": {othersFirst: 1001, firstRow: 21, atMost: 30, doubtful: 20},
@@ -31,6 +34,9 @@ func TestTheShortWayCountsTheOlderRowsThatMayBeRepeated(t *testing.T) {
 			for range c.othersFirst {
 				s.put(nats.NewMsg("out.other"))
 			}
+			for _, n := range c.released {
+				s.put(late(message(n), event.LateParked))
+			}
 			s.putRows(c.firstRow, 30)
 			xid := testkit.Value[uint64](t, s.url, "SELECT pg_current_xact_id()::text::bigint")
 			testkit.Exec(t, s.url, "INSERT INTO outbox SELECT n, 'order', n % 10, 'e', '{}', "+createdAtSQL+" FROM generate_series(31, 32) n")
@@ -40,7 +46,8 @@ func TestTheShortWayCountsTheOlderRowsThatMayBeRepeated(t *testing.T) {
 				given.Window.Recovery = true
 				given.FromFirstMessage = c.skip
 				given.Gap = &missing.Gap{Since: createdAt(30), Floor: xid}
-				last := uint64(c.othersFirst + 31 - c.firstRow)
+				last := uint64(c.othersFirst + len(c.released) + 31 - c.firstRow)
+				given.Sides[0].Accepted = createdAt(20)
 				given.Sides[0].Cut = missing.Cut{Seq: last, Column: "id", After: "30", Type: pgtype.Int8OID, XID: xid, At: createdAt(30)}
 				plan = *given
 			})

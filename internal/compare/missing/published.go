@@ -89,8 +89,8 @@ func (p PublishedAs) isRedated(key string) bool {
 	return !p.Redated.IsZero() && createdBy(key, p.Redated)
 }
 
-// readPublishedAs returns the stored record with the changes that no bridge has recorded yet. Only a recovery takes another stream for a move,
-// because tidegate verify may compare the outbox with a mirror.
+// readPublishedAs returns the stored record with the changes that no bridge has recorded yet. If the stream is not the recorded one,
+// a recovery concludes that the outbox has moved. tidegate verify does not, because it may compare the outbox with a mirror.
 func (t *table) readPublishedAs(ctx context.Context, conn *pgx.Conn, w Window) (PublishedAs, error) {
 	stream := t.As.Stream
 	if w.Recovery {

@@ -149,7 +149,7 @@ func written(operator string, xid uint64) string {
 	return fmt.Sprint(outboxsql.RowXID, " ", operator, " ", xid)
 }
 
-// all is outboxsql.And, but returns "false" if a term is.
+// all is outboxsql.And, but returns "false" if a term is. Use it where a caller compares the result with "false".
 func all(terms ...string) string {
 	if slices.Contains(terms, "false") {
 		return "false"

@@ -88,8 +88,8 @@ type run struct {
 	floor uint64
 	// overtaken holds the messages that are out of order, by rowKey, until their rows show whether the window has them.
 	overtaken map[string]Finding
-	// skipped is set if StoredSince has left messages out.
-	skipped bool
+	// omitsOld is set if StoredSince has left messages out.
+	omitsOld bool
 	// tails holds, by stream, the sequence after which CompareGap reads first. It is nil for Compare.
 	tails map[string]uint64
 }

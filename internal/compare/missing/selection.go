@@ -61,11 +61,11 @@ func (f *facts) selectForVerify(atRisk rowsAtRisk) selection {
 	}
 
 	if !f.request.notBefore.IsZero() && f.isDated() {
-		recent := f.sql.Ready(">=", f.request.notBefore)
+		young := f.sql.Ready(">=", f.request.notBefore)
 		if atRisk.byTransaction && begins.start != nil { // the stream would have such a row if it had been published, however it is dated
-			recent = outboxsql.Or(recent, atRisk.possible)
+			young = outboxsql.Or(young, atRisk.possible)
 		}
-		expected = all(expected, recent)
+		expected = all(expected, young)
 	}
 	return f.selectFrom(begins, expected, atRisk)
 }

@@ -111,10 +111,11 @@ func TestSelection(t *testing.T) {
 				f.Boundary.BeforeStart = outboxsql.RowSet{XID: o.xid[4], Column: column, UpTo: upTo, Until: hour(3.5)}
 			}
 		}
-		skippedAt  = func(f *facts) { f.Boundary.Skipped.At = hour(3.5) }
-		olderThan2 = func(f *facts) { f.stream.FirstAt = hour(0) }
-		accepted   = func(f *facts) { f.Accepted = hour(3.5) }
-		unsent2    = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
+		skippedAt    = func(f *facts) { f.Boundary.Skipped.At = hour(3.5) }
+		olderThan2   = func(f *facts) { f.stream.FirstAt = hour(0) }
+		accepted     = func(f *facts) { f.Accepted = hour(3.5) }
+		justAccepted = func(f *facts) { f.Accepted = hour(12) }
+		unsent2      = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
 	)
 
 	// The states are grouped as in the picture: row 1, rows 2 and 3, rows 4 to 7, row 8, rows 9 to 12.
@@ -146,6 +147,7 @@ func TestSelection(t *testing.T) {
 		{"t .d .eee e eexe", "it leaves unsent rows to a recovery", given{replay, gap, unsent2}},
 		{"t ee eeee e eexe", "it expects every row of a table that has never had a message", given{replay, gap, untrimmed, quiet}},
 		{"t .e eeee e eexe", "except those of an accepted loss, unless they may be in the gap", given{replay, gap, untrimmed, quiet, accepted}},
+		{"t ee eeee e eexe", "or the loss was accepted during this outage", given{replay, gap, untrimmed, quiet, justAccepted}},
 
 		{"t .. eeee e eexe", "skipped rows are not expected, even updated ones, but a backdated row is", given{skip, untrimmed, quiet, skipped}},
 		{"t .. eeee e eexe", "many skipped rows are known by their counter", given{skip, untrimmed, quiet, skippedBy("id", "3")}},

@@ -16,14 +16,14 @@ func (r *run) skipOld(ctx context.Context, st *publish.Stream, state publish.Sta
 	if r.StoredSince.IsZero() || !state.FirstAt.Before(from) {
 		return 0, nil
 	}
-	r.skipped = true
+	r.omitsOld = true
 	return st.LastBefore(ctx, from, state.Last)
 }
 
-// readSkipped reads the streams again, from their beginning, if a row's message may be among the skipped ones. A row can be dated later than
-// it was published.
-func (r *run) readSkipped(ctx context.Context) error {
-	if !r.skipped {
+// readOldMessages reads the streams again, from their beginning, if a row's message may be among those that StoredSince has left
+// out. A row can be dated later than it was published.
+func (r *run) readOldMessages(ctx context.Context) error {
+	if !r.omitsOld {
 		return nil
 	}
 	lacks := false

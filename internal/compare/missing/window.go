@@ -130,9 +130,9 @@ func (t *table) readWindowEnd(ctx context.Context, tx pgx.Tx, id string) ([]stri
 	return orderValues, err
 }
 
-// Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
+// CheckReplay returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
 // table does not support, or because no column shows which rows are recent.
-func Check(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
+func CheckReplay(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
 	t, err := openTable(ctx, tx, s, w)
 	selectsRecent := !w.Bounded() && !w.Recovery
 	if err == nil && selectsRecent && !t.showsAge() {
@@ -152,8 +152,9 @@ func CheckWindow(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) err
 	return nil
 }
 
-// Select calls each with the keys (event.AppendKey) of the rows that a window selects, in the table's order. It reads no stream.
-func Select(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each func(key string) error) error {
+// EachKey calls each with the keys (event.AppendKey) of the rows in a window, in the table's order. It leaves out the rows that are pending
+// or another relay's, and reads no stream.
+func EachKey(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each func(key string) error) error {
 	t, err := openTable(ctx, tx, of, w)
 	if err == nil {
 		var ev event.Event

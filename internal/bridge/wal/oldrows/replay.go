@@ -108,6 +108,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		s.Log.Info("rows missing from the streams", "rows", r.Missing, "not_examined", r.NotExamined)
 		for i := range found.Tables {
+			s.Log.WarnContext(notice.InResult.Mark(ctx), "events of the gap are lost if their rows were already deleted; they cannot be counted",
+				"table", found.Tables[i].Table, "since", gap.Since)
 			if n := found.Tables[i].WithoutID; n > 0 {
 				s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", found.Tables[i].Table, "rows", n)
 			}
