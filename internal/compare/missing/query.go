@@ -121,7 +121,8 @@ func (s *side) unreadRows() string {
 
 // unreadChoices returns conditions for rows that need only be counted, the widest first. Some may be "false".
 func (s *side) unreadChoices() []string {
-	unjudged := fmt.Sprintf("%s IN (%s, %s, %s)", s.stateOfRow(), stateOther.literal(), stateTakenOver.literal(), stateExcluded.literal())
+	// For a bare IN, the planner would expect few rows, and sort them to count them.
+	unjudged := fmt.Sprintf("coalesce(%s IN (%s, %s, %s), true)", s.stateOfRow(), stateOther.literal(), stateTakenOver.literal(), stateExcluded.literal())
 	if !s.filter.narrows {
 		return []string{all(s.selection.expired, unjudged)}
 	}
