@@ -83,7 +83,8 @@ func (r *Recovery) takeCounts(found *missing.Found) {
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
 		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
-		out.Marked, out.Redated, out.OlderDoubtful = c.Marked, c.Redated, c.OlderDoubtful
+		out.Marked, out.Redated = c.Marked, c.Redated
+		out.OlderDoubtful = c.OlderDoubtful
 		as := found.PublishedAs(i)
 		out.OtherIDs, out.DatedIDs = as.OtherIDs, !as.Keys.IsUUID() && (as.Unrecorded || as.Keys.IsDated())
 	}

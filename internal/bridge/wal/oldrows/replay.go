@@ -87,7 +87,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			return errorpolicy.FromNATS(err)
 		}
 		defer func() { _ = found.Close() }()
-		r.Missing, r.LeftOut, r.NotExamined = found.Missing(), found.LeftOut(), found.NotExamined()
+		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		r.NotExamined = found.NotExamined()
 		r.Gap, r.Streams = gap, found.Streams
 		bucket, err := s.Resources.Bucket.Info(ctx)
 		if err != nil {
