@@ -24,6 +24,9 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
+
+	isRecorded := after != noneSent
+	after = min(after, p.unrecordedFrom(b, state.Last))
 	p.preparer.SetTail(b.Stream, nil) // the Preparer would skip a row because of its id alone: see claims
 	p.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
@@ -33,7 +36,9 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	p.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+	if isRecorded || tail.Count > 0 {
+		p.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+	}
 	if !b.replaces() { // else this batch may remove what was found
 		b.tail = tail
 	}
@@ -46,6 +51,24 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 		}
 	}
 	return p.judgeOvertaken(ctx, b)
+}
+
+// unrecordedFrom returns the stream sequence after which a batch may have stored rows whose record was lost with the bucket, or noneSent. end
+// is the stream's last sequence. It concerns only the first batch of a partition, soon after a start that has found messages but no records.
+func (p *Poller) unrecordedFrom(b *batch, end uint64) uint64 {
+	const mostRead = 20_000
+	foundEnd := p.streams.byName[b.StreamName].endWithoutRecord(end)
+	if foundEnd == 0 || end > foundEnd+mostRead {
+		return noneSent
+	}
+
+	for part := range b.read {
+		if p.batchRecords[p.recordKey(b.table, part)].replaced.At.IsZero() {
+			inFlight := uint64(pollers * p.res.Config.Poll.Batch)
+			return foundEnd - min(foundEnd, inFlight)
+		}
+	}
+	return noneSent
 }
 
 // lookUp returns the state of the stream, and records when that was.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // messages returns the event types (the numbers) of all messages, by aggregate.
@@ -177,6 +178,24 @@ func testLostMarks(t *testing.T, lose string) {
 	e.start(pollConfig + "poll: {batch: 1}\n")
 	e.wantUnpublished("")
 	e.WantEvents("a", "1 2 3 4 5 6")
+}
+
+func TestInterruptedBatchIsFoundWithoutItsRecord(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	stop := e.start(pollConfig).stop
+	e.Insert("a", 1, 10)
+	e.Insert("a", 2, 10)
+	e.wantUnpublished("")
+	noError(t, stop())
+
+	testkit.Exec(t, e.URL, "UPDATE outbox SET published_at = NULL WHERE event_type = '2'")
+	noError(t, e.JS.DeleteKeyValue(t.Context(), publish.ParkedBucket))
+	e.waitForDuplicateWindow()
+	e.Insert("a", 3, 10)
+	e.start(pollConfig)
+	e.wantUnpublished("")
+	e.WantEvents("a", "1 2 3")
 }
 
 // In a stream that keeps only the newest event of each subject, a repeated batch must not replace it with an older one.

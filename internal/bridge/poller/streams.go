@@ -104,6 +104,9 @@ type watched struct {
 	used bool
 	// verifier has made the last check of own. It is nil before the first.
 	verifier *publish.Verifier
+	// lacksRecord is set if the session has begun without any record of the stream. firstEnd is then where its first batch saw the stream end.
+	lacksRecord bool
+	firstEnd    *uint64
 }
 
 // verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
@@ -141,6 +144,7 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 		if w.own.Mark.Seq == 0 && !w.stored.AcceptedAt.Before(w.own.AcceptedAt) {
 			w.own = w.stored
 		}
+		w.lacksRecord, w.firstEnd = w.version.Revision == 0, nil
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
 		if w.own.Mark.Seq > 0 { // a batch has written its batch records, so a missing bucket was lost
 			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
@@ -209,6 +213,19 @@ func (w *watched) lostUpTo() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.own.LostUpTo
+}
+
+// endWithoutRecord returns where the stream ended when the session began, or 0 if there was a record of it. end is its last sequence now.
+func (w *watched) endWithoutRecord(end uint64) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.lacksRecord {
+		return 0
+	}
+	if w.firstEnd == nil {
+		w.firstEnd = &end
+	}
+	return *w.firstEnd
 }
 
 // acknowledged records that the stream has stored a message.
