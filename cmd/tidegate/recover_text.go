@@ -39,7 +39,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 	case yes && !r.Blocked():
 		out.Heading("Steps:")
 	default:
-		printSteps(out, "Nothing was changed. These steps lead back:", r.Steps)
+		printSteps(out, "Nothing was changed. Recovery steps:", r.Steps)
 		if slices.ContainsFunc(r.Happened, mayBeReset) {
 			out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
 		}
