@@ -21,7 +21,7 @@ type page struct{ path, text string }
 func pages(t *testing.T) []page {
 	t.Helper()
 	var list []page
-	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
+	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "upgrade/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -299,7 +299,7 @@ func TestExitCodesAreExplained(t *testing.T) {
 // TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. Installed releases link to
 // today's pages too: testdata/released-links.txt lists their links.
 func TestLinksOfTheProductWork(t *testing.T) {
-	reference := regexp.MustCompile(`\bdocs/([a-z0-9/-]+\.md)(?:#([\w-]+)|, \\"([^"\\]+))?`)
+	reference := regexp.MustCompile(`\bdocs/([a-z0-9/.-]+\.md)(?:#([\w-]+)|, \\"([^"\\]+))?`)
 	source := regexp.MustCompile(`\.(go|sql|ya?ml|json|tsx?|service|timer|tmpl|txt)$`)
 	seen := 0
 	err := filepath.WalkDir("..", func(path string, entry os.DirEntry, err error) error {
