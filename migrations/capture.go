@@ -156,7 +156,7 @@ func (c Capture) RemoveSQL(ctx context.Context, conn string) (sql string, err er
 
 // withTable connects, waits until no other migration runs, reads the named table from the catalog, and calls do.
 func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table) error) error {
-	config, err := parse(conn)
+	config, err := parse(ctx, conn)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@
 package migrations
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -19,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -99,7 +102,7 @@ type Result struct {
 // for a database whose tables a later release has changed.
 func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	var r Result
-	config, err := parse(conn)
+	config, err := parse(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -152,12 +155,18 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	return &r, withGrants(ctx, guard, err)
 }
 
+// connectTimeout is long enough for a database that wakes from a pause. After it, the next host of the connection string is tried.
+const connectTimeout = 2 * time.Minute
+
 // parse parses a connection string for the sessions of a migration. If it names several hosts, the primary is used.
-func parse(conn string) (*pgx.ConnConfig, error) {
+func parse(ctx context.Context, conn string) (*pgx.ConnConfig, error) {
 	config, err := pgx.ParseConfig(conn)
 	if err != nil {
 		return nil, err
 	}
+
+	limits, _ := waitlimit.Of(ctx) // zero unless the command only looks
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, limits.Answer, connectTimeout)
 	slot.SetUp(&config.Config, "tidegate_migrate")
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler would keep prepared statements
 	if config.ValidateConnect == nil {

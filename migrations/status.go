@@ -29,7 +29,7 @@ type Status struct {
 
 // List returns the state of every migration, or ErrNewer. It changes nothing in the database.
 func List(ctx context.Context, conn string) ([]Status, error) {
-	config, err := parse(conn)
+	config, err := parse(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
