@@ -53,6 +53,7 @@ type Find struct {
 	pollingNotes        []string // apply only if it is polled
 	hasUnknown          bool     // some of Keys are unknownColumn
 	lacksAggregate      bool     // no column has the aggregate's type, or none its id
+	hasPositionTable    bool     // a note names the table in which its relay keeps its position
 	keeps               bool     // see keepsEvents
 }
 

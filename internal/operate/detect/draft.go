@@ -21,7 +21,6 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		d.Skipped = append(d.Skipped, s.draftItem())
 	}
 	if len(finds) == 0 {
-		d.Notes = append(d.Notes, `No outbox table found: create one with "tidegate migrate up", or name your own with --outbox.`)
 		return d
 	}
 
@@ -37,6 +36,9 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	}
 	if slices.ContainsFunc(finds, func(f Find) bool { return !f.Own }) {
 		d.Notes = append(d.Notes, stopOldRelay(polls))
+	}
+	if tables := mayHaveSentRows(finds); tables != nil {
+		d.Notes = append(d.Notes, leaveOutSentRows(tables, polls))
 	}
 	return d
 }
@@ -85,6 +87,27 @@ func stopOldRelay(polls bool) string {
 	}
 	return "If a relay publishes these rows today, stop it before the first start, or every new row is published twice. " +
 		"Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does."
+}
+
+// mayHaveSentRows returns the tables in which the first start cannot tell pending rows from those that another relay has sent.
+func mayHaveSentRows(finds []Find) (tables []string) {
+	for _, f := range finds {
+		publishesAll := f.HasRows && f.Numbering == "" && !f.selects()
+		if publishesAll && !f.Own && !f.Deletes && !f.hasPositionTable {
+			tables = append(tables, f.Table)
+		}
+	}
+	return tables
+}
+
+// leaveOutSentRows returns the advice for tables whose relay may keep its position elsewhere.
+func leaveOutSentRows(tables []string, polls bool) string {
+	risk := "If a relay has sent rows of " + list(tables) + " without marking or deleting them, the first start publishes them again. "
+	if polls {
+		return risk + "To avoid that, stop the relay, and delete the rows that it has sent."
+	}
+	return risk + "To avoid that, pause the writes until the bridge runs, let the relay catch up, and set slot.snapshot to skip. " +
+		"That leaves out the existing rows of all tables (docs/your-outbox.md#take-over)."
 }
 
 // markColumns returns the names of the columns by which an application's queries may tell that a row is published.

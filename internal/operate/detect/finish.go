@@ -32,6 +32,7 @@ func (g *guess) finishUnmarked(all []*relation) {
 		return
 	}
 	if position := g.positionTable(all); position != "" { // such as outbox_offsets
+		g.hasPositionTable = true
 		g.NotPolled = cmp.Or(g.NotPolled, "its relay appears to keep its position in "+position+", so its rows must not be marked or deleted")
 		g.note("Table " + position + " appears to hold the offsets or deliveries of its relay, which tidegate does not read: " +
 			"rows that the relay has sent are published again. " +

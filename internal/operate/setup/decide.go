@@ -145,6 +145,7 @@ func (d *decision) draftForDatabase(answers Answers) error {
 	}
 
 	d.Draft = detect.Draft(d.outboxes, d.skipped, d.polls)
+	d.noteMissingOutbox()
 	if err := d.addTables(); err != nil {
 		return err
 	}

@@ -16,8 +16,7 @@ func (d *decision) next() string {
 
 	url, _ := config.WithoutPasswords(d.url)
 	if len(r.Outboxes)+len(r.Tables) == 0 {
-		return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; " +
-			"or repeat it with --force and --outbox NAME or --table NAME"
+		return d.nextWithoutOutbox(url)
 	}
 
 	edits := ""
@@ -33,6 +32,16 @@ func (d *decision) next() string {
 		return edits + d.grantsCommand(url)
 	}
 	return edits + doctor
+}
+
+// nextWithoutOutbox returns how to get a table to publish in the database at url.
+func (d *decision) nextWithoutOutbox(url string) string {
+	if d.facts.Database.OutboxNameTaken {
+		return "map public.outbox in the file, as docs/your-outbox.md#mapping shows: it needs a payload, and one column with a unique id. " +
+			"For another table, repeat this command with --force and --outbox NAME or --table NAME"
+	}
+	return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; " +
+		"or repeat it with --force and --outbox NAME or --table NAME"
 }
 
 // grantsCommand returns the command that runs the SQL of init --sql in the database at url.

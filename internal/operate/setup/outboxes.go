@@ -97,6 +97,20 @@ func (d *decision) skipUnusable() error {
 	}
 }
 
+// noteMissingOutbox adds a note if the draft has nothing to publish.
+func (d *decision) noteMissingOutbox() {
+	db := d.facts.Database
+	if len(d.outboxes)+len(db.Tables) > 0 {
+		return
+	}
+
+	if db.OutboxNameTaken {
+		d.note("No outbox table found: public.outbox was not recognized as one. While that name is taken, tidegate cannot create its own.")
+	} else {
+		d.note(`No outbox table found: create one with "tidegate migrate up", or name your own with --outbox.`)
+	}
+}
+
 func refuse(table detect.Skipped, hint string) error {
 	return usage(screen.Printable(table.Table+": "+table.Reason), hint)
 }

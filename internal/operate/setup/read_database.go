@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -19,6 +20,9 @@ import (
 // readTimeout bounds the search of a database, and the preview.
 const readTimeout = 30 * time.Second
 
+// connectTimeout is the part of readTimeout that a database gets to wake from a pause.
+const connectTimeout = 20 * time.Second
+
 // Database is what the search has found.
 type Database struct {
 	// Proposal is the answer to Options.Tables.
@@ -30,6 +34,8 @@ type Database struct {
 	Skipped  []detect.Skipped
 	// ForeignSlots names the server's slots that a bridge of this database cannot read.
 	ForeignSlots []string
+	// OutboxNameTaken means that public.outbox exists, so tidegate migrate cannot create it.
+	OutboxNameTaken bool
 }
 
 // readDatabase searches the database at Options.URL. Its error is an *exitcode.Error.
@@ -77,6 +83,11 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, o.Outboxes...); err != nil {
 		return nil, err
 	}
+
+	const taken = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class WHERE relname = 'outbox' AND relnamespace = to_regnamespace('public'))"
+	if err := conn.QueryRow(ctx, taken).Scan(&db.OutboxNameTaken); err != nil {
+		return nil, err
+	}
 	return db, nil
 }
 
@@ -88,6 +99,7 @@ func connect(ctx context.Context, url string) (*pgx.Conn, error) {
 	}
 
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
 	slot.SetUp(&c.Config, "tidegate_init")
 	return pgx.ConnectConfig(ctx, c)
 }

@@ -45,7 +45,6 @@ func (d *decision) addTables() error {
 	}
 
 	if len(db.Tables) > 0 && len(d.outboxes) == 0 {
-		d.Draft.Notes = nil // they say that no outbox was found
 		d.Draft.Values["slot.snapshot"] = "publish"
 	}
 
