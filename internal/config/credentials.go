@@ -29,6 +29,9 @@ type credentials struct {
 	postgres login.Postgres
 	refusals login.Refusals
 
+	// ofOtherUser means that the password, or its command, was configured for another user than postgres.url has now.
+	ofOtherUser bool
+
 	toPostgres, toNATS login.Attempts
 }
 
@@ -152,6 +155,7 @@ func (c *Config) currentPostgres(url string) (now login.Credentials) {
 
 	password, err := c.current("postgres.password", p.Password)
 	now.Password = password
+	now.URLFirst = c.credentials.ofOtherUser && own.Password != ""
 	now.Outdated = cmp.Or(err, now.Outdated)
 	now.Command, now.Timeout = p.PasswordCommand, p.PasswordTimeout
 	return now

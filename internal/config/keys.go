@@ -61,7 +61,9 @@ func Keys() []Key {
 		{Path: "postgres.lookup_url", Secret: true, Doc: "" +
 			"The server to read geometries from: the primary or a streaming standby. If the standby has not replayed the event's commit after a " +
 			"second, they are read from the primary. Default: `postgres.url`."},
-		{Path: "postgres.password", Secret: true, Doc: "The password for all three URLs. It replaces theirs, unless one names another user than `postgres.url`."},
+		{Path: "postgres.password", Secret: true, Doc: "" +
+			"The password for all three URLs. It replaces theirs, unless one names another user than `postgres.url`. If a flag or variable " +
+			"overrides `postgres.url` with another user, and not this key, that user's own password is tried first."},
 		{Path: passwordCommand, Default: "[]", Doc: "" +
 			"Instead of `postgres.password`: a program that prints the password or token, and its arguments, as a list. No shell is used. In a " +
 			"variable, write the list as JSON."},
@@ -226,7 +228,9 @@ func Keys() []Key {
 		{Path: "poll.min_delay", Default: "50ms", Doc: "With `source.kind: poll`: how long to wait after a batch that found few rows. After a full batch the next one begins at once."},
 		{Path: "poll.max_delay", Default: "1s", Doc: "With `source.kind: poll`: the longest wait between two batches. While no rows are found, the wait doubles up to this."},
 
-		{Path: "park.max_rows", Default: "10000", Doc: "How many rows may be parked or wait behind parked ones. At the limit, the bridge stops publishing until some are retried or discarded. At least 1."},
+		{Path: "park.max_rows", Default: "10000", Doc: "" +
+			"How many rows may be parked or wait behind parked ones; at least 1. At the limit, polling stops. With a slot, publishing stops at the " +
+			"next row that would have to be parked or to wait. Both continue when rows are retried or discarded."},
 		{Path: "park.max_bytes", Doc: "The size of the bucket of parked rows, when tidegate creates it. Default: no limit, or up to 256MiB if the account requires a size."},
 
 		{Path: "retention.keep", Default: "0", Doc: "" +

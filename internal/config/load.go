@@ -54,7 +54,9 @@ func Load(o Options) (*Config, *Origins, error) {
 	l.addDefaultLists()
 	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]), o.Text)
 	inFile := l.fileFacts()
+	l.rememberURL()
 	l.addEnvironment(environ)
+	l.rememberURL()
 	l.addFlags(o.Flags)
 
 	missingHint := "write one with tidegate init, name another with --config, or set TIDEGATE_POSTGRES_URL"
@@ -82,7 +84,10 @@ func Load(o Options) (*Config, *Origins, error) {
 	}
 	l.warnOfVariables()
 	l.warnOfPunctuation()
-	l.warnOfReplacedPassword(cfg.Postgres)
+	cfg.credentials.ofOtherUser = l.isPasswordOfOtherUser(cfg.Postgres)
+	if !cfg.credentials.ofOtherUser {
+		l.warnOfReplacedPassword(cfg.Postgres)
+	}
 	return cfg, &Origins{l.values, warnings, l.warnings}, nil
 }
 
@@ -116,6 +121,7 @@ type loader struct {
 	items    map[string]int   // the lengths of the lists
 	source   int              // the number of the source that is being read
 	failed   map[string]bool  // paths that already have a problem
+	urls     []givenURL       // postgres.url before each stronger source was read
 	problems Problems
 	warnings []Problem // of values that may not mean what was intended
 }

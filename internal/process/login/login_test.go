@@ -89,6 +89,41 @@ func TestURLOfAnotherUserKeepsItsPassword(t *testing.T) {
 	wantPassword(t, cfg, cfg.Postgres.LookupURL, "own")
 }
 
+func TestOverridingURLOfAnotherUserTriesItsOwnPasswordFirst(t *testing.T) {
+	t.Parallel()
+	const right, wrong = secret + "right", secret + "wrong"
+	owner := testkit.Postgres(t, testkit.Password(right)).PlainDatabase(t)
+	stale := strings.Replace(owner, right, wrong, 1)
+
+	for name, c := range map[string]struct {
+		keys, url string
+		logins    int
+	}{
+		"the bridge's password": {"url: " + nowhere + ", password: " + wrong, owner, 1},
+		"the bridge's files":    {"url_file: " + file(t, nowhere) + ", password_file: " + file(t, wrong), owner, 1},
+		"the bridge's command":  {"url: " + nowhere + ", password_command: [echo, " + wrong + "]", owner, 1},
+		"its own is refused":    {"url: " + nowhere + ", password: " + right, stale, 2},
+		"the same user":         {"url: '" + stale + "', password: " + right, stale, 1},
+		"no other URL":          {"password: " + right, stale, 1},
+	} {
+		cfg, _, err := config.Load(config.Options{Text: "postgres: {" + c.keys + "}", Environ: []string{"TIDEGATE_POSTGRES_URL=" + c.url}})
+		must(t, err)
+
+		logins := 0
+		err = cfg.Login(t.Context(), cfg.Postgres.URL, func(url string) error {
+			logins++
+			conn, err := pgconn.Connect(t.Context(), url)
+			if err != nil {
+				return err
+			}
+			return conn.Close(t.Context())
+		})
+		if err != nil || logins != c.logins {
+			t.Errorf("%s: %d logins, want %d: %v", name, logins, c.logins, err)
+		}
+	}
+}
+
 func TestInvalidFileKeepsItsLastContent(t *testing.T) {
 	path := file(t, "postgres://gate:one@127.0.0.1/app")
 	cfg := load(t, "url_file: %s", path)

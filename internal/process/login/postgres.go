@@ -25,6 +25,7 @@ type Credentials struct {
 	Password string   // replaces that of URL, unless it is empty
 	Command  []string // prints the password; may be empty
 	Timeout  time.Duration
+	URLFirst bool  // URL is tried as it is, and Password or Command only if that login is refused
 	InFiles  bool  // URL or Password comes from a file
 	Outdated error // why a file could not be read again, so that its last content is used
 }
@@ -41,6 +42,11 @@ func (p *Postgres) Do(ctx context.Context, name string, current func() Credentia
 	var c Credentials
 	err := Retry(ctx, func(err error) bool { return (c.InFiles || len(c.Command) > 0) && isRefusal(err) }, func() error {
 		c = current()
+		if c.URLFirst {
+			if err := withoutURL(connect(c.URL)); !isRefusal(err) {
+				return err
+			}
+		}
 		return p.try(ctx, c, connect)
 	})
 	if err == nil {
