@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -88,11 +89,15 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	for _, r := range results {
 		total += r.Deleted
 	}
+	denied := slices.ContainsFunc(results, func(r *maintain.Result) bool { return r.Denied != "" })
+
 	deleted, created, dropped := "deleted", "created", "dropped"
 	switch {
 	case !complete:
 	case len(results) == 0:
 		out.Verdict(screen.Good, "", "There is nothing to maintain: the configuration has no outbox.")
+	case denied:
+		out.Verdict(screen.Doubtful, "", count(total, "published row", "published rows")+" would be deleted, but a real run with this role fails. Nothing was changed.")
 	case dryRun:
 		out.Verdict(screen.Plain, "", count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
 	case total == 0:
@@ -114,6 +119,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 		}
 		facts.AddAll(created, strings.Join(r.Created, ", "))
 		facts.AddAll(dropped, strings.Join(r.Dropped, ", "))
+		facts.AddAll("denied", r.Denied)
 		facts.Add("size", "table %s, indexes %s", units.Size(r.Bytes), units.Size(r.IndexBytes))
 		if r.DeadRows >= manyDeadRows {
 			facts.Add("vacuum", "PostgreSQL has yet to free the space of %d old row versions", r.DeadRows)
@@ -123,7 +129,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	for _, note := range zones {
 		out.Say("%s", note)
 	}
-	if dryRun && complete && total > 0 {
+	if dryRun && complete && !denied && total > 0 {
 		out.Next("this command without --dry-run deletes " + them(total))
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -40,6 +39,8 @@ type Result struct {
 	Dropped  []string   `json:"dropped_partitions"`
 	Kept     string     `json:"kept,omitempty"` // why no row is deleted
 	KeptRows []KeptRows `json:"kept_rows"`      // rows that are old enough, and stay
+	// Denied is set by a dry run whose role lacks a privilege of the real run. It says how to get that.
+	Denied string `json:"denied,omitempty"`
 
 	Ahead      *int  `json:"partitions_ahead,omitempty"` // that begin in the future; nil: the table is not partitioned by time
 	Bytes      int64 `json:"table_bytes"`
@@ -123,20 +124,6 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 		}
 	}
 	return errors.Join(failed...)
-}
-
-// adviseRole names the role of tidegate maintain if a privilege is missing.
-func (m *Maintainer) adviseRole(err error) error {
-	if sqlState(err) != insufficientPrivilege || errorpolicy.IsCoded(err) || m.change == nil {
-		return err
-	}
-	role := m.change.Config().User
-	hint := "run the SQL that tidegate init --sql prints; it grants the privileges to " + role
-	if !strings.HasSuffix(role, "_maintain") {
-		hint = fmt.Sprintf("role %[1]s may not delete rows. With retention.keep, tidegate init --sql creates the role %[1]s_maintain for that: "+
-			"give it a password, and pass its URL with --postgres-url. If postgres.password_file is set, pass its own with TIDEGATE_POSTGRES_PASSWORD_FILE", role)
-	}
-	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 }
 
 // cutoff returns the time before which a row must have been created to be deleted.

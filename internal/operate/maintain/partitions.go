@@ -119,7 +119,7 @@ func partitionName(table string, from time.Time, length time.Duration) string {
 // writers only to the default partition, at most for limit.
 func (m *Maintainer) attach(ctx context.Context, t *outbox, name, options string, from, to time.Time, limit time.Duration) error {
 	if m.DryRun {
-		return nil
+		return m.checkMayPartition(ctx, t)
 	}
 	if options != "" {
 		options = "WITH (" + options + ")"
@@ -145,6 +145,9 @@ const lockedFor = 2 * time.Second
 func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
 	m.showProgress("dropping partitions of "+t.Table, 0)
 	if m.DryRun {
+		if err := m.checkMayPartition(ctx, t); err != nil {
+			return err
+		}
 		published, err := m.allPublished(ctx, m.read, t, names, p)
 		t.Dropped = append(t.Dropped, published...)
 		return err

@@ -32,7 +32,13 @@ func TestPartitionsCatchUpAfterAMonthWithoutMaintenance(t *testing.T) {
 	s := newScene(t, env.Options{Migrations: migrations.Options{Partition: migrations.Daily}, Setup: maintainedAMonthAgo})
 	bridge := s.Start(t)
 	m := maintainer(t, s)
+	m.DryRun = true
+	planned, _ := m.Run(t.Context()) // the bridge may still be starting, which only prevents deletions
+	m.DryRun = false
 	_, err := m.Run(t.Context())
+	if denied := planned[0].Denied; denied != exitcode.Hint(err) {
+		t.Errorf("the dry run advises %q, and the real run %q", denied, exitcode.Hint(err))
+	}
 	_, grant, found := strings.Cut(exitcode.Hint(err), "only the owner may change partitions: ")
 	if !found {
 		t.Fatalf("without the privileges of the owner: %v", err)

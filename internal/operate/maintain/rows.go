@@ -36,6 +36,9 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	gone := "DELETE FROM ONLY " + from + " WHERE ctid = ANY (ARRAY (SELECT at FROM page WHERE old AND reason IS NULL)) RETURNING 1"
 	if m.DryRun {
 		gone = "SELECT FROM page WHERE old AND reason IS NULL"
+		if err := m.checkMayDelete(ctx, t, from); err != nil {
+			return err
+		}
 	}
 	reason := m.reasonOf(t, p.published)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.

@@ -1,0 +1,57 @@
+package maintain
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// adviseRole names the role of tidegate maintain if a privilege is missing.
+func (m *Maintainer) adviseRole(err error) error {
+	if sqlState(err) != insufficientPrivilege || errorpolicy.IsCoded(err) || m.change == nil {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.roleHint()}
+}
+
+// roleHint returns how to get a role that may delete rows.
+func (m *Maintainer) roleHint() string {
+	role := m.change.Config().User
+	if strings.HasSuffix(role, "_maintain") {
+		return "run the SQL that tidegate init --sql prints; it grants the privileges to " + role
+	}
+	return fmt.Sprintf("role %[1]s may not delete rows. With retention.keep, tidegate init --sql creates the role %[1]s_maintain for that: "+
+		"give it a password, and pass its URL with --postgres-url. Put the password in that URL, or name its file in TIDEGATE_POSTGRES_PASSWORD_FILE", role)
+}
+
+// checkMayDelete sets t.Denied if the role may not delete rows from a table.
+func (m *Maintainer) checkMayDelete(ctx context.Context, t *outbox, from string) error {
+	var may bool
+	if err := m.change.QueryRow(ctx, "SELECT has_table_privilege($1::text, 'DELETE')", from).Scan(&may); err != nil {
+		return fmt.Errorf("read the privileges on %s: %w", from, err)
+	}
+	if !may {
+		t.Denied = cmp.Or(t.Denied, m.roleHint())
+	}
+	return nil
+}
+
+// checkMayPartition sets t.Denied if the role may not act as the owner of the outbox.
+func (m *Maintainer) checkMayPartition(ctx context.Context, t *outbox) error {
+	if t.Denied != "" {
+		return nil
+	}
+
+	err := m.briefly(ctx, t, func(pgx.Tx) error { return nil })
+	if sqlState(err) == insufficientPrivilege {
+		t.Denied = exitcode.Hint(err)
+		return nil
+	}
+	return err
+}
