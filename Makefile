@@ -10,7 +10,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-nocgo lint fmt clean
+.PHONY: help setup demo demo-picture examples build page release programs test test-all test-nocgo lint fmt clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -18,11 +18,15 @@ help: ## show this list
 setup: ## install PostgreSQL, PostGIS, PgBouncer and a C compiler if they are missing (Debian, Ubuntu)
 	@scripts/setup.sh
 
-demo: ## watch events go from a throwaway PostgreSQL to JetStream; the console needs Node.js (DURATION=20s RATE=50 SOURCE=poll)
+demo: ## watch tidegate get through failures, on throwaway servers (SOURCE=poll RATE=50); DURATION=20s prints every event instead
 	@scripts/setup.sh demo
 	@if command -v node >/dev/null && command -v npm >/dev/null; then $(MAKE) --no-print-directory page; fi
 	go build -o bin/tidegate ./cmd/tidegate
-	bin/tidegate demo $(if $(DURATION),--duration $(DURATION)) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
+	bin/tidegate demo $(if $(DURATION),--duration $(DURATION),--story) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
+
+demo-picture: build ## retake the README's picture, from a run of the demo
+	@scripts/setup.sh demo
+	go run ./internal/testkit/demopicture bin/tidegate docs/images/demo.svg
 
 EXAMPLES := ./examples ./test/recipes
 

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,9 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 			"console shows them on a page, whose address is printed first. At the end the outboxes are compared with the stream: exit\n" +
 			"code 3 if a message is missing, duplicated or out of order. Some transactions are rolled back on purpose, some in part.\n" +
 			"With a slot, a layer without an outbox is edited too, and compared with the copy that the consumer builds.\n" +
-			"Nothing is left running, and without --keep nothing on disk.",
+			"Nothing is left running, and without --keep nothing on disk.\n\n" +
+			"With --story it shows failures instead of every event, and publishes no layer. The bridge is killed, NATS goes away, and the\n" +
+			"slot, if there is one, is dropped. You see what status, monitor and recover say, and then the same comparison.",
 		Args: noArgs,
 	}
 	o := demo.Options{Bridge: bridge, Console: demoConsole}
@@ -32,6 +35,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 	flags.StringVar(&o.Source, "source", "wal", "where rows come from: wal (a replication slot) or poll (the tables)")
 	flags.BoolVar(&o.Keep, "keep", false, "keep data, log and configuration in a folder, and print at the end how to inspect them")
 	flags.BoolVar(&o.JSON, "json", false, "print only the summary, as JSON")
+	flags.BoolVar(&o.Story, "story", false, "show how tidegate gets through failures, in about 40 seconds")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !(o.Rate > 0) || o.Duration < 0 {
 			return &exitcode.Error{
@@ -42,8 +46,17 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 		if o.Source != "wal" && o.Source != "poll" {
 			return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("demo: unknown --source %s", o.Source), Hint: "wal or poll"}
 		}
+		if o.Story && flags.Changed("duration") {
+			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("demo: --story ends by itself"), Hint: "leave out --duration or --story"}
+		}
 		if !config.HasH3() {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("demo: its map " + config.NoH3), Hint: config.GetH3}
+		}
+		if o.Story {
+			var err error
+			if o.Program, err = os.Executable(); err != nil {
+				return fmt.Errorf("find this program: %w", err)
+			}
 		}
 		o.Out, o.Progress = cmd.OutOrStdout(), cmd.ErrOrStderr()
 		return demo.Run(cmd.Context(), o)
@@ -54,7 +67,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 // demoConsole returns the console of the demo's bridge.
 func demoConsole(cfg *config.Config) (demo.Console, error) {
 	if !console.Built() {
-		return nil, errors.New("this program was built without its page, which needs Node.js; make build includes it")
+		return nil, errors.New("its page needs Node.js to be built; make build includes it")
 	}
 	return console.New(cfg, console.Options{Listen: "127.0.0.1:0", Version: readBuild().Version})
 }

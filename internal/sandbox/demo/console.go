@@ -12,17 +12,16 @@ type Console interface {
 	Serve(ctx context.Context) error // until ctx ends
 }
 
-// startConsole prints the address of the console and serves it. The demo goes on without one. The returned function stops it.
-func (o Options) startConsole(ctx context.Context, cfg *config.Config) (stop func()) {
+// startConsole serves the console until stop is called. If there is none, the address is empty, and the demo goes on.
+func (o Options) startConsole(ctx context.Context, cfg *config.Config) (address string, stop func()) {
 	if o.Console == nil || o.JSON {
-		return func() {}
+		return "", func() {}
 	}
 	console, err := o.Console(cfg)
 	if err != nil {
 		o.say("no console: %v", err)
-		return func() {}
+		return "", func() {}
 	}
-	o.say("open this page to see the events in a list and on a map, until the demo ends:\n\n    %s\n", console.URL())
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -31,7 +30,7 @@ func (o Options) startConsole(ctx context.Context, cfg *config.Config) (stop fun
 			o.say("the console has stopped: %v", err)
 		}
 	}()
-	return func() {
+	return console.URL(), func() {
 		cancel()
 		<-ended
 	}

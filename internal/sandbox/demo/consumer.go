@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -19,8 +20,8 @@ type consumer struct {
 	reading jetstream.ConsumeContext
 }
 
-// consume calls handle for each message of a stream.
-func consume(ctx context.Context, s *server.Server, stream string, handle func(jetstream.Msg)) (*consumer, error) {
+// consume calls handle for each message of a stream. An ackWait of 0 is the server's default.
+func consume(ctx context.Context, s *server.Server, stream string, ackWait time.Duration, handle func(jetstream.Msg)) (*consumer, error) {
 	conn, err := nats.Connect("", nats.InProcessServer(s), nats.Name("tidegate demo"))
 	if err != nil {
 		return nil, fmt.Errorf("connect consumer: %w", err)
@@ -30,7 +31,7 @@ func consume(ctx context.Context, s *server.Server, stream string, handle func(j
 		conn.Close()
 		return nil, fmt.Errorf("connect consumer: %w", err)
 	}
-	from, err := c.js.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: durableNames[stream], AckPolicy: jetstream.AckExplicitPolicy})
+	from, err := c.js.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: durableNames[stream], AckPolicy: jetstream.AckExplicitPolicy, AckWait: ackWait})
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("create consumer: %w", err)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -31,18 +30,25 @@ type Options struct {
 	JSON     bool          // print only the summary, as JSON
 	Out      io.Writer     // events and summary
 	Progress io.Writer     // progress messages
-	Bridge   Bridge
+	Story    bool          // play the scenes of failures, and ignore Duration
+	Program  string        // the path of tidegate, for Story
+	Bridge   Bridge        // without Story
 	Console  func(*config.Config) (Console, error)
 }
 
-// Run runs the demo. If ctx ends while rows are written, Run still waits for the committed rows and compares them. If
-// rows and messages differ, the error is an *exitcode.Error with code Found.
+// Run runs the demo. If ctx ends while rows are written, Run still waits for the committed rows and compares them, except in
+// a story. If rows and messages differ, the error is an *exitcode.Error with code Found.
 func Run(ctx context.Context, o Options) error {
-	e, err := prepare(ctx, o.Keep, o.say)
+	play := o.play
+	if o.Story {
+		play = o.tell
+		o.say("starting a throwaway PostgreSQL and NATS; Ctrl-C stops them")
+	}
+	e, err := prepare(ctx, o.Keep, o.step)
 	if err != nil {
 		return err
 	}
-	summary, err := o.play(ctx, e)
+	summary, err := play(ctx, e)
 	if closeErr := e.close(); closeErr != nil {
 		err = errors.Join(err, fmt.Errorf("clean up: %w", closeErr))
 	}
@@ -66,6 +72,13 @@ func (o Options) say(format string, args ...any) {
 	fmt.Fprintf(o.Progress, "demo: "+format+"\n", args...)
 }
 
+// step reports a step of the start. A story leaves these out.
+func (o Options) step(format string, args ...any) {
+	if !o.Story {
+		o.say(format, args...)
+	}
+}
+
 // play runs the demo on the prepared servers.
 func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	if err := o.migrate(ctx, e); err != nil {
@@ -76,7 +89,11 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	if err != nil {
 		return nil, begun(ctx, err)
 	}
-	defer o.startConsole(ctx, bridge.cfg)()
+	address, stopConsole := o.startConsole(ctx, bridge.cfg)
+	defer stopConsole()
+	if address != "" {
+		o.say("open this page to see the events in a list and on a map, until the demo ends:\n\n    %s\n", address)
+	}
 	l := newLedger()
 	o.say("to connect:\nexport DATABASE_URL='%s' NATS_URL='%s'", e.appURL, e.natsURL)
 	layer, err := o.follow(ctx, e, bridge, l)
@@ -98,17 +115,12 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	summary.Layer = layer
 	summary.Verified = verified
 	summary.polled = bridge.cfg.Polls()
-	latency := l.latency(0.50, 0.99)
-	summary.P50, summary.P99 = Milliseconds(latency[0]), Milliseconds(latency[1])
-	_, _, summary.RolledBack = l.counts()
-	if e.keep {
-		summary.Folder = e.dir
-	}
+	summary.complete(e, l)
 	return summary, nil
 }
 
 func (o Options) migrate(ctx context.Context, e *environment) error {
-	o.say("creating the tables")
+	o.step("creating the tables")
 	if _, err := migrations.Up(ctx, e.postgres.URL(database), migrations.Options{RequirePostGIS: true}); err != nil {
 		return err
 	}
@@ -128,12 +140,12 @@ func (o Options) follow(ctx context.Context, e *environment, bridge *running, l 
 	var printing sync.Mutex
 	bikes := &layerCopy{bikes: map[int64]bike{}}
 	for _, s := range bridge.cfg.Streams {
-		c, err := consume(ctx, e.nats, s.Name, func(m jetstream.Msg) {
+		c, err := consume(ctx, e.nats, s.Name, 0, func(m jetstream.Msg) {
 			at := time.Now()
 			if s.Name == layerStream {
 				bikes.apply(m.Data())
-			} else if id, ok := event.ParseMsgID(m.Headers().Get(event.HeaderMsgID)); ok {
-				l.arrive(id.Table+"/"+event.KeyID(id.Key), at)
+			} else {
+				l.receive(m, at)
 			}
 			if !o.JSON {
 				printing.Lock()
@@ -153,7 +165,7 @@ func (o Options) follow(ctx context.Context, e *environment, bridge *running, l 
 	committed, arrived, _ := l.counts()
 	o.say("finished writing; %d of %d rows have arrived", arrived, committed)
 	ctx = context.WithoutCancel(ctx)
-	if err := drain(ctx, bridge, l); err != nil || bridge.cfg.Polls() {
+	if err := drain(ctx, bridge.ended, l); err != nil || bridge.cfg.Polls() {
 		return nil, err
 	}
 	return bikes.await(ctx, e)
@@ -177,11 +189,11 @@ func (o Options) write(ctx context.Context, e *environment, bridge *running, l *
 }
 
 // drain waits until every committed row has arrived, or none has for a while.
-func drain(ctx context.Context, bridge *running, l *ledger) error {
+func drain(ctx context.Context, bridgeEnded <-chan struct{}, l *ledger) error {
 	last, since := -1, time.Now()
 	return poll(ctx, "wait for the stream", func() (bool, error) {
 		select {
-		case <-bridge.ended:
+		case <-bridgeEnded:
 			return false, errEnded
 		default:
 		}

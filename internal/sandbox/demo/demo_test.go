@@ -141,22 +141,29 @@ func TestInterruptedDemoStillComparesOutboxAndStream(t *testing.T) {
 	wantPostgresStopped(t, &progress)
 }
 
+// openTempDir returns a folder that, unlike t.TempDir, PostgreSQL's user can enter.
+func openTempDir(t *testing.T) string {
+	t.Helper()
+	temp, err := os.MkdirTemp("", "demo-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(temp) })
+	if err := os.Chmod(temp, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return temp
+}
+
 func TestDemoCancelledDuringStartLeavesNothingBehind(t *testing.T) {
 	testkit.Long(t)
 	for _, step := range []string{"creating a cluster", "starting PostgreSQL", "creating the tables", "starting the bridge"} {
 		t.Run(step, func(t *testing.T) {
-			temp, err := os.MkdirTemp("", "demo-") // t.TempDir is closed to PostgreSQL's user
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer os.RemoveAll(temp)
-			if err := os.Chmod(temp, 0o755); err != nil {
-				t.Fatal(err)
-			}
+			temp := openTempDir(t)
 			t.Setenv("TMPDIR", temp)
 			ctx, interrupt := context.WithCancel(t.Context())
 			progress := &output{onText: map[string]func(){step: interrupt}}
-			err = demo.Run(ctx, demo.Options{Rate: 1, Out: &output{}, Progress: progress, Bridge: runBridge})
+			err := demo.Run(ctx, demo.Options{Rate: 1, Out: &output{}, Progress: progress, Bridge: runBridge})
 			if !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "initdb") {
 				t.Errorf("error %v", err)
 			}
@@ -187,6 +194,10 @@ func runLossyBridge(ctx context.Context, cfg *config.Config, log *slog.Logger) e
 	if err := runBridge(ctx, cfg, log); err != nil {
 		return err
 	}
+	return deleteFirstMessage(cfg)
+}
+
+func deleteFirstMessage(cfg *config.Config) error {
 	conn, err := nats.Connect(cfg.NATS.URL)
 	if err != nil {
 		return err

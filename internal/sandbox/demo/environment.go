@@ -32,6 +32,7 @@ type environment struct {
 	password string // of the superuser, who can run programs as PostgreSQL's user
 	appURL   string // for other applications, with a role that cannot
 	nats     *server.Server
+	natsPort int
 	natsURL  string
 }
 
@@ -64,7 +65,10 @@ func prepare(ctx context.Context, keep bool, say func(string, ...any)) (_ *envir
 		return nil, err
 	}
 	say("starting NATS with JetStream")
-	if e.nats, err = startNATS(filepath.Join(e.dir, "jetstream")); err != nil {
+	if e.natsPort, err = pgcluster.FreePort(); err != nil {
+		return nil, err
+	}
+	if err = e.startNATS(); err != nil {
 		return nil, err
 	}
 	e.natsURL = e.nats.ClientURL()
@@ -155,10 +159,7 @@ func (e *environment) connect(ctx context.Context) (*pgx.Conn, error) {
 // close stops both servers. It removes their data, or moves it into the kept folder, and continues after errors.
 func (e *environment) close() error {
 	var failures []error
-	if e.nats != nil {
-		e.nats.Shutdown()
-		e.nats.WaitForShutdown()
-	}
+	e.stopNATS()
 	if e.postgres != nil {
 		if e.keep {
 			failures = append(failures, e.keepCluster())
@@ -189,14 +190,13 @@ func (e *environment) howToLook() string {
 	if os.Geteuid() == 0 {
 		as = "sudo -u postgres "
 	}
-	port := e.natsURL[strings.LastIndexByte(e.natsURL, ':')+1:]
 	return fmt.Sprintf(`kept in %[1]s
   bridge's log:    %[1]s/bridge.log
   configuration:   %[1]s/tidegate.yaml
   the database:    %[2]s%[3]s/postgres -D %[1]s/postgres -k ''
                    PGPASSWORD=%[8]s psql '%[4]s'
-  the messages:    nats-server -js -sd %[1]s/jetstream -p %[5]s
+  the messages:    nats-server -js -sd %[1]s/jetstream -p %[5]d
                    nats -s %[6]s stream view %[7]s
   delete it:       rm -r %[1]s`,
-		e.dir, as, e.bin, strings.Replace(e.postgres.URL(database), ":"+e.password+"@", "@", 1), port, e.natsURL, stream, e.password)
+		e.dir, as, e.bin, strings.Replace(e.postgres.URL(database), ":"+e.password+"@", "@", 1), e.natsPort, e.natsURL, stream, e.password)
 }

@@ -5,6 +5,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // ledger records when each outbox row was committed and when its message arrived. The keys are "<table>/<outbox id>".
@@ -42,6 +46,32 @@ func (l *ledger) arrive(row string, at time.Time) {
 	if _, again := l.arrived[row]; !again {
 		l.arrived[row] = at
 	}
+}
+
+// receive records the arrival of a message, if it is that of a row.
+func (l *ledger) receive(m jetstream.Msg, at time.Time) {
+	if id, ok := event.ParseMsgID(m.Headers().Get(event.HeaderMsgID)); ok {
+		l.arrive(id.Table+"/"+event.KeyID(id.Key), at)
+	}
+}
+
+func (l *ledger) hasArrived(row string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, ok := l.arrived[row]
+	return ok
+}
+
+// waiting returns the committed rows that have not arrived.
+func (l *ledger) waiting() (rows []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for row := range l.committed {
+		if _, ok := l.arrived[row]; !ok {
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 // counts returns how many rows were committed, how many of these have arrived, and how many were rolled back. The rows of other

@@ -20,11 +20,15 @@ const (
 
 // line formats an event for the terminal: its arrival time, subject, and the essence of its body.
 func line(at time.Time, subject string, header nats.Header, body []byte) string {
-	gist, ok := featureGist(body)
-	if !ok {
-		gist = header.Get(event.HeaderEventType) + " " + string(body)
+	return fmt.Sprintf("%s  %-*s  %s\n", at.Format("15:04:05.000"), subjectWidth, subject, shorten(gist(header, body), bodyWidth))
+}
+
+// gist returns the essence of a message.
+func gist(header nats.Header, body []byte) string {
+	if text, ok := featureGist(body); ok {
+		return text
 	}
-	return fmt.Sprintf("%s  %-*s  %s\n", at.Format("15:04:05.000"), subjectWidth, subject, shorten(gist, bodyWidth))
+	return header.Get(event.HeaderEventType) + " " + string(body)
 }
 
 // featureGist returns the essence of a feature's message.
@@ -51,7 +55,9 @@ func featureGist(body []byte) (string, bool) {
 	if f.Geometry != nil {
 		gist += fmt.Sprintf(" %s %s", f.Geometry.Type, f.Geometry.Coordinates)
 	}
-	if f.Status != string(geometry.StatusOK) {
+	if f.Status == string(geometry.StatusMissing) {
+		gist += " (deleted)"
+	} else if f.Status != string(geometry.StatusOK) {
 		gist += " (geometry " + f.Status + ")"
 	}
 	return gist, true

@@ -29,6 +29,8 @@ type Summary struct {
 	// Verified is what the bridge has found when it checked its own work. It is nil with polling.
 	Verified []records.Verification `json:"verified,omitempty"`
 	polled   bool
+	// hadOutages leaves the latencies out of the text, because they measure the outages.
+	hadOutages bool
 
 	P50    Milliseconds `json:"commit_to_stream_p50_ms"`
 	P99    Milliseconds `json:"commit_to_stream_p99_ms"`
@@ -36,6 +38,16 @@ type Summary struct {
 
 	// Examples name some of the faulty rows.
 	Examples []string `json:"examples,omitempty"`
+}
+
+// complete adds what the comparison does not know.
+func (s *Summary) complete(e *environment, l *ledger) {
+	latency := l.latency(0.50, 0.99)
+	s.P50, s.P99 = Milliseconds(latency[0]), Milliseconds(latency[1])
+	_, _, s.RolledBack = l.counts()
+	if e.keep {
+		s.Folder = e.dir
+	}
 }
 
 // Milliseconds is a duration that is written to JSON in milliseconds, with three decimals.
@@ -81,7 +93,9 @@ func (s *Summary) print(w io.Writer) error {
 	if s.polled {
 		facts.Add("verified", "only by this demo; polling marks a row after the stream has acknowledged it")
 	}
-	facts.Add("commit to stream", "p50 %v, p99 %v", s.P50, s.P99)
+	if !s.hadOutages {
+		facts.Add("commit to stream", "p50 %v, p99 %v", s.P50, s.P99)
+	}
 	facts.AddAll("examples", s.Examples...)
 	out.Facts("", facts)
 	return out.Err()

@@ -105,7 +105,7 @@ func TestEventIsPrintedOnOneShortLine(t *testing.T) {
 		},
 		{
 			"retired", "geo", `{"action":"retired","feature_id":"3","event_version":3,"geometry":null,"geometry_status":"missing"}`,
-			"22:53:39.123  geo                                           retired feature 3 v3 (geometry missing)\n",
+			"22:53:39.123  geo                                           retired feature 3 v3 (deleted)\n",
 		},
 		{"control characters", "s", "a\nb\x1b[2J", "22:53:39.123  s                                             OrderPlaced a b [2J\n"},
 	}

@@ -140,6 +140,16 @@ func (s *Screen) Labelled(tone Tone, label, text string) {
 	s.write(s.paint(tone, label) + s.wrap(text, uniseg.StringWidth(label)) + "\n")
 }
 
+// Quote prints a line of another process beside a bar, and wraps it beside its label.
+func (s *Screen) Quote(tone Tone, label, text string) {
+	const bar = "  │ "
+	margin := strings.Repeat(" ", uniseg.StringWidth(bar))
+	wrapped := margin + label + s.wrap(text, uniseg.StringWidth(bar+label))
+	for line := range strings.SplitSeq(wrapped, "\n") {
+		s.write(s.paint(tone, bar) + line[len(margin):] + "\n")
+	}
+}
+
 // Exact prints a text that may be copied, such as a command or SQL. It is not wrapped, and keeps its line breaks, so the caller escapes those
 // of names.
 func (s *Screen) Exact(tone Tone, label, text string) {
