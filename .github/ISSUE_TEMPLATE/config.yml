@@ -1,0 +1,8 @@
+blank_issues_enabled: true # SECURITY.md may ask for an issue without details
+contact_links:
+  - name: Incident guides
+    url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/incidents/README.md
+    about: What to do now about a full disk, a lost slot, a failover or a restore.
+  - name: Security policy
+    url: https://github.com/tidegate-cdc/tidegate/blob/main/SECURITY.md
+    about: Report a vulnerability in private, not in an issue.
