@@ -10,7 +10,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo demo-picture examples build page release programs test test-all test-nocgo lint fmt clean
+.PHONY: help setup demo demo-picture examples build page site site-view release programs test test-all test-nocgo lint fmt clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,9 +43,16 @@ page: $(PAGE)/dist/index.html ## build the page of the console (installs Node.js
 $(PAGE)/dist/index.html: $(PAGE)/node_modules/.package-lock.json $(shell find $(PAGE) \( -name node_modules -o -name dist \) -prune -o -type f -print)
 	cd $(PAGE) && node build.mjs
 
-$(PAGE)/node_modules/.package-lock.json: $(PAGE)/package-lock.json
+%/node_modules/.package-lock.json: %/package-lock.json
 	@scripts/setup.sh page
-	cd $(PAGE) && npm ci --no-audit --no-fund
+	cd $* && npm ci --no-audit --no-fund
+
+site: site/node_modules/.package-lock.json ## build the manual as a static site into bin/site, and check its links
+	cd site && node_modules/.bin/vitepress build
+
+# `vitepress preview` would listen on every interface.
+site-view: site ## build that site, and serve it on this machine (PORT=4173)
+	cd site && node_modules/.bin/vite preview --outDir ../bin/site --host 127.0.0.1 $(if $(PORT),--port $(PORT))
 
 release: page ## build archives, packages, an image, the chart and an SBOM into dist/ (Debian, Ubuntu)
 	@scripts/setup.sh release
@@ -106,13 +113,14 @@ cd $(1) && go mod tidy -diff && $(RUN_LINT) ./...
 
 endef
 
-lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format, the lint rules and go.mod of every module
+lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json site/node_modules/.package-lock.json ## check the format, the lint rules and go.mod of every module
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
 	shellcheck .ci/run bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/part.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd examples/drizzle && npm ci --no-audit --no-fund && npx tsc && ../typescript/node_modules/.bin/biome lint --error-on-warnings *.ts
 	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.ts src/*.tsx
+	cd site && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings .vitepress/*.ts .vitepress/theme
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(foreach module,$(MODULES),$(call lint_module,$(module)))
 	@# These files are hidden by the build tags of the lines above. Code that only cgo needs is not unused.
@@ -125,7 +133,7 @@ fmt: $(LINT) ## format the code
 	$(LINT) fmt ./...
 
 clean: ## remove what was built
-	rm -rf bin dist coverage.out $(PAGE)/node_modules
+	rm -rf bin dist coverage.out $(PAGE)/node_modules site/node_modules
 	find $(PAGE)/dist -type f ! -name README.txt -delete
 
 $(LINT): scripts/golangci-lint.sh

@@ -2,7 +2,7 @@
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js, psycopg and Python's ORMs,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
-# `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page, and
+# `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page and the site, and
 # `setup.sh release` only what builds a release.
 set -euo pipefail
 source "$(dirname "$0")/as_root.sh"
@@ -106,7 +106,7 @@ if [ "${1:-}" = page ]; then
 	need_node
 	[ "${#missing[@]}" -gt 0 ] || exit 0
 	command -v apt-get >/dev/null || { say "install Node.js 18 or newer, with npm" >&2; exit 1; }
-	say "missing: Node.js, which builds the console's page"
+	say "missing: Node.js, which builds the console's page and the manual's site"
 	as_root apt-get update --quiet=2
 	install_packages nodejs npm
 	exit

@@ -18,6 +18,7 @@ jobs:
       matrix:
         step: # those of .ci/run, and one that needs Docker
           - make lint
+          - make site
           - make test EXCEPT='race slow'
           - make test-all EXCEPT=quick
           - make test-console FLAGS=-short

@@ -1,0 +1,52 @@
+// The manual as a static site. It is built from the pages where they are.
+import { copyFileSync } from "node:fs";
+import path from "node:path";
+import { createMarkdownRenderer, defineConfig } from "vitepress";
+import { checkLinks } from "./links";
+import { markdown } from "./markdown";
+import { downloads, find, pages, place, repository, root, stubs } from "./pages";
+import { sidebar } from "./sidebar";
+
+// Old release notes would crowd out the pages that describe this release.
+const unsearched = [...stubs, "CHANGELOG.md"].map((file) => path.join(root, file));
+
+export default defineConfig({
+  title: "tidegate",
+  description: "Publish a PostgreSQL outbox to NATS JetStream",
+  head: [["link", { rel: "icon", href: "data:," }]],
+
+  srcDir: root,
+  srcExclude: ["bin/**", ...find("*.md").filter((file) => !pages.includes(file))],
+  rewrites: place,
+  outDir: path.join(root, "bin/site"),
+  cacheDir: path.join(root, "bin/site-cache"),
+  metaChunk: true,
+  markdown,
+  vite: {
+    // Each page imports Vue, and has no node_modules above it.
+    resolve: { alias: { vue: path.join(root, "site/node_modules/vue") } },
+    build: { chunkSizeWarningLimit: 2000 }, // in kB; the search index is one chunk
+  },
+
+  themeConfig: {
+    sidebar: sidebar(),
+    outline: [2, 3],
+    nav: [{ text: "Source", link: repository }],
+    search: {
+      provider: "local",
+      options: {
+        detailedView: true,
+        miniSearch: { searchOptions: { combineWith: "AND" } },
+        _render: (text, env, md) => (unsearched.includes(env.path) ? "" : md.render(text, env)),
+      },
+    },
+  },
+
+  ignoreDeadLinks: true, // checkLinks finds those, and missing anchors too
+  async buildEnd({ outDir }) {
+    for (const file of downloads) {
+      copyFileSync(path.join(root, file), path.join(outDir, place(file)));
+    }
+    checkLinks(outDir, await createMarkdownRenderer(root, markdown));
+  },
+});
