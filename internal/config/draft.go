@@ -60,7 +60,10 @@ func (d Draft) Write(w io.Writer) error {
 	if len(d.Streams) == 0 {
 		d.Streams = []DraftItem{{Values: map[string]string{"name": defaultStream}}}
 	}
-	if len(d.Outboxes)+len(d.Tables) == 0 {
+
+	// The file would list that table twice once the user removes the # signs.
+	skipsDefault := slices.ContainsFunc(d.Skipped, func(item DraftItem) bool { return item.Values["table"] == defaultOutbox })
+	if len(d.Outboxes)+len(d.Tables) == 0 && !skipsDefault {
 		d.Outboxes = []DraftItem{{Values: map[string]string{"table": defaultOutbox}}}
 	}
 

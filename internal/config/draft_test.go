@@ -102,3 +102,17 @@ func TestDraftLoadsWithTheValuesItWasGiven(t *testing.T) {
 		t.Errorf("the second outbox is %+v", b)
 	}
 }
+
+func TestSkippedDefaultOutboxLoadsWithAndWithoutItsCommentSigns(t *testing.T) {
+	draft := config.Draft{
+		Values:  map[string]string{"source.name": "app"},
+		Skipped: []config.DraftItem{{Values: map[string]string{"table": "public.outbox"}}},
+	}
+	var text strings.Builder
+	if err := draft.Write(&text); err != nil {
+		t.Fatal(err)
+	}
+
+	mustLoad(t, text.String())
+	mustLoad(t, strings.Replace(text.String(), "# - table", "- table", 1))
+}
