@@ -42,6 +42,7 @@ share=$work/share
 mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/tidegate}
 go test -count=1 -run ManPage ./cmd/tidegate -man "$share/man/man1"
 gzip -9n "$share"/man/man1/*
+install -D -m 644 -t "$share/tidegate" docs/tidegate.schema.json
 "$program" completion bash >"$share/bash-completion/completions/tidegate"
 "$program" completion zsh >"$share/zsh/site-functions/_tidegate"
 "$program" completion fish >"$share/fish/vendor_completions.d/tidegate.fish"

@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-var update = flag.Bool("update", false, "write docs/configuration.md")
+var update = flag.Bool("update", false, "write docs/configuration.md and the JSON Schema")
 
 func TestEveryFieldIsADocumentedKey(t *testing.T) {
 	documented := map[string]bool{}
@@ -76,17 +76,23 @@ func TestEnvironmentVariableNamesAreUnambiguous(t *testing.T) {
 }
 
 func TestDocumentationIsFresh(t *testing.T) {
-	const page = "../../docs/configuration.md"
-	if *update {
-		if err := os.WriteFile(page, []byte(config.Markdown()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := os.ReadFile(page)
+	schema, err := config.JSONSchema()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(got) != config.Markdown() {
-		t.Error("docs/configuration.md is stale: run go generate ./internal/config")
+
+	for file, want := range map[string]string{"../../docs/configuration.md": config.Markdown(), schemaFile: schema} {
+		if *update {
+			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if string(got) != want {
+			t.Errorf("%s is stale: run go generate ./internal/config", file)
+		}
 	}
 }

@@ -18,14 +18,22 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
-// load loads a configuration from YAML and environment variables.
+// load loads a configuration from YAML and environment variables. If it is valid, the JSON Schema must accept the YAML.
 func load(t *testing.T, yaml string, environ ...string) (*config.Config, *config.Origins, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "tidegate.yaml")
 	if err := os.WriteFile(file, []byte(yaml), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return config.Load(config.Options{File: file, Environ: append([]string{}, environ...)})
+
+	cfg, origins, err := config.Load(config.Options{File: file, Environ: append([]string{}, environ...)})
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := validate(yaml); err != nil {
+		t.Errorf("only the schema refuses %s: %v", yaml, err)
+	}
+	return cfg, origins, nil
 }
 
 func mustLoad(t *testing.T, yaml string, environ ...string) (*config.Config, *config.Origins) {

@@ -75,6 +75,19 @@ and ` + "`tidegate config check`" + ` lists all problems.
   have indexes and quoted names: ` + "`'items[0].\"app.id\"'`" + `. A string gives its text, also as the payload; other members give their JSON
   unchanged. ` + "`before: \"-\"`" + ` or ` + "`after: \"-\"`" + ` cuts at the first separator. ` + "`default: x`" + ` replaces NULL or a missing value.
   ` + "`payload: {columns: [a, b]}`" + ` is a JSON object of these columns.
+
+## In an editor
+
+[tidegate.schema.json](tidegate.schema.json) is a JSON Schema of the file. With it, an editor completes keys and values, shows their meaning, and
+marks a misspelt key. Copy it next to ` + "`tidegate.yaml`" + `. Then add this first line, for editors that use the YAML language server,
+such as VS Code with Red Hat's YAML extension:
+
+` + "```" + `
+# yaml-language-server: $schema=./tidegate.schema.json
+` + "```" + `
+
+The archive of a release has its schema in ` + "`share/tidegate`" + `, and the packages install it in ` + "`/usr/share/tidegate`" + `.
+The schema checks names and forms. Only ` + "`tidegate config check`" + ` checks required keys, ranges, and how the keys fit together.
 `
 
 func docsGroup(path string) string {
