@@ -1,9 +1,12 @@
 package records
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/nats-io/nats.go"
 )
 
 // Verification is what continuous verification has shown about an outbox.
@@ -57,6 +60,14 @@ var whyUnverified = map[string]string{
 	VerifyTransaction: "verification waits for a long transaction to end",
 	VerifyBacklog:     "verification waits until the bridge has caught up",
 	VerifyFailed:      "the last attempt to verify has failed",
+}
+
+// VerifyFailure returns the text of an error for Verification.Why.
+func VerifyFailure(err error) string {
+	if errors.Is(err, nats.ErrReconnectBufExceeded) { // the bridge buffers nothing while it reconnects
+		return "NATS is not connected"
+	}
+	return err.Error()
 }
 
 // Because returns v with a reason, which may be empty.

@@ -20,7 +20,7 @@ func (c *Counter) verification(o *source.Outbox, record records.Verified, err er
 	switch {
 	case err != nil:
 		shown.Reason = records.VerifyFailed
-		shown.Why = "the result cannot be read: " + err.Error()
+		shown.Why = "the result cannot be read: " + records.VerifyFailure(err)
 		return shown
 	case record.Obstacle != "":
 		shown.UpTo = record.UpTo // an alert needs to know that verification has worked

@@ -119,7 +119,7 @@ func (s *selfCheck) complete(recorded []records.Verification) (all []records.Ver
 		switch err := failed[v.Table]; {
 		case err != nil:
 			v = v.Because(records.VerifyFailed)
-			v.Why += ": " + err.Error()
+			v.Why += ": " + records.VerifyFailure(err)
 		case delay != nil && v.Reason == "":
 			v = v.Because(*delay)
 		}

@@ -30,7 +30,7 @@ const (
 const settings = `# The configuration of the demo's bridge.
 source: {name: %s, kind: %s}
 postgres: {url: %q}
-slot: {name: tidegate_demo, publication: tidegate_demo, verify_interval: %s}
+slot: {name: tidegate_demo, publication: tidegate_demo, verify_interval: 1s}
 monitor: {interval: 2s}
 streams:
   - name: OUTBOX
@@ -50,7 +50,7 @@ http: {listen: "127.0.0.1:%d"}
 
 // configure writes the configuration, with a source.kind, into the folder and reads it as "tidegate run" would, but ignores
 // environment variables. layer is layerSettings, or empty.
-func (e *environment) configure(kind, layer string, verifyInterval time.Duration) (*config.Config, error) {
+func (e *environment) configure(kind, layer string) (*config.Config, error) {
 	port, err := pgcluster.FreePort()
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (e *environment) configure(kind, layer string, verifyInterval time.Duration
 	if kind == "poll" {
 		layer = ""
 	}
-	text := fmt.Sprintf(settings, source, cmp.Or(kind, "wal"), e.postgres.URL(database), verifyInterval, layer, e.natsURL, port)
+	text := fmt.Sprintf(settings, source, cmp.Or(kind, "wal"), e.postgres.URL(database), layer, e.natsURL, port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("write the bridge's configuration: %w", err)
 	}
@@ -81,7 +81,7 @@ type running struct {
 
 // startBridge starts the bridge and returns once it is ready. The bridge does not stop when ctx ends.
 func (e *environment) startBridge(ctx context.Context, kind string, bridge Bridge) (*running, error) {
-	cfg, err := e.configure(kind, layerSettings, time.Second)
+	cfg, err := e.configure(kind, layerSettings)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (o Options) tell(ctx context.Context, e *environment) (*Summary, error) {
 	if err := o.migrate(ctx, e); err != nil {
 		return nil, begun(ctx, err)
 	}
-	cfg, err := e.configure(o.Source, "", 30*time.Second)
+	cfg, err := e.configure(o.Source, "")
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,9 @@ func TestStoryShowsEachFailureInFewShortLines(t *testing.T) {
 			if code != 0 || !regexp.MustCompile(want).MatchString(out) {
 				t.Fatalf("exit code %d, want 0 and %s:\n%s", code, want, out)
 			}
+			if strings.Contains(out, "outbound buffer") {
+				t.Errorf("status blames a buffer for the outage of NATS:\n%s", out)
+			}
 
 			lines := strings.Split(out, "\n")
 			if len(lines) >= 100 {
