@@ -2,12 +2,15 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/remove"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -20,13 +23,17 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		Use:   "remove [SOURCE]",
 		Short: "Remove a source's slot and records, to uninstall or to start afresh",
 		Long: "Removes the slot, the publications, and the source's records in NATS. Tables, rows and functions stay, and so do streams that --stream\n" +
-			"does not name. Use it to uninstall tidegate, or after you have reset a development server. After an incident, use tidegate recover:\n" +
+			"does not name. Use it to uninstall tidegate. After an incident, use tidegate recover:\n" +
 			"it needs the records that this command deletes.\n\n" +
+			"With --reset it starts afresh in development, after your ORM has created the tables again. It also deletes the source's own streams, and\n" +
+			"their consumers' inbox rows in this database. Then it runs the SQL of tidegate init --sql, so that the bridge can start. A stream that\n" +
+			"is shared with another publisher stays, and so do the inbox rows of its consumers.\n\n" +
 			"Without --yes it prints the plan. It refuses while a bridge of the source runs. If it is interrupted,\n" +
 			"run it again. What the role or the NATS user may not do, it prints for you to run, and the exit code is then 3.\n\n" +
 			"If the plan has risks, nothing is removed without --force, and the exit code is 2. A server that was reset looks like a copy of a stopped\n" +
 			"production, so that is always a risk. Before you force it, check that the plan names your own servers.",
-		Example: "  tidegate remove\n  tidegate remove --yes app\n  tidegate remove --yes app --stream OUTBOX",
+		Example: "  tidegate remove\n  tidegate remove --yes app\n  tidegate remove --yes app --stream OUTBOX\n" +
+			"  tidegate remove --reset --admin-url \"$DATABASE_URL\"",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return usage("remove: want at most the name of the source", "name a stream with --stream")
@@ -37,7 +44,10 @@ func newRemoveCmd(s *settings) *cobra.Command {
 	s.addFlags(cmd)
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan; needs the name of the source")
 	force := cmd.Flags().Bool("force", false, "accept the risks that the plan lists")
-	streams := cmd.Flags().StringArray("stream", nil, "also delete this stream; may be repeated")
+	var scope removalScope
+	cmd.Flags().StringArrayVar(&scope.streams, "stream", nil, "also delete this stream; may be repeated")
+	cmd.Flags().BoolVar(&scope.reset, "reset", false, "start afresh in development: also delete the source's own streams and inbox rows, and grant access again")
+	cmd.Flags().StringVar(&scope.adminURL, "admin-url", "", "with --reset: URL of the source's database for a superuser or the owner of the tables, with that role's password")
 	addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, _, err := s.load(cmd)
@@ -50,7 +60,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			return usage("remove: --yes needs the name of the source", "tidegate remove shows the plan, and the name")
 		}
 		stop := s.working("reading what the source has, and checking that no bridge runs")
-		r, err := remove.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), *streams)
+		r, err := scope.read(cmd.Context(), cfg, s.logger(cmd, cfg.Log))
 		stop()
 		if err != nil {
 			return err
@@ -67,7 +77,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			return err
 		}
 		printRemoval(s.out, &r.Plan, acts)
-		if !*yes && len(r.Steps) > 0 {
+		if !*yes && (len(r.Steps) > 0 || scope.reset) {
 			s.out.Next(nextOfRemoval(&r.Plan))
 		}
 		return s.conclude(judgeRemoval(&r.Plan, *yes, acts))
@@ -75,9 +85,39 @@ func newRemoveCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// removalScope holds the flags that say what is removed.
+type removalScope struct {
+	streams  []string
+	reset    bool
+	adminURL string
+}
+
+// read checks the flags, and plans the removal.
+func (f removalScope) read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*remove.Removal, error) {
+	url := config.CleanPostgresURL(f.adminURL)
+	switch {
+	case !f.reset && url != "":
+		return nil, usage("remove: --admin-url applies only to --reset", "leave it out, or add --reset to start afresh in development")
+	case !f.reset:
+		return remove.Read(ctx, cfg, log, f.streams)
+	case url == "":
+		return nil, usage("remove: --reset needs an administrator's URL", "add --admin-url with the URL of the database for a superuser, or for the owner of the tables")
+	case len(f.streams) > 0:
+		return nil, usage("remove: --reset finds the source's own streams itself", "leave out --stream")
+	}
+
+	if err := config.CheckPostgresURL(url); err != nil {
+		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--admin-url %w", err), Hint: config.PostgresForm}
+	}
+	return remove.ReadReset(ctx, cfg, log, url)
+}
+
 func nextOfRemoval(p *remove.Plan) string {
+	if len(p.Risks) > 0 && p.SetUp != nil {
+		return "if this is production, or events matter, use tidegate recover. If both servers are for development, run this command with --yes " + p.Source + " --force"
+	}
 	if len(p.Risks) > 0 {
-		return "if this is production, or events matter, use tidegate recover. After a reset in development, run the script in " + incident.AfreshGuide +
+		return "if this is production, or events matter, use tidegate recover" + incident.AfterReset +
 			". Otherwise tidegate remove --help says how to accept the risks"
 	}
 	return "repeat this command with --yes " + p.Source
@@ -89,7 +129,12 @@ func judgeRemoval(p *remove.Plan, yes, acted bool) error {
 	case yes && !acted:
 		return usage("remove: nothing was removed, because the plan has risks", nextOfRemoval(p))
 	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
-		hint := `do the steps marked "you" as an administrator. For resets in development, ` + incident.AfreshGuide + " has a script that leaves no step in PostgreSQL"
+		hint := `do the steps marked "you" as an administrator`
+		if p.SetUp == nil {
+			hint += incident.AfterReset
+		} else {
+			hint += ", and then repeat this command"
+		}
 		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: hint}
 	}
 	return nil
@@ -99,6 +144,8 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 	open := slices.DeleteFunc(slices.Clone(p.Steps), func(s remove.Step) bool { return s.Done })
 	risky := !acted && len(p.Risks) > 0
 	switch {
+	case p.SetUp != nil && acted && len(open) == 0:
+		out.Verdict(screen.Good, "", "Source "+p.Source+" is reset, and role "+p.SetUp.Role+" has its access.")
 	case len(p.Steps) == 0:
 		out.Verdict(screen.Good, "", "Nothing to remove: source "+p.Source+" has no slot and no records.")
 	case len(open) == 0:
@@ -122,9 +169,15 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 			out.Exact(screen.Plain, "      ", step.Command)
 		}
 	}
+	if p.SetUp != nil && !acted {
+		printList(out, "To set up:", []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
+	}
 	printList(out, "Kept:", p.Kept)
-	if !acted {
+	if !acted || p.SetUp != nil {
 		printList(out, "At a new start:", p.NextStart)
+		if acted && len(open) == 0 {
+			out.Next("start the bridge with tidegate run, and then the consumers")
+		}
 		return
 	}
 	printList(out, "To start afresh:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))

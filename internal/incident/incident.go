@@ -62,9 +62,9 @@ func (k Kind) Advice() string {
 }
 
 // AfterReset follows the advice for an incident that a reset of a server looks like.
-const AfterReset = ". To start afresh after a reset in development, use tidegate remove, with the script in " + AfreshGuide
+const AfterReset = ". To start afresh after a reset in development, use tidegate remove --reset: see " + AfreshGuide
 
-// AfreshGuide has the script that starts afresh, and leaves no step to an administrator.
+// AfreshGuide explains how to start afresh after a reset in development.
 const AfreshGuide = "docs/development.md#start-afresh"
 
 // Incident is something that has happened.

@@ -34,6 +34,14 @@ type Plan struct {
 	// Uninstall drops the roles that serve only this source. A new start needs them, so it is never run.
 	Uninstall []string `json:"uninstall_sql"`
 	NextStart []string `json:"next_start"` // what a new start of the source will find
+	// SetUp is nil unless the plan is that of a reset.
+	SetUp *SetUp `json:"set_up,omitempty"`
+}
+
+// SetUp is the end of a reset, which runs the SQL of tidegate init --sql.
+type SetUp struct {
+	Role string `json:"role"`
+	Done bool   `json:"done"`
 }
 
 // Step removes one thing. It has either SQL or a command with the same effect.
@@ -69,20 +77,38 @@ type Removal struct {
 
 	// patroni is set if Patroni manages the server.
 	patroni bool
+
+	// These are set only for a reset.
+	adminURL string
+	admin    *pgx.Conn
+	role     string // of the bridge
+	script   string // of tidegate init --sql
 }
 
 // Read plans the removal of a source, and of the named streams. It changes nothing. It fails while a bridge of the source runs.
 func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []string) (*Removal, error) {
+	r := &Removal{streams: streams}
+	return r.read(ctx, cfg, log,
+		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planRoles)
+}
+
+// ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,
+// and grants the bridge its access again. adminURL must not be empty.
+func ReadReset(ctx context.Context, cfg *config.Config, log *slog.Logger, adminURL string) (*Removal, error) {
+	r := &Removal{adminURL: adminURL}
+	return r.read(ctx, cfg, log,
+		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planGrants)
+}
+
+// read builds the plan. Its steps are carried out in the order of the stages. The records prove whose the others are, so they go last.
+func (r *Removal) read(ctx context.Context, cfg *config.Config, log *slog.Logger, stages ...func(context.Context) error) (*Removal, error) {
 	src, err := source.New(cfg, log)
 	if err != nil {
 		return nil, err
 	}
-	r := &Removal{source: src, streams: streams}
+	r.source = src
 	r.Plan = Plan{Source: cfg.Source.Name, Steps: []Step{}, Risks: []string{}, Uninstall: []string{}, NextStart: []string{}}
-	// The steps are carried out in the order in which they are planned. The records prove whose the others are, so they go last.
-	for _, read := range []func(context.Context) error{
-		r.checkNamedStreams, r.connect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planRoles,
-	} {
+	for _, read := range stages {
 		if err := read(ctx); err != nil {
 			r.Close(ctx)
 			return nil, r.adviseWithoutNATS(errorpolicy.ToExit(err))
@@ -103,6 +129,11 @@ func (r *Removal) connect(ctx context.Context) (err error) {
 	if r.sql, err = r.source.ConnectSQL(ctx, "remove"); err != nil {
 		return explainLogin(err)
 	}
+	return nil
+}
+
+// inspect reads the state of PostgreSQL, and connects to NATS.
+func (r *Removal) inspect(ctx context.Context) (err error) {
 	if r.server, err = slot.Inspect(ctx, r.sql, r.source.Slot); err != nil {
 		return err
 	}
@@ -145,6 +176,9 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 		step.Done = true
 		done(step)
 	}
+	if r.resets() {
+		return r.applyGrants(ctx)
+	}
 	return nil
 }
 
@@ -152,6 +186,9 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 func (r *Removal) Close(ctx context.Context) {
 	if r.sql != nil {
 		source.CloseSQL(ctx, r.sql)
+	}
+	if r.admin != nil && r.admin != r.sql {
+		source.CloseSQL(ctx, r.admin)
 	}
 	if r.conn != nil {
 		r.conn.Close()

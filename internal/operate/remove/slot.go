@@ -64,17 +64,22 @@ func (r *Removal) planSlot(ctx context.Context) error {
 		r.keep("slot %s, which is not of this database", c.Name)
 	}
 	for _, p := range publications {
-		if r.otherSlot != "" {
+		switch {
+		case r.otherSlot != "":
 			r.keep("publication %s, because slot %s may read it", p.Name, r.otherSlot)
-			continue
+		case r.resets():
+			if err := r.resetPublication(ctx, p.Name); err != nil {
+				return err
+			}
+		default:
+			r.dropPublication(r.sql, p)
 		}
-		r.dropPublication(p)
 	}
 	return nil
 }
 
-func (r *Removal) dropPublication(p publication) {
-	r.addSQL("publication "+p.Name, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(p.Name), p.Owned)
+func (r *Removal) dropPublication(conn *pgx.Conn, p publication) {
+	r.addSQL(conn, "publication "+p.Name, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(p.Name), p.Owned)
 	r.Steps[len(r.Steps)-1].dropsPublication = true
 }
 
@@ -89,7 +94,7 @@ func (r *Removal) planDrop(ctx context.Context) error {
 	if err := r.sql.QueryRow(ctx, query).Scan(&may); err != nil {
 		return fmt.Errorf("read the rights of the role: %w", err)
 	}
-	r.addSQL("slot "+r.source.Slot.Slot, r.dropSlot(), may)
+	r.addSQL(r.sql, "slot "+r.source.Slot.Slot, r.dropSlot(), may)
 	if r.patroni {
 		r.risk("%s", r.unlistSlot())
 		r.keep("any entry of slot %s in Patroni, which brings the slot back until you remove it", r.source.Slot.Slot)
@@ -123,13 +128,18 @@ func (r *Removal) adviseWithoutNATS(err error) error {
 	return &exitcode.Error{Code: failure.Code, Err: failure.Err, Hint: hint}
 }
 
-func (r *Removal) addSQL(what, sql string, may bool) {
+func (r *Removal) addSQL(conn *pgx.Conn, what, sql string, may bool) {
 	r.Steps = append(r.Steps, Step{What: what, SQL: sql, ByHand: !may, run: func(ctx context.Context) error {
-		return pgx.BeginFunc(ctx, r.sql, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, "SET TRANSACTION READ WRITE; "+sql, pgx.QueryExecModeSimpleProtocol)
-			return err
-		})
+		return execute(ctx, conn, sql)
 	}})
+}
+
+// execute runs statements in one transaction.
+func execute(ctx context.Context, conn *pgx.Conn, sql string) error {
+	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, "SET TRANSACTION READ WRITE; "+sql, pgx.QueryExecModeSimpleProtocol)
+		return err
+	})
 }
 
 // judgeUnread says what becomes of the changes that the slot has not delivered.
@@ -140,7 +150,7 @@ func (r *Removal) judgeUnread(ctx context.Context, publications []publication) {
 	fleeting := slices.Concat(r.source.LeftOut(), r.source.TableNames())
 	if len(fleeting) > 0 {
 		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up", r.source.Slot.Slot, strings.Join(fleeting, ", "))
-	} else {
+	} else if !r.resets() {
 		r.keep("the outbox rows that were written since the bridge stopped, which are not published")
 	}
 }

@@ -41,10 +41,14 @@ func (r *Removal) planStreams(ctx context.Context) error {
 	for _, s := range r.source.Config.Streams {
 		found, err := r.conn.JetStream().Stream(ctx, s.Name)
 		switch {
+		case errors.Is(err, jetstream.ErrStreamNotFound) && r.resets():
+			err = r.resetStream(ctx, s, nil)
 		case errors.Is(err, jetstream.ErrStreamNotFound):
 			err = r.foresee(ctx, s.Name, earlier.Facts{})
 		case err != nil:
 			err = errorpolicy.FromNATS(fmt.Errorf("read stream %s: %w", s.Name, err))
+		case r.resets():
+			err = r.resetStream(ctx, s, found.CachedInfo())
 		case slices.Contains(r.streams, s.Name):
 			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foresee(ctx, s.Name, earlier.Facts{}))
 		default:
@@ -66,16 +70,26 @@ func (r *Removal) planDelete(ctx context.Context, info *jetstream.StreamInfo) er
 	if writer != "" {
 		return refusal("leave out --stream "+shquote.Word(name), "stream %s is not only this source's: %s", name, writer)
 	}
+	for _, subject := range r.otherSubjects(info) {
+		r.risk("stream %s also takes subject %s, to which another publisher may write", name, subject)
+	}
+	r.deleteStream(info)
+	return nil
+}
+
+func (r *Removal) mayDelete(stream string) bool { return r.may(r.api() + "STREAM.DELETE." + stream) }
+
+func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
+	name := info.Config.Name
 	if info.State.Msgs > 0 { // a stopped inbox keeps its position in its own database, so NATS cannot show that everyone has read them
 		r.risk("stream %s holds messages (%d), which a consumer may not have read yet", name, info.State.Msgs)
 	}
 	r.Steps = append(r.Steps, Step{
-		What: "stream " + name + ", with its messages and consumers", Command: r.command("stream", "rm", name), ByHand: !r.may(r.api() + "STREAM.DELETE." + name),
+		What: "stream " + name + ", with its messages and consumers", Command: r.command("stream", "rm", name), ByHand: !r.mayDelete(name),
 		run: func(ctx context.Context) error {
 			return errorpolicy.FromNATS(r.conn.JetStream().DeleteStream(ctx, name))
 		},
 	})
-	return nil
 }
 
 // otherWriter returns the sign that something else writes to a stream, or "".
@@ -84,6 +98,26 @@ func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (
 	if info.Config.Mirror != nil || len(info.Config.Sources) > 0 {
 		return "it copies other streams", nil
 	}
+	if writer, err := r.recordedWriter(ctx, name); writer != "" || err != nil {
+		return writer, err
+	}
+	stream, err := r.conn.OpenStream(ctx, name, nil)
+	if err != nil {
+		return "", err
+	}
+	for m, err := range stream.Read(ctx, max(info.State.FirstSeq, 1)-1, info.State.LastSeq) {
+		if err != nil {
+			return "", err
+		}
+		if !strings.HasPrefix(m.MsgID(), r.Source+"/") {
+			return fmt.Sprintf("message %d, on %s, is another publisher's", m.Seq, m.Subject), nil
+		}
+	}
+	return "", nil
+}
+
+// recordedWriter is otherWriter for the records of other sources alone.
+func (r *Removal) recordedWriter(ctx context.Context, name string) (string, error) {
 	writers, err := r.othersWith(ctx, parking.StreamRecordKey("*", name))
 	if err != nil {
 		return "", err
@@ -101,24 +135,13 @@ func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (
 	if len(writers) > 0 {
 		return "source " + writers[0] + " publishes to it", nil
 	}
-	stream, err := r.conn.OpenStream(ctx, name, nil)
-	if err != nil {
-		return "", err
-	}
-	for m, err := range stream.Read(ctx, max(info.State.FirstSeq, 1)-1, info.State.LastSeq) {
-		if err != nil {
-			return "", err
-		}
-		if !strings.HasPrefix(m.MsgID(), r.Source+"/") {
-			return fmt.Sprintf("message %d, on %s, is another publisher's", m.Seq, m.Subject), nil
-		}
-	}
-	for _, subject := range info.Config.Subjects {
-		if !slices.Contains(r.source.Subjects(name), subject) {
-			r.risk("stream %s also takes subject %s, to which another publisher may write", name, subject)
-		}
-	}
 	return "", nil
+}
+
+// otherSubjects returns the subjects of a stream that are not the source's.
+func (r *Removal) otherSubjects(info *jetstream.StreamInfo) []string {
+	own := r.source.Subjects(info.Config.Name)
+	return slices.DeleteFunc(slices.Clone(info.Config.Subjects), func(subject string) bool { return slices.Contains(own, subject) })
 }
 
 const closeGap = incident.Command + " --yes closes it, and publishes the rows that the stream lacks; with --dismiss it leaves them out"
@@ -129,11 +152,16 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 		how = "; --stream " + shquote.Word(s.Name) + " deletes it too"
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
-	hasEvents, err := earlier.In(r.source, r.conn).HasEvents(ctx, s.Name)
+	return r.foreseeKept(ctx, info)
+}
+
+// foreseeKept is foresee for a stream that stays.
+func (r *Removal) foreseeKept(ctx context.Context, info *jetstream.StreamInfo) error {
+	hasEvents, err := earlier.In(r.source, r.conn).HasEvents(ctx, info.Config.Name)
 	if err != nil {
 		return err
 	}
-	return r.foresee(ctx, s.Name, earlier.Facts{Events: hasEvents, Trimmed: info.State.FirstSeq > 1})
+	return r.foresee(ctx, info.Config.Name, earlier.Facts{Events: hasEvents, Trimmed: info.State.FirstSeq > 1})
 }
 
 // foresee says what a new start will make of the traces that the removal leaves in a stream.
@@ -144,6 +172,10 @@ func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Facts
 	snapshot := r.source.Config.Slot.Snapshot
 	hasEvents := earlier.Judge(left) == earlier.Published
 	switch {
+	case r.resets() && snapshot == "publish" && (!hasEvents || len(r.source.LeftOut()) == 0):
+		r.NextStart = append(r.NextStart, "the rows that are in the tables are published to stream "+stream)
+	case r.resets() && snapshot == "skip" && !hasEvents:
+		r.NextStart = append(r.NextStart, "slot.snapshot: skip leaves seeded rows out of stream "+stream+". To get them, set slot.snapshot: publish")
 	case !hasEvents && snapshot == "skip":
 	case !hasEvents:
 		r.NextStart = append(r.NextStart, "slot.snapshot: publish sends the rows that are still in the outboxes to stream "+stream+
