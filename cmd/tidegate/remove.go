@@ -170,7 +170,8 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 		}
 	}
 	if p.SetUp != nil && !acted {
-		printList(out, "To set up:", []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
+		heading := fmt.Sprintf("To set up in database %q at %s:", p.SetUp.Database, p.SetUp.Address)
+		printList(out, heading, []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
 	}
 	printList(out, "Kept:", p.Kept)
 	if !acted || p.SetUp != nil {

@@ -134,6 +134,20 @@ func (p project) wantFailure(command, text string) {
 	}
 }
 
+// shortenDuplicateWindow limits how long a row with a reused id waits for a stream that was kept.
+func (p project) shortenDuplicateWindow() {
+	js := p.nats.JetStream(p.t)
+	stream, err := js.Stream(p.t.Context(), "OUTBOX")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	config := stream.CachedInfo().Config
+	config.Duplicates = 10 * time.Second
+	if _, err := js.UpdateStream(p.t.Context(), config); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
 func (p project) wipeNATS() {
 	p.nats.Stop(p.t)
 	if err := os.RemoveAll(p.nats.StoreDir()); err != nil {
@@ -203,7 +217,9 @@ func TestResetWithoutRoleAndNATSCanBeRepeated(t *testing.T) {
 }
 
 func TestResetKeepsASharedStreamAndItsInboxes(t *testing.T) {
+	testkit.Long(t)
 	withProject(t, func(t *testing.T, p project) {
+		p.shortenDuplicateWindow()
 		shop := p.inNewDatabase(t, "shop")
 		shop.publishSeed(2)
 		shop.park()
@@ -226,6 +242,7 @@ func TestResetKeepsASharedStreamAndItsInboxes(t *testing.T) {
 
 func TestResetOfTwoSourcesInOneDatabase(t *testing.T) {
 	withProject(t, func(t *testing.T, p project) {
+		p.shortenDuplicateWindow()
 		shop := p.withOutbox(t, "shop", "shop_outbox")
 		shop.publishSeed(2)
 		p.resetTable()

@@ -40,8 +40,10 @@ type Plan struct {
 
 // SetUp is the end of a reset, which runs the SQL of tidegate init --sql.
 type SetUp struct {
-	Role string `json:"role"`
-	Done bool   `json:"done"`
+	Role     string `json:"role"`
+	Database string `json:"database"`
+	Address  string `json:"address"` // of PostgreSQL
+	Done     bool   `json:"done"`
 }
 
 // Step removes one thing. It has either SQL or a command with the same effect.

@@ -75,7 +75,8 @@ func (r *Removal) resetStream(ctx context.Context, s config.Stream, info *jetstr
 	switch {
 	case why != "" && info != nil:
 		r.keep("stream %s with its messages (%d), and the inbox rows of its consumers, because %s", s.Name, info.State.Msgs, why)
-		r.NextStart = append(r.NextStart, "consumers of stream "+s.Name+" still get events from before the reset, and skip a new event whose message id they know")
+		r.NextStart = append(r.NextStart, "consumers of stream "+s.Name+" still get events from before the reset, and skip a new event whose message id they know",
+			fmt.Sprintf("a row with the message id of an event in stream %s may wait for the duplicate window (%s), or count as its repeat", s.Name, info.Config.Duplicates))
 		return r.foreseeKept(ctx, info)
 	case why != "":
 		r.keep("the inbox rows of the consumers of stream %s, because %s", s.Name, why)
@@ -126,7 +127,7 @@ func (r *Removal) planGrants(ctx context.Context) error {
 		return err
 	}
 
-	r.SetUp = &SetUp{Role: r.role}
+	r.SetUp = &SetUp{Role: r.role, Database: r.here.Database, Address: r.here.Address}
 	r.keep("your tables with their rows, and inboxes in other databases")
 	return nil
 }
