@@ -232,7 +232,12 @@ func TestResetKeepsASharedStreamAndItsInboxes(t *testing.T) {
 		shop.resetTable()
 		shop.reset()
 		shop.publishSeed(4)
+
+		neighbour := p.start("exec tidegate run")
+		neighbour.WaitLog(t, time.Minute, "tidegate explain ID")
 		p.run("tidegate verify")
+		neighbour.Signal(t, syscall.SIGTERM)
+		p.finish(neighbour)
 
 		p.wipeNATS() // now only the inbox shows that the stream was shared
 		shop.reset()
