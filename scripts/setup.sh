@@ -158,7 +158,7 @@ if [ "${1:-}" = gis ]; then
 fi
 
 if [ "${#missing[@]}" -eq 0 ]; then
-	say "nothing to do: C compiler, ${pooler:+PgBouncer, nginx, }PostgreSQL and PostGIS in $bin"
+	say "found C compiler, ${pooler:+PgBouncer, nginx, }PostgreSQL and PostGIS in $bin"
 	exit 0
 fi
 if ! command -v apt-get >/dev/null || [ -n "${POSTGRES_BIN:-}" ]; then
