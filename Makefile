@@ -20,7 +20,7 @@ setup: ## install PostgreSQL, PostGIS, PgBouncer and a C compiler if they are mi
 
 demo: ## watch tidegate get through failures, on throwaway servers (SOURCE=poll RATE=50); DURATION=20s prints every event instead
 	@scripts/setup.sh demo
-	@if command -v node >/dev/null && command -v npm >/dev/null; then $(MAKE) --no-print-directory page; fi
+	@if command -v node >/dev/null && command -v npm >/dev/null; then $(MAKE) --no-print-directory --silent page; fi
 	go build -o bin/tidegate ./cmd/tidegate
 	bin/tidegate demo $(if $(DURATION),--duration $(DURATION),--story) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
 

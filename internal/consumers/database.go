@@ -112,15 +112,16 @@ func InboxTables(ctx context.Context, conn *pgx.Conn) (exist, readable bool, err
 	return db.found, db.readable, err
 }
 
-// Grants returns the statements that let a role watch inboxes, and run every subcommand of tidegate consumers.
+// ReadGrants returns the statements that let a role watch inboxes.
+func ReadGrants(role string) []string {
+	to := " TO " + pgquote.Ident(role)
+	return []string{"GRANT USAGE ON SCHEMA tidegate_inbox" + to, "GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox" + to}
+}
+
+// Grants returns ReadGrants, and the statements that let the role run every subcommand of tidegate consumers.
 func Grants(role string) []string {
 	to := " TO " + pgquote.Ident(role)
-	return []string{
-		"GRANT USAGE ON SCHEMA tidegate_inbox" + to,
-		"GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox" + to,
-		"GRANT UPDATE (retry_at), DELETE ON tidegate_inbox.parked" + to,
-		"GRANT DELETE ON tidegate_inbox.reader" + to,
-	}
+	return append(ReadGrants(role), "GRANT UPDATE (retry_at), DELETE ON tidegate_inbox.parked"+to, "GRANT DELETE ON tidegate_inbox.reader"+to)
 }
 
 // GrantHint says what to do if a role lacks one of the Grants.

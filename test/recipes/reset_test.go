@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -197,8 +198,12 @@ func TestResetAfterADroppedDatabase(t *testing.T) {
 		p.wantFailure(planReset, "public.outbox does not exist")
 		p.resetTable()
 		p.wantGuide()
-		p.reset()
+		grants := regexp.MustCompile(`GRANT .*;`).FindString(p.reset())
 		p.publishSeed(1)
+
+		testkit.Exec(t, p.url, inbox.Schema)
+		testkit.Exec(t, p.url, grants)
+		p.run("tidegate consumers")
 	})
 }
 

@@ -64,7 +64,7 @@ var whyUnverified = map[string]string{
 
 // VerifyFailure returns the text of an error for Verification.Why.
 func VerifyFailure(err error) string {
-	if errors.Is(err, nats.ErrReconnectBufExceeded) { // the bridge buffers nothing while it reconnects
+	if errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded) { // the bridge buffers nothing while it reconnects
 		return "NATS is not connected"
 	}
 	return err.Error()

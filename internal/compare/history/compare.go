@@ -33,6 +33,10 @@ func Compare(cp *publish.Checkpoint, s *Server) error {
 func OfAnother(cp *publish.Checkpoint, here publish.Identity) error {
 	hint := "if this is another database, such as a copy of production, set another source.name. " +
 		"If it has replaced the other, as after an upgrade, " + incident.OtherDatabase.Advice()
+	if cp.Identity.SystemID == here.SystemID && cp.Identity.Database == here.Database {
+		hint = "the database seems to have been dropped and created again. If its events matter, " + incident.Command + " shows what can be restored" +
+			incident.AfterReset + ". If this is a copy of production, set another source.name"
+	}
 	if former := cp.Identity.Slot; cp.Identity.SameDatabase(here) && former != here.Slot {
 		hint = fmt.Sprintf("to go on with the former slot, set slot.name: %[1]s. To replace it, run %[2]s, and then drop slot %[1]s. "+
 			"If this is a second environment, set another source.name", former, incident.Command)

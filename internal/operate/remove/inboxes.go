@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
@@ -65,6 +66,20 @@ func (r *Removal) planInboxes(ctx context.Context, stream string, info *jetstrea
 			r.risk("consumer %s has read a stream %s that this NATS does not have. Unless that was deleted, its inbox rows are still needed", c.Name, stream)
 		}
 		r.addSQL(r.admin, "the inbox rows of consumer "+c.Name, deleteInbox(tables, c.Name), true)
+	}
+	return nil
+}
+
+// foreseeInboxGrants names the grants that a reset cannot make, because only a consumer creates the tables of its inbox.
+func (r *Removal) foreseeInboxGrants(ctx context.Context) error {
+	const query = "SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1 AND has_schema_privilege(oid, to_regnamespace('tidegate_inbox'), 'USAGE'))"
+	var granted bool
+	if err := r.admin.QueryRow(ctx, query, r.role).Scan(&granted); err != nil {
+		return fmt.Errorf("look for inboxes: %w", err)
+	}
+	if !granted {
+		r.NextStart = append(r.NextStart, "if tidegate deliver or an inbox uses this database, let it create its tables. "+
+			"So that tidegate consumers and the alerts see it, then run: "+strings.Join(consumers.ReadGrants(r.role), "; ")+";")
 	}
 	return nil
 }

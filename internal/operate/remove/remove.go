@@ -99,7 +99,8 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 func ReadReset(ctx context.Context, cfg *config.Config, log *slog.Logger, adminURL string) (*Removal, error) {
 	r := &Removal{adminURL: adminURL}
 	return r.read(ctx, cfg, log,
-		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planGrants)
+		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords,
+		r.planGrants, r.foreseeInboxGrants)
 }
 
 // read builds the plan. Its steps are carried out in the order of the stages. The records prove whose the others are, so they go last.
