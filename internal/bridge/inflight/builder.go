@@ -52,6 +52,9 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 			r.Unpublishable = r.geo.lookup.Unreadable
 		}
 		if r.Unpublishable == nil {
+			if b.omitsByFormerLimit(ctx, r) {
+				return ErrStreamChanged
+			}
 			b.renewLimit(ctx, r)
 			r.Unpublishable = r.route()
 		}

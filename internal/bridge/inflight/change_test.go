@@ -3,6 +3,7 @@ package inflight
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -13,7 +14,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -157,6 +160,26 @@ func TestRowKeepsItsGeometryOnceTheLimitIsRaised(t *testing.T) {
 	noError(t, p.builder.Build(t.Context(), []*Row{r}))
 	if body := string(r.Pub.Msg.Body); r.Unpublishable != nil || !strings.Contains(body, `"geometry_status":"ok"`) {
 		t.Errorf("%v: %.300s", r.Unpublishable, body)
+	}
+}
+
+func TestNoGeometryIsOmittedForALimitThatWasRaised(t *testing.T) {
+	for limit, want := range map[int]error{10_000: nil, -1: ErrStreamChanged} {
+		p := newPiers(t, true, true)
+		p.builder.MaxPayload = 1 << 20
+		p.builder.LookUp = func(_ context.Context, rows []*lookup.Row) error {
+			rows[0].Feature.Status = geometry.StatusOmittedTooLarge
+			return nil
+		}
+		p.builder.ReadLimits = func(_ context.Context, known Limits) Limits {
+			return Limits{&publish.Stream{MaxMsgSize: limit}, known.MaxPayload}
+		}
+
+		r := p.pool.Row(ChangeRecord(p.outbox, p.reader.Read(pierChange("I", "", "1 a berlin"))[0], pierOrigin))
+		r.Pub.Stream = &publish.Stream{Subjects: []string{"geo.>"}, MaxMsgSize: 10_000}
+		if err := p.builder.Build(t.Context(), []*Row{r}); !errors.Is(err, want) {
+			t.Errorf("with max_msg_size %d: got %v, want %v", limit, err, want)
+		}
 	}
 }
 

@@ -1,8 +1,10 @@
 package inflight
 
 import (
+	"context"
 	"errors"
 
+	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -25,4 +27,20 @@ func (l Limits) Check(r *Row) error {
 func IsLimit(err error) bool {
 	var limit *publish.LimitError
 	return errors.As(err, &limit)
+}
+
+// ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
+var ErrStreamChanged = errors.New("settings of a stream changed")
+
+// omitsByFormerLimit reports whether the look-up has left out a row's geometry, and the stream's limit has been raised since the session
+// began. An operator may have done that to retry this row.
+func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
+	if b.ReadLimits == nil || r.Pub.Stream == nil || r.Outbox.Features == nil {
+		return false
+	}
+	if r.geo.feature.Status != geometry.StatusOmittedTooLarge {
+		return false
+	}
+	now := b.current(ctx, Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload})
+	return r.Outbox.GeometryLimit(now.Stream, b.MaxPayload) > r.Outbox.GeometryLimit(r.Pub.Stream, b.MaxPayload)
 }

@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,9 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
-
-// ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
-var ErrStreamChanged = errors.New("settings of a stream changed")
 
 // CheckEvery is the interval at which the streams are checked.
 const CheckEvery = 1500 * time.Millisecond
@@ -53,7 +49,7 @@ func (r *Resources) CheckSettings(ctx context.Context, isOutdated func(*publish.
 		seen = append(seen, st)
 		if isOutdated(st) {
 			r.Log.Info("stream settings changed; restarting the session", "stream", st.Name)
-			return ErrStreamChanged
+			return inflight.ErrStreamChanged
 		}
 		if in, err := st.ReadInterest(ctx); err != nil {
 			problem = err.Error()

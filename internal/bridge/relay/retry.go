@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -84,7 +84,7 @@ func startsAgainAtOnce(err error) bool {
 	if errors.Is(err, errStartAgain) {
 		return true
 	}
-	setupChanged := errors.Is(err, instance.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)
+	setupChanged := errors.Is(err, inflight.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)
 	return setupChanged && stopped(err) == nil
 }
 

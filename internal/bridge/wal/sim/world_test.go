@@ -25,6 +25,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/parker"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
@@ -236,7 +237,7 @@ func (w *world) start(fuse func(subject string) bool) {
 		defer r.Close()
 		for ctx.Err() == nil {
 			err := w.session(ctx, r)
-			if ctx.Err() == nil && !errors.Is(err, errDisconnected) && !errors.Is(err, instance.ErrStreamChanged) && errorpolicy.Fatal(err) != nil {
+			if ctx.Err() == nil && !errors.Is(err, errDisconnected) && !errors.Is(err, inflight.ErrStreamChanged) && errorpolicy.Fatal(err) != nil {
 				select {
 				case w.exits <- err:
 				default:
