@@ -129,7 +129,8 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	for _, note := range zones {
 		out.Say("%s", note)
 	}
-	if dryRun && complete && !denied && total > 0 {
+	realRunWorks := complete && !denied
+	if dryRun && realRunWorks && total > 0 {
 		out.Next("this command without --dry-run deletes " + them(total))
 	}
 }

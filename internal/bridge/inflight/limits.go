@@ -35,7 +35,7 @@ var ErrStreamChanged = errors.New("settings of a stream changed")
 // omitsByFormerLimit reports whether the look-up has left out a row's geometry, and the stream's limit has been raised since the session
 // began. An operator may have done that to retry this row.
 func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
-	if b.ReadLimits == nil || r.Pub.Stream == nil || r.Outbox.Features == nil {
+	if !b.canRenewGeometryLimit(r) {
 		return false
 	}
 	if r.geo.feature.Status != geometry.StatusOmittedTooLarge {
@@ -43,4 +43,9 @@ func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
 	}
 	now := b.current(ctx, Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload})
 	return r.Outbox.GeometryLimit(now.Stream, b.MaxPayload) > r.Outbox.GeometryLimit(r.Pub.Stream, b.MaxPayload)
+}
+
+// canRenewGeometryLimit reports whether the row has a geometry, and a stream whose current limits can be read.
+func (b *Builder) canRenewGeometryLimit(r *Row) bool {
+	return b.ReadLimits != nil && r.Pub.Stream != nil && r.Outbox.Features != nil
 }

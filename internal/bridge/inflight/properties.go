@@ -11,7 +11,7 @@ import (
 
 // renewLimit reads the current limits before a geometry gives way to properties. An operator may have raised them to retry this row.
 func (b *Builder) renewLimit(ctx context.Context, r *Row) {
-	if b.ReadLimits == nil || r.Pub.Stream == nil || r.Outbox.Features == nil {
+	if !b.canRenewGeometryLimit(r) {
 		return
 	}
 	if most := r.Outbox.Features.MaxBytes; most > 0 && len(r.Event.Payload)+len(r.geo.lookup.Properties)+len(r.geo.feature.JSON) > most {

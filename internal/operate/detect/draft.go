@@ -93,7 +93,8 @@ func stopOldRelay(polls bool) string {
 func mayHaveSentRows(finds []Find) (tables []string) {
 	for _, f := range finds {
 		publishesAll := f.HasRows && f.Numbering == "" && !f.selects()
-		if publishesAll && !f.Own && !f.Deletes && !f.hasPositionTable {
+		mayKeepSentRows := !f.Own && !f.Deletes
+		if publishesAll && mayKeepSentRows && !f.hasPositionTable {
 			tables = append(tables, f.Table)
 		}
 	}

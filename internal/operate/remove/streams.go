@@ -171,8 +171,9 @@ func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Facts
 	}
 	snapshot := r.source.Config.Slot.Snapshot
 	hasEvents := earlier.Judge(left) == earlier.Published
+	copySuffices := !hasEvents || len(r.source.LeftOut()) == 0
 	switch {
-	case r.resets() && snapshot == "publish" && (!hasEvents || len(r.source.LeftOut()) == 0):
+	case r.resets() && snapshot == "publish" && copySuffices:
 		r.NextStart = append(r.NextStart, "the rows that are in the tables are published to stream "+stream)
 	case r.resets() && snapshot == "skip" && !hasEvents:
 		r.NextStart = append(r.NextStart, "slot.snapshot: skip leaves seeded rows out of stream "+stream+". To get them, set slot.snapshot: publish")
