@@ -1,4 +1,4 @@
-// Package units formats sizes and durations for a person.
+// Package units formats sizes, durations and counts for a person.
 package units
 
 import (
