@@ -27,6 +27,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // Schema is the SQL that creates the consumer's tables, in the schema tidegate_inbox. It is safe to run again. A semicolon
@@ -246,7 +247,8 @@ func (c *Consumer) Run(ctx context.Context) error {
 
 // runSessions runs one session after the other, until ctx ends or trying again cannot help.
 func (c *Consumer) runSessions(ctx context.Context) error {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	backoff := retry.Backoff{First: minPause, Max: maxPause}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		began := time.Now()
 		err := c.session(ctx)
 		if ended(ctx) {
@@ -282,12 +284,5 @@ func ended(ctx context.Context) bool { return ctx.Err() != nil }
 
 // wait returns false if ctx ends first.
 func wait(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return retry.Sleep(ctx, d) == nil
 }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 const (
@@ -165,20 +167,5 @@ func slowFilters(filters []string, stream jetstream.StreamState) bool {
 
 // selects reports whether one of the filters matches a subject.
 func selects(filters []string, subject string) bool {
-	return slices.ContainsFunc(filters, func(filter string) bool { return matches(filter, subject) })
-}
-
-func matches(filter, subject string) bool {
-	for filter != ">" {
-		want, filterRest, filterContinues := strings.Cut(filter, ".")
-		token, subjectRest, subjectContinues := strings.Cut(subject, ".")
-		if want != "*" && want != token {
-			return false
-		}
-		if !filterContinues || !subjectContinues {
-			return filterContinues == subjectContinues
-		}
-		filter, subject = filterRest, subjectRest
-	}
-	return true
+	return slices.ContainsFunc(filters, func(filter string) bool { return wildcard.Matches(filter, subject) })
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // required returns those of subjects that an existing stream, whose subjects are has, must cover completely. See Config.Bounds.
@@ -32,7 +33,7 @@ func (s *Stream) extended(subjects []string) bool {
 // checkBounds returns a *LimitError if a row has chosen a subject outside the bounds or outside the stream.
 func (s *Stream) checkBounds(subject string) error {
 	has, fix := s.bounds, "add it to streams[].subjects"
-	if coveredByAny(has, subject) {
+	if wildcard.AnyCovers(has, subject) {
 		if s.Covers(subject) {
 			return nil
 		}

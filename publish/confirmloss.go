@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // secondCheck is the delay after which a loss is checked again. A server that has just lost its leadership, or is about to, may
@@ -22,7 +24,7 @@ func ConfirmLoss(ctx context.Context, doubt func(bool), check func() error) erro
 	if doubt != nil {
 		doubt(true)
 	}
-	if err := pause(ctx, secondCheck); err != nil {
+	if err := retry.Sleep(ctx, secondCheck); err != nil {
 		return err
 	}
 	if err = check(); err == nil && doubt != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/url"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/synadia-io/orbit.go/natscontext"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
@@ -241,11 +241,8 @@ const (
 
 // reconnectDelay returns how long to wait after all servers of the list were tried in vain.
 func reconnectDelay(attempts int) time.Duration {
-	d := reconnectMax
-	if attempts < 6 {
-		d = min(reconnectMin<<attempts, reconnectMax)
-	}
-	return d/2 + rand.N(d/2)
+	backoff := retry.Backoff{First: reconnectMin, Max: reconnectMax}
+	return retry.Jitter(backoff.After(attempts), 50, 100)
 }
 
 func dialTimeout(ctx context.Context) time.Duration {

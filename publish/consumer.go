@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsreply"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // consumerGrace is how long the server keeps the consumer of a killed process.
@@ -85,7 +86,7 @@ func (r *reader) fetch(ctx context.Context) iter.Seq2[*nats.Msg, error] {
 		}
 		err := r.pull(ctx, each)
 		for errors.Is(err, errUnrouted) && time.Now().Before(r.newUntil) {
-			if err = causeOf(ctx, pause(ctx, tailIdle)); err == nil {
+			if err = causeOf(ctx, retry.Sleep(ctx, tailIdle)); err == nil {
 				err = r.pull(ctx, each)
 			}
 		}

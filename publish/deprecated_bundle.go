@@ -28,6 +28,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // pubAck is a stream's acknowledgement. stream may share memory with the reply it was read from.
@@ -2105,8 +2106,8 @@ func (w *orderedwindow) failed(r *orderedRow, reason string, now time.Time) {
 func (w *orderedwindow) slow(reason string, now time.Time) {
 	w.epoch++
 	w.size = 1
-	w.backoff = min(max(2*w.backoff, orderedminBackoff), orderedmaxBackoff)
-	w.notBefore = now.Add(w.backoff/2 + rand.N(w.backoff/2))
+	w.backoff = retry.Backoff{First: orderedminBackoff, Max: orderedmaxBackoff}.Next(w.backoff)
+	w.notBefore = now.Add(retry.Jitter(w.backoff, 50, 100))
 	if w.reason == "" {
 		w.since = now
 	}

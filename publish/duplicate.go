@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // ErrForgotten means that a stream reports a row as a duplicate of a message that it has lost. The row is not stored, and the
@@ -62,7 +63,7 @@ func (s *Stream) isRerouted(r *Row, stored *Message) bool {
 	if at := stored.Position(); !at.IsZero() && !r.Position.IsZero() {
 		return at == r.Position
 	}
-	return len(s.own) > 0 && !coveredByAny(s.own, stored.Subject)
+	return len(s.own) > 0 && !wildcard.AnyCovers(s.own, stored.Subject)
 }
 
 // isIn reports whether a stored message has the headers and the body of the message that r is about to send. It ignores

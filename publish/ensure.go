@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // StreamConfig holds the settings of a stream that the bridge creates. A stream that exists keeps its own settings: the bridge only
@@ -162,7 +163,7 @@ func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo
 func widened(s StreamConfig, has, subjects []string) (wider []string, err error) {
 	wider = has
 	for _, subject := range subjects {
-		if coveredByAny(wider, subject) {
+		if wildcard.AnyCovers(wider, subject) {
 			continue
 		}
 		if !s.Create {
@@ -178,7 +179,7 @@ func widened(s StreamConfig, has, subjects []string) (wider []string, err error)
 
 func allCovered(patterns, subjects []string) bool {
 	for _, s := range subjects {
-		if !coveredByAny(patterns, s) {
+		if !wildcard.AnyCovers(patterns, s) {
 			return false
 		}
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // interest is what is known about the consumers of a stream with retention interest. Such a stream acknowledges a message that no
@@ -46,7 +48,7 @@ func (s *Stream) Keeps(subject string) bool {
 	if s.interest == nil {
 		return true
 	}
-	if filters := s.interest.filters.Load(); filters == nil || coveredByAny(*filters, subject) {
+	if filters := s.interest.filters.Load(); filters == nil || wildcard.AnyCovers(*filters, subject) {
 		return true
 	}
 	s.interest.missed.Store(&missedSubject{strings.Clone(subject), time.Now()})
@@ -69,7 +71,7 @@ func (s *Stream) ReadInterest(ctx context.Context) (Interest, error) {
 		s.conn.log.Warn("consumer filters not checked: the stream drops events that match none", "stream", s.Name, "reason", unknown)
 	}
 	in := Interest{Filters: filters, Unknown: unknown}
-	if m := s.interest.missed.Load(); m != nil && time.Since(m.at) < time.Minute && !coveredByAny(filters, m.subject) {
+	if m := s.interest.missed.Load(); m != nil && time.Since(m.at) < time.Minute && !wildcard.AnyCovers(filters, m.subject) {
 		in.Missed = m.subject
 	}
 	return in, nil

@@ -16,6 +16,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 const (
@@ -101,7 +103,7 @@ func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, e
 		case !q.isInside(info.state) && (info.config.Replicas == 1 || try > 2):
 			return c.askLeader(ctx, stream, q)
 		}
-		if err := pause(ctx, time.Duration(try)*tailIdle); err != nil {
+		if err := retry.Sleep(ctx, time.Duration(try)*tailIdle); err != nil {
 			return nil, err
 		}
 	}
@@ -256,7 +258,7 @@ func (c *Conn) waitForReader(ctx context.Context, stream string, q msgGet) (*rea
 			c.avoid(waiting, avoidLost)
 			return nil, errNoRawRead
 		}
-		if err := pause(ctx, retryReading); err != nil {
+		if err := retry.Sleep(ctx, retryReading); err != nil {
 			return nil, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 func limitedStream() *Stream {
@@ -129,7 +130,7 @@ func TestSubjectsCover(t *testing.T) {
 		{"a.b", "a.*", false},
 		{"*", ">", false},
 	} {
-		if got := covers(c.pattern, c.subject); got != c.want {
+		if got := wildcard.Covers(c.pattern, c.subject); got != c.want {
 			t.Errorf("%s covers %s: %v", c.pattern, c.subject, got)
 		}
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // errIncomplete means that a read was interrupted and has to be repeated.
@@ -52,7 +54,7 @@ func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq
 			case limited && time.Since(failingSince) > limits.Answer:
 				err = fmt.Errorf("wait for NATS, which has sent no message of stream %s for %v: %w", s.Name, limits.Answer, err)
 			default:
-				err = pause(ctx, retryReading)
+				err = retry.Sleep(ctx, retryReading)
 			}
 			if err != nil {
 				yield(nil, err)
@@ -76,7 +78,7 @@ func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Messag
 		return err
 	}
 	wanted := func(m *Message) bool {
-		isOtherKey := s.bucket && len(s.filter) > 0 && !coveredByAny(s.filter, m.Subject)
+		isOtherKey := s.bucket && len(s.filter) > 0 && !wildcard.AnyCovers(s.filter, m.Subject)
 		if isOtherKey {
 			return true // read on
 		}
@@ -228,7 +230,7 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 		if time.Since(heardAt) > tailSilence {
 			return fmt.Errorf("%w: no message after sequence %d arrived for %s", errIncomplete, after, tailSilence)
 		}
-		if err := pause(ctx, tailIdle); err != nil {
+		if err := retry.Sleep(ctx, tailIdle); err != nil {
 			return causeOf(ctx, err)
 		}
 		if end, err = s.lastOf(ctx, subjects, after, end); err != nil {
@@ -278,16 +280,4 @@ func (c *Conn) walk(ctx context.Context, stream, subject string, after, end uint
 		}
 	}
 	return nil
-}
-
-// pause waits for d, or until ctx is done.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // Review describes a stream, and what EnsureStream would do with it.
@@ -99,11 +101,11 @@ type Grant struct {
 // Allows reports whether all of subject, which may have wildcards, is allowed.
 func (g Grant) Allows(subject string) bool {
 	for _, d := range g.Deny {
-		if covers(d, subject) || covers(subject, d) {
+		if wildcard.Covers(d, subject) || wildcard.Covers(subject, d) {
 			return false
 		}
 	}
-	return g.Everything || coveredByAny(g.Allow, subject)
+	return g.Everything || wildcard.AnyCovers(g.Allow, subject)
 }
 
 // Grants asks the server for the permissions of the connection's user. This needs nats-server 2.10 or later, and permission to

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // searchAll is how many messages at the end of a stream are searched under every subject. A subject does not show whose message it is,
@@ -30,7 +32,7 @@ func (s *Stream) forTail(ctx context.Context, messages uint64, source string) (*
 	if m == nil {
 		return &narrow, err
 	}
-	if _, own := m.ID(source); own && !coveredByAny(narrow.filter, m.Subject) {
+	if _, own := m.ID(source); own && !wildcard.AnyCovers(narrow.filter, m.Subject) {
 		return s, nil
 	}
 	return &narrow, nil

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
 // Stream is a JetStream stream, with the configuration that it had when EnsureStream or OpenStream read it. Any number of
@@ -69,7 +71,7 @@ type State struct {
 }
 
 // Covers reports whether the stream accepts messages at subject.
-func (s *Stream) Covers(subject string) bool { return coveredByAny(s.Subjects, subject) }
+func (s *Stream) Covers(subject string) bool { return wildcard.AnyCovers(s.Subjects, subject) }
 
 // StoredUnder returns the subjects under which the stream stores what the bridge publishes.
 func (s *Stream) StoredUnder() []string {
@@ -152,7 +154,7 @@ func (s *Stream) Recheck(ctx context.Context) error {
 // checkOwn returns a *NotCoveredError if the stream does not accept one of the subjects to which the bridge publishes.
 func (s *Stream) checkOwn(info *streamInfo) error {
 	for _, subject := range s.relied() {
-		if !coveredByAny(info.config.Subjects, subject) {
+		if !wildcard.AnyCovers(info.config.Subjects, subject) {
 			return &NotCoveredError{Stream: s.Name, Subject: subject}
 		}
 	}

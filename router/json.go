@@ -35,6 +35,8 @@ func isInteger(v []byte) bool {
 }
 
 // appendString appends v as a JSON string. Bytes that are not UTF-8 become U+FFFD, because JSON cannot represent them.
+//
+// pgjson.AppendString cannot replace it: that writes a tab as \u0009 and not as \t, and the bytes of both kinds of body are public.
 func appendString(dst, v []byte) []byte {
 	dst = append(dst, '"')
 	plain := 0 // v[plain:i] is still to be copied unchanged

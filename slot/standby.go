@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 const (
@@ -94,25 +95,22 @@ func askHolder(ctx context.Context, c Config, conn *pgx.Conn) (Holder, *pgx.Conn
 }
 
 // backoff is the pause between attempts. It doubles from 50 ms to 3 s, with jitter.
-type backoff struct{ next time.Duration }
+type backoff struct{ last time.Duration }
 
-func (b *backoff) reset() { b.next = 0 }
+func (b *backoff) reset() { b.last = 0 }
 
 func (b *backoff) sleep(ctx context.Context) error {
-	b.next = min(max(2*b.next, firstPause), longestWait)
-	return sleep(ctx, jitter(b.next))
+	b.last = retry.Backoff{First: firstPause, Max: longestWait}.Next(b.last)
+	return sleep(ctx, jitter(b.last))
 }
 
 // jitter returns a random duration between 75 and 125 % of d.
-func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2+1) }
+func jitter(d time.Duration) time.Duration { return retry.Jitter(d, 75, 125) }
 
+// sleep waits for d. If ctx ends first, it returns the cause.
 func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if retry.Sleep(ctx, d) != nil {
 		return context.Cause(ctx)
 	}
+	return nil
 }

@@ -9,7 +9,10 @@ import (
 // TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API. The packages of
 // this module that it imports are held to the same list.
 func TestInboxImportsFewModules(t *testing.T) {
-	helpers := []string{"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/pg/pgquote", "internal/text/pinned"}
+	helpers := []string{
+		"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/process/retry",
+		"internal/pg/pgquote", "internal/text/pinned", "internal/text/units", "internal/text/wildcard",
+	}
 	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
 	for _, helper := range helpers {
 		allowed = append(allowed, module+"/"+helper)

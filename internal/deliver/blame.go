@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 const (
@@ -186,7 +187,7 @@ func (c *controller) blameByComparison(r *request, f *failures, now time.Time) r
 
 // delayAfter returns how long an event waits that has failed so many times before by its own fault.
 func delayAfter(failures int) time.Duration {
-	return min(firstDelay<<(2*min(failures, 5)), maxDelay)
+	return retry.Backoff{First: firstDelay, Max: maxDelay, Factor: 4}.After(failures)
 }
 
 // blameApplication slows down all events, and leaves this one where it is.

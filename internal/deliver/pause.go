@@ -1,6 +1,10 @@
 package deliver
 
-import "time"
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
 
 const (
 	// firstPause follows a first failure. Below a tenth of it, there is no pause.
@@ -33,7 +37,7 @@ func (p *pause) length() time.Duration {
 	if p.failedInRow == 0 {
 		return p.interval
 	}
-	return min(max(p.interval, firstPause)<<min(p.failedInRow, 20)/10, maxPause)
+	return retry.Backoff{First: max(p.interval, firstPause), Max: 10 * maxPause}.After(p.failedInRow) / 10
 }
 
 // end returns when the next request may begin.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // The pause between two probes of an outage grows between these bounds, so that probes cannot use up a rate limit.
@@ -130,7 +132,8 @@ func (c *controller) probe(ctx context.Context, since time.Time) *health {
 // getPastRateLimit sends the GET of a probe, and repeats it a few times at 429. The request before it may have used up a rate limit.
 func (c *controller) getPastRateLimit(ctx context.Context) reply {
 	answer := c.app.probe(ctx)
-	for delay := firstDelay; delay < maxPause && answer.status == http.StatusTooManyRequests; delay *= 3 {
+	backoff := retry.Backoff{First: firstDelay, Max: maxPause, Factor: 3}
+	for delay := backoff.First; delay < backoff.Max && answer.status == http.StatusTooManyRequests; delay = backoff.Next(delay) {
 		if sleep(ctx, delay) {
 			answer = c.app.probe(ctx)
 		}

@@ -1,8 +1,9 @@
 package ordered
 
 import (
-	"math/rand/v2"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 const (
@@ -36,8 +37,8 @@ func (w *window) failed(r *Row, reason string, now time.Time) {
 func (w *window) slow(reason string, now time.Time) {
 	w.epoch++
 	w.size = 1
-	w.backoff = min(max(2*w.backoff, minBackoff), maxBackoff)
-	w.notBefore = now.Add(w.backoff/2 + rand.N(w.backoff/2))
+	w.backoff = retry.Backoff{First: minBackoff, Max: maxBackoff}.Next(w.backoff)
+	w.notBefore = now.Add(retry.Jitter(w.backoff, 50, 100))
 	if w.reason == "" {
 		w.since = now
 	}

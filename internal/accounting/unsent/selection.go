@@ -16,7 +16,8 @@ import (
 // First starts, and releases up to 0.5.0, store their selection even if they then fail to get the slot. A wider one would vouch for rows that this session
 // passes over, and a narrower one would make tidegate maintain keep every row. That happens just after a takeover, so the checks get rarer.
 func (s *Recorder) KeepSelections(ctx context.Context) {
-	for delay := time.Second / 2; retry.Sleep(ctx, delay) == nil; delay = min(2*delay, 5*time.Minute) {
+	backoff := retry.Backoff{First: time.Second / 2, Max: 5 * time.Minute}
+	for delay := backoff.First; retry.Sleep(ctx, delay) == nil; delay = backoff.Next(delay) {
 		for o, own := range s.recorded {
 			stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
 			if kvrecord.UnlessDamaged(err) != nil {

@@ -244,7 +244,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			return err
 		}
 		if !published {
-			delay = min(2*delay, most)
+			delay = retry.Backoff{First: least, Max: most}.Next(delay)
 		}
 	}
 }

@@ -43,17 +43,18 @@ func (b *Relay) replayOptions() *oldrows.ReplayOptions {
 // every row, so the pauses between failed ones grow long.
 func (b *Relay) finishReplays(ctx context.Context) {
 	r := b.Resources
-	pause := replayPoll
+	backoff := retry.Backoff{First: replayPoll, Max: time.Hour, Factor: 4}
+	pause := backoff.First
 	for retry.Sleep(ctx, pause) == nil {
 		if !r.OwesComparison.Load() || !b.isPublishing() || r.Copying.Load() {
 			continue
 		}
 		err := b.FinishReplay(ctx)
 		if err == nil || ctx.Err() != nil {
-			pause = replayPoll
+			pause = backoff.First
 			continue
 		}
-		pause = min(4*pause, time.Hour)
+		pause = backoff.Next(pause)
 		b.log.Warn("cannot compare the older rows after the replay; retrying", "error", err, "hint", exitcode.Hint(err), "retry_in", pause.String())
 	}
 }

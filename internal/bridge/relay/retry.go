@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
@@ -20,7 +19,8 @@ import (
 // retrySessions runs sessions one after another until ctx ends or an error is permanent.
 func (b *Relay) retrySessions(ctx context.Context) error {
 	defer b.Resources.Close()
-	delay := retryMin
+	backoff := retry.Backoff{First: retryMin, Max: retryMax}
+	delay := backoff.First
 	var judge errorpolicy.Policy
 	for {
 		began := time.Now()
@@ -44,7 +44,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			return errorpolicy.ToExit(b.replay.CountParked(ctx, b.Resources))
 		}
 		if startsAgainAtOnce(err) {
-			delay = retryMin
+			delay = backoff.First
 			continue
 		}
 		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
@@ -69,13 +69,13 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			b.link.Unreached(err)
 		}
 		if time.Since(began) > retryReset {
-			delay = retryMin
+			delay = backoff.First
 		}
 		b.reportRetry(err, delay)
-		if retry.Sleep(ctx, delay/2+rand.N(delay/2+1)) != nil {
+		if retry.Sleep(ctx, retry.Jitter(delay, 50, 100)) != nil {
 			return nil
 		}
-		delay = min(delay*2, retryMax)
+		delay = backoff.Next(delay)
 	}
 }
 

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/sethvargo/go-retry"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // errStandby is transient: the server may be promoted, or the URL may lead to the primary again.
@@ -106,24 +106,14 @@ func brief(err error) string {
 }
 
 // backoff grows from its first value to 3 s, with jitter.
-type backoff struct {
-	delay   retry.Backoff
-	retries uint64
-}
+type backoff struct{ first, last time.Duration }
 
-func newBackoff(first time.Duration) *backoff {
-	return &backoff{delay: retry.WithJitterPercent(20, retry.WithCappedDuration(3*time.Second, retry.NewExponential(first)))}
-}
+func newBackoff(first time.Duration) *backoff { return &backoff{first: first} }
 
 func (b *backoff) wait(ctx context.Context) error {
-	d, _ := b.delay(b.retries)
-	b.retries++
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	b.last = retry.Backoff{First: b.first, Max: 3 * time.Second}.Next(b.last)
+	if retry.Sleep(ctx, retry.Jitter(b.last, 80, 120)) != nil {
 		return context.Cause(ctx)
 	}
+	return nil
 }

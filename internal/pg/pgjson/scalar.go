@@ -110,6 +110,7 @@ func validUTF8(text []byte) []byte {
 }
 
 // AppendString appends text as a JSON string. Bytes that are not UTF-8 become U+FFFD.
+// It writes a tab as \u0009, and package router as \t. Both stay, because the bytes of a body are public.
 func AppendString(dst, text []byte) []byte {
 	return append(appendEscaped(append(dst, '"'), text), '"')
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // SQLSTATEs of lock_timeout and statement_timeout.
@@ -73,7 +75,8 @@ func Watch(ctx context.Context, pg *pgconn.PgConn, config *pgconn.Config, limit 
 // run probes the server while a read or a write does not end.
 func (w *watch) run(ctx context.Context) {
 	var last uint64
-	pause := watchTick
+	backoff := retry.Backoff{First: watchTick, Max: longestProbeWait}
+	pause := backoff.First
 	tick := time.NewTicker(watchTick)
 	defer tick.Stop()
 
@@ -88,7 +91,7 @@ func (w *watch) run(ctx context.Context) {
 		step := w.steps.Load()
 		if step != last || step%2 == 0 {
 			last = step
-			pause = watchTick
+			pause = backoff.First
 			continue
 		}
 		if time.Since(probedAt) < pause {
@@ -97,7 +100,7 @@ func (w *watch) run(ctx context.Context) {
 
 		w.examine(ctx, step)
 		probedAt = time.Now()
-		pause = min(2*pause, longestProbeWait)
+		pause = backoff.Next(pause)
 	}
 }
 

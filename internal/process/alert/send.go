@@ -49,7 +49,8 @@ func (a *Alerter) sendPosts(ctx context.Context) {
 
 // postUntilAccepted repeats a post until ctx ends. A message that the chat rejects gives way to a newer one.
 func (a *Alerter) postUntilAccepted(ctx context.Context, text string) {
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	backoff := retry.Backoff{First: firstPause, Max: maxPause}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		err := a.post(ctx, text)
 		if err == nil {
 			a.options.Log.Info("alert posted", "text", text)

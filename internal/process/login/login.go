@@ -16,7 +16,8 @@ const patience = 3 * time.Second
 func Retry(ctx context.Context, isRefusal func(error) bool, try func() error) error {
 	err := try()
 	end := time.Now().Add(patience)
-	for delay := 100 * time.Millisecond; err != nil && isRefusal(err) && time.Now().Before(end); delay *= 2 {
+	backoff := retry.Backoff{First: 100 * time.Millisecond, Max: patience}
+	for delay := backoff.First; err != nil && isRefusal(err) && time.Now().Before(end); delay = backoff.Next(delay) {
 		next := retry.Sleep(ctx, delay)
 		if next == nil {
 			next = try()

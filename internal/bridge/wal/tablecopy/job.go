@@ -71,7 +71,8 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.setHealthProblem("")
 	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
-	for delay := time.Second; ; delay = min(2*delay, maxRetry) {
+	backoff := retry.Backoff{First: time.Second, Max: maxRetry}
+	for delay := backoff.First; ; delay = backoff.Next(delay) {
 		err := copyRows(ctx, j, &j.window, run)
 		j.endTurn()
 		if err == nil {
@@ -370,7 +371,8 @@ func (j *job) publish(ctx context.Context) (_ bool, err error) {
 		j.batches = append(j.batches, b)
 	}
 	j.mu.Unlock()
-	for delay := 50 * time.Millisecond; ; delay = min(2*delay, maxRetry) {
+	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: maxRetry}
+	for delay := backoff.First; ; delay = backoff.Next(delay) {
 		j.session.RequestKeepalive() // the stream may be there already, and idle
 		select {
 		case sent := <-b.taken:
