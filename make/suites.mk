@@ -1,11 +1,14 @@
 # The long suites, and the tests that need more than Go and the servers. The Makefile includes this file.
 
-.PHONY: mutants long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
+.PHONY: mutants repeat long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
 .PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
 mutants: setup ## plant bugs in the code that decides about rows, and check that make test catches each (ONLY='maintain deletes')
 	TMPDIR=$$(scripts/tmpdir.sh) go test -count=1 -vet=off -parallel 8 -timeout 60m -v -tags mutants $(if $(ONLY),-run '/$(ONLY)') $(FLAGS) ./test/mutants
+
+repeat: programs ## look for unsteady tests: repeat make test in other orders, beside busy cores (ROUNDS=4 SEED=1 TARGET=test-all FLAGS='-run Name -count 50')
+	@scripts/repeat.sh $(or $(TARGET),test)
 
 long: ## run every scenario once: the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='chaos slow'); logs go to bin/long
 soak: ## run the pieces of test/soak.txt, with more rounds and new seeds (LIST=1 PIECES=fuzz); logs go to bin/soak
