@@ -164,6 +164,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode checkpoint of source %q: %w", cp.Source, err)
 	}
+
 	e := checkpointEntry{
 		Version:      checkpointVersion,
 		Source:       cp.Source,
@@ -186,6 +187,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Overlaps:     cp.Overlaps,
 		Writer:       writer,
 	}
+
 	if cp.Tables != nil {
 		e.Version, e.Tables = tablesVersion, cp.Tables
 	}
@@ -198,6 +200,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	if !cp.CommittedAt.IsZero() {
 		e.CommittedAt = &cp.CommittedAt
 	}
+
 	data, err := exactjson.Marshal(e)
 	if err != nil {
 		return nil, fmt.Errorf("encode checkpoint of source %q: %w", cp.Source, err)
@@ -213,6 +216,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	if err := exactjson.Unmarshal(data, &e); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint: %w", err)
 	}
+
 	cp = &Checkpoint{
 		Source:       e.Source,
 		Identity:     e.Identity,
@@ -238,6 +242,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 			return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
 		}
 	}
+
 	if e.CommittedAt != nil {
 		cp.CommittedAt = *e.CommittedAt
 	}

@@ -106,11 +106,11 @@ func (k *Checkpoints) Verify(ctx context.Context) error {
 	if err != nil || revision == k.revision {
 		return err
 	}
-	return k.judge(data, revision)
+	return k.checkUnexpectedRevision(data, revision)
 }
 
-// judge returns an error for an entry at an unexpected revision, unless it is a write of this process that was applied late.
-func (k *Checkpoints) judge(data []byte, revision uint64) error {
+// checkUnexpectedRevision returns an error for an entry at an unexpected revision, unless it is a write of this process that was applied late.
+func (k *Checkpoints) checkUnexpectedRevision(data []byte, revision uint64) error {
 	if data == nil && k.known != nil {
 		return k.gone()
 	}
@@ -151,8 +151,10 @@ func (k *Checkpoints) Save(ctx context.Context, cp *Checkpoint) error {
 	if err != nil {
 		return err
 	}
+
 	k.lock <- struct{}{}
 	defer func() { <-k.lock }()
+
 	// A second attempt is needed if an earlier write of this process was applied late: the entry's revision is then a newer one.
 	for range 2 {
 		revision, writeErr := k.update(ctx, data)
@@ -160,6 +162,7 @@ func (k *Checkpoints) Save(ctx context.Context, cp *Checkpoint) error {
 			k.revision, k.known = revision, copied(cp)
 			return nil
 		}
+
 		var written bool
 		err := ConfirmLoss(ctx, nil, func() (err error) {
 			written, err = k.settle(ctx, data)
@@ -191,7 +194,7 @@ func (k *Checkpoints) settle(ctx context.Context, data []byte) (written bool, er
 	if err != nil || revision == k.revision {
 		return false, err
 	}
-	if err := k.judge(current, revision); err != nil {
+	if err := k.checkUnexpectedRevision(current, revision); err != nil {
 		return false, err
 	}
 	k.revision = revision

@@ -169,9 +169,11 @@ func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option,
 		writeTimeout = 4 * time.Second
 	}
 	c.dialer = newDialer(dialTimeout(ctx), writeTimeout, cfg.Fence)
+	// Tests replace TCP here. The hook is in the context because a field of Config would become public API.
 	if open := natsdial.From(ctx); open != nil {
 		c.dialer.open = open
 	}
+
 	opts := []nats.Option{
 		nats.Name(cfg.Name),
 		nats.ReconnectBufSize(-1),
@@ -193,6 +195,7 @@ func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option,
 	if cfg.InboxPrefix != "" {
 		opts = append(opts, nats.CustomInboxPrefix(cfg.InboxPrefix))
 	}
+
 	auth, err := authOptions(cfg)
 	return slices.Concat(opts, auth, tlsOptions(cfg.TLS), c.renewOptions(cfg, h)), err
 }

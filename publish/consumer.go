@@ -106,6 +106,7 @@ func (r *reader) pull(ctx context.Context, each func(*nats.Msg) bool) error {
 	if err := r.conn.nc.PublishRequest(r.conn.prefix+"CONSUMER.MSG.NEXT."+r.info.Stream+"."+r.info.Name, r.subscription.Subject, request); err != nil {
 		return err
 	}
+
 	silence := time.NewTimer(callTimeout)
 	defer silence.Stop()
 	for range r.batch {

@@ -266,6 +266,7 @@ func orderednewAckTracker(maxUncovered, maxInFlight int) orderedackTracker {
 	return orderedackTracker{ring: make([]orderedtrackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8, maxInFlight: maxInFlight}
 }
 
+// open registers the stream of a tail. from and covered are the checkpoint's mark for that stream, and its outbox position.
 func (t *orderedackTracker) open(tail *Tail, from Mark, covered event.Position) {
 	b := t.acksOf(tail.Stream)
 	last := tail.Mark()
@@ -277,6 +278,7 @@ func (t *orderedackTracker) open(tail *Tail, from Mark, covered event.Position) 
 	}
 }
 
+// acksOf returns the state of a stream, and creates it at the first call.
 func (t *orderedackTracker) acksOf(s *Stream) *orderedstreamAcks {
 	for _, b := range t.streams {
 		if b.stream == s {
@@ -285,7 +287,7 @@ func (t *orderedackTracker) acksOf(s *Stream) *orderedstreamAcks {
 	}
 	b := &orderedstreamAcks{stream: s}
 	b.window.size = t.maxInFlight
-	b.pace.window = t.maxInFlight
+	b.pace.maxInFlight = t.maxInFlight
 	b.pace.replicated = s.Replicas > 1
 	b.from = &orderedresumeMark{acks: b}
 	b.latest = b.from
@@ -476,18 +478,18 @@ const (
 
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
-	orderedworthAlone, orderedworthReplicated = 32, 4
+	orderedminBatchRows, orderedminBatchRowsReplicated = 32, 4
 	// To be busy, an aggregate must also have at least 1/share of all waiting rows. If the rows are spread over more aggregates, enough
 	// single messages are in flight, and those cost the server less.
-	orderedshareAlone, orderedshareReplicated = 16, 256
+	orderedbusyShare, orderedbusyShareReplicated = 16, 256
 )
 
 // batchThresholds returns how many rows, and which share of the waiting rows, make an aggregate of a stream busy.
 func orderedbatchThresholds(s *Stream) (rows, share int) {
 	if s.Replicas > 1 {
-		return orderedworthReplicated, orderedshareReplicated
+		return orderedminBatchRowsReplicated, orderedbusyShareReplicated
 	}
-	return orderedworthAlone, orderedshareAlone
+	return orderedminBatchRows, orderedbusyShare
 }
 
 // mayBatch reports whether atomic batches may be sent to a stream now. They may not until its window has recovered from a failure.
@@ -509,7 +511,7 @@ func (p *orderedPublisher) isBusy(q *orderedaggregateQueue) bool {
 		return true
 	}
 	// While the stream gathers, the ready rows of all aggregates count together.
-	return d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	return d.pace.gathers && d.forcedSingles == 0 && d.ready.rows >= rows
 }
 
 // mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
@@ -518,9 +520,9 @@ func (p *orderedPublisher) isBusy(q *orderedaggregateQueue) bool {
 func (p *orderedPublisher) mustWait(first *orderedaggregateQueue) bool {
 	d := first.head.acks
 	if !p.gathers(d) {
-		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
+		return d.pace.atSinglesLimit(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	if d.alone > 0 || d.inFlight < orderedworthAlone {
+	if d.forcedSingles > 0 || d.inFlight < orderedminBatchRows {
 		return false
 	}
 	if d.pace.isTrial() && d.batched >= d.pace.trialRows() {
@@ -543,13 +545,14 @@ func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	first := q.head
 	d := first.acks
 	gathers := first.acks.pace.gathers
-	most := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
-	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	maxRows := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	bytesLeft := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
-	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.
-	var passed []*orderedaggregateQueue
+
+	// unbatchable holds the queues whose first rows have to be sent alone. They become ready again at the end.
+	var unbatchable []*orderedaggregateQueue
 	takeNextQueue := func() *orderedRow {
-		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < orderedmaxBatch; q = d.ready.first() {
+		for q := d.ready.first(); q != nil && q.head.Size <= bytesLeft && len(unbatchable) < orderedmaxBatch; q = d.ready.first() {
 			fits := p.canBatch(q.head, d.stream)
 			if !gathers && !p.isBusy(q) {
 				break
@@ -558,16 +561,17 @@ func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 			if fits {
 				return q.head
 			}
-			passed = append(passed, q)
+			unbatchable = append(unbatchable, q)
 		}
 		return nil
 	}
+
 	rows := []*orderedRow{first}
-	for r := first.behind; len(rows) < most; r = r.behind {
-		queueIsExhausted := r == nil || r.Size > room || !p.canBatch(r, d.stream)
+	for r := first.behind; len(rows) < maxRows; r = r.behind {
+		queueIsExhausted := r == nil || r.Size > bytesLeft || !p.canBatch(r, d.stream)
 		if queueIsExhausted {
-			most = min(most, p.tracker.roomFrom(nil))
-			if len(rows) >= most {
+			maxRows = min(maxRows, p.tracker.roomFrom(nil))
+			if len(rows) >= maxRows {
 				break
 			}
 			r = takeNextQueue()
@@ -576,12 +580,13 @@ func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 			}
 		}
 		rows = append(rows, r)
-		room -= r.Size
+		bytesLeft -= r.Size
 	}
-	if len(rows) < orderedworthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
-		d.alone = len(passed)
+
+	if len(rows) < orderedminBatchRows && len(unbatchable) > 0 { // few rows fit into batches, and looking again for each would be slow
+		d.forcedSingles = len(unbatchable)
 	}
-	for _, q := range passed {
+	for _, q := range unbatchable {
 		d.ready.push(q)
 	}
 	return rows
@@ -606,6 +611,7 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 		p.send(last, now)
 		return
 	}
+
 	for _, r := range rows {
 		p.begin(r, now)
 		r.batched = true
@@ -613,6 +619,7 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	last.acks.batched += len(rows)
 	last.batch = rows
 	p.stats.Batches++
+
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
 		m := r.Msg
@@ -661,8 +668,8 @@ type ordereddestination struct {
 	// batched counts the rows in flight that are part of a batch.
 	batched int
 	pace    orderedpace
-	// alone is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
-	alone int
+	// forcedSingles is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
+	forcedSingles int
 }
 
 func (d *ordereddestination) hasWork() bool {
@@ -685,20 +692,20 @@ func (p *orderedPublisher) resumeWithConsumer(now time.Time) {
 		behind := q.next
 		if q.head.Stream.Keeps(q.head.Outgoing().Subject) {
 			p.noConsumer.remove(q)
-			p.next(q)
+			p.makeReady(q)
 		}
 		q = behind
 	}
 }
 
-// mayPass reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
+// mayExceedUncovered reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
 // overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
-func (p *orderedPublisher) mayPass(r *orderedRow) bool {
+func (p *orderedPublisher) mayExceedUncovered(r *orderedRow) bool {
 	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
-		p.passed = max(p.passed, r.ord+1)
+		p.exemptBelow = max(p.exemptBelow, r.ord+1)
 	}
-	return r.ord < p.passed
+	return r.ord < p.exemptBelow
 }
 
 // waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.
@@ -783,6 +790,7 @@ func (f *orderedinFlightTable) replyTo(r *orderedRow) string {
 	return string(b)
 }
 
+// remove takes r out of flight. Its entry goes to the end of the ring of unused ones, which has len(free)-rows entries from next on.
 func (f *orderedinFlightTable) remove(r *orderedRow) {
 	f.attempts[r.entry].row = nil
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
@@ -901,164 +909,197 @@ func (o *orderedoutgoing) buildHeader(headers []event.Header) {
 }
 
 const (
-	// backlog is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
-	orderedbacklog      = 256
-	orderedbacklogLasts = time.Second
+	// minBacklogRows is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
+	orderedminBacklogRows = 256
+	// backlogExpiry is how long a backlog, or a Bulk row, still counts after it was last seen.
+	orderedbacklogExpiry = time.Second
 
-	// trialBatches are timed before a race, and no more are in flight meanwhile.
+	// trialBatches is how many batches a trial times. No more are in flight meanwhile, because new events would wait behind them.
 	orderedtrialBatches = 2
-	// After single messages have lost, firstPatience rows are batched. Each further loss multiplies that by patienceGrows, up to mostBatched.
-	orderedfirstPatience = 125_000
-	orderedpatienceGrows = 50
-	orderedmostBatched   = 1_000_000
-	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	orderedfirstLead = 750
-	orderedmostLead  = 8000
-	orderedraceLasts = 3 * time.Second
+	// singlesPhase is how long single messages are sent, if they keep up, before batches are timed again.
+	orderedsinglesPhase = 3 * time.Second
 
-	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
-	orderedleastSingles = 32
-	orderedlongestQueue = 40 * time.Millisecond
+	// These give pace.backoffRows: 125,000 after single messages were too slow once, and 1,000,000 from the second time on.
+	orderedfirstBackoffRows  = 125_000
+	orderedbackoffRowsFactor = 50
+	orderedmaxBackoffRows    = 1_000_000
 
-	// An event can pass Bulk rows only until they are sent. So these replace longestQueue, and maxBatch in a trial, while there are any.
-	orderedlongestBulkQueue = 20 * time.Millisecond
-	orderedbulkTrialBatch   = orderedmaxBatch / 4
+	// Single messages may fall behind batches by the time of toleratedLagRows batched rows.
+	orderedtoleratedLagRows = 750
+	// If they are faster, they can save the time of maxSavedRows batched rows for a moment in which the server is busy.
+	orderedmaxSavedRows = 8000
+
+	// minSingles single messages may always be in flight, and more while none waits in the server for longer than maxQueueDelay.
+	orderedminSingles    = 32
+	orderedmaxQueueDelay = 40 * time.Millisecond
+
+	// An event can pass Bulk rows only until they are sent. So these replace maxQueueDelay, and maxBatch in a trial, while there are any.
+	orderedmaxBulkQueueDelay = 20 * time.Millisecond
+	orderedbulkTrialBatch    = orderedmaxBatch / 4
 )
 
 // pace chooses between single messages, and gathering the rows of all aggregates into atomic batches. Batches are much faster if the server
-// syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
-// against their time, until they have lost their lead. A stream with replicas keeps to batches.
+// syncs each write, and else a little slower. A client cannot ask whether it does, and a fixed threshold would fit only one disk. So pace
+// times both. It affects only speed and latency, never the order within an aggregate.
+//
+// Without a backlog, nothing is gathered. A backlog goes through these phases, and begins with a trial:
+//
+//	Phase     Sends            Ends                    Next
+//	trial     batches          after trialBatches      singles
+//	singles   single messages  after singlesPhase      trial, or back-off while backoffRows is set
+//	                           when they are too slow  back-off
+//	back-off  batches          after backoffRows rows  singles
+//
+// The backlog of a stream with replicas is always gathered.
 type orderedpace struct {
-	// replicated is set for a stream with replicas, which never races.
+	// replicated is set for a stream with replicas.
 	replicated bool
 	// gathers is the present choice: the rows of all aggregates are batched.
 	gathers bool
-	// window is Options.MaxInFlight.
-	window int
+	// maxInFlight is Options.MaxInFlight.
+	maxInFlight int
 	// backlogUntil is when the last backlog no longer counts.
 	backlogUntil time.Time
 	// bulkUntil is when the last Bulk row no longer counts, and bulk says that it still does.
 	bulkUntil time.Time
 	bulk      bool
-	// singlesUntil is when the race ends. It becomes zero with the first gathered batch that is timed afterwards.
+	// singlesUntil is when the singles phase ends. It becomes zero with the first gathered batch that is timed afterwards.
 	singlesUntil time.Time
 
-	// answered is when the last acknowledgement arrived, and batchAnswered when that of the last timed batch did.
-	answered, batchAnswered time.Time
-	// owed counts the rows of a backlog that are still in flight. Only their answers are timed.
-	owed int
+	// lastAckAt is when the last acknowledgement arrived, and lastBatchAckAt when that of the last timed batch did.
+	lastAckAt, lastBatchAckAt time.Time
+	// rowsToTime counts the rows of a backlog that are still in flight. Acknowledgements are timed only while it is positive.
+	rowsToTime int
 
-	// worked is how long the batches since the last race took. A server answers several at once, so only the sum shows the time for a row.
-	worked time.Duration
-	// batched counts the rows of those batches.
-	batched int
-	// patience is how many rows must be batched before the next race, after single messages have lost.
-	patience int
-	// lead is how far single messages are ahead of the time that batches would have taken, without firstLead.
-	lead time.Duration
+	// batchTime is how long the batches since the last singles phase took. A server answers several at once, so only the sum shows the time for a row.
+	batchTime time.Duration
+	// batchRows counts the rows of those batches.
+	batchRows int
+	// backoffRows is how many rows must be batched before single messages, which were too slow, are tried again. It is 0 at first, and once
+	// they were clearly faster.
+	backoffRows int
+	// timeSaved is how much less time single messages took than batches would have. It is negative if they are slower.
+	timeSaved time.Duration
 
-	// moreSingles is how many single messages may be in flight besides leastSingles.
-	moreSingles float64
-	// quickest is the shortest time that any answer took.
-	quickest time.Duration
+	// extraSingles is how many single messages may be in flight besides minSingles.
+	extraSingles float64
+	// minLatency is the shortest time that any acknowledgement took. What another takes beyond it counts as time in the server's queue.
+	minLatency time.Duration
 }
 
-// limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *orderedpace) limits(inFlight int) bool {
-	return inFlight >= orderedleastSingles+int(m.moreSingles)
+// atSinglesLimit reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
+func (m *orderedpace) atSinglesLimit(inFlight int) bool {
+	return inFlight >= orderedminSingles+int(m.extraSingles)
 }
 
 // isTrial reports whether rows are gathered only to time the batches.
-func (m *orderedpace) isTrial() bool { return m.gathers && m.patience == 0 && !m.replicated }
+func (m *orderedpace) isTrial() bool { return m.gathers && m.backoffRows == 0 && !m.replicated }
+
+// inSinglesPhase reports whether single messages are being compared with the batches before them.
+func (m *orderedpace) inSinglesPhase(now time.Time) bool { return now.Before(m.singlesUntil) }
 
 // fullBatch returns the most rows of a batch. Half of the window leaves room for other aggregates.
 func (m *orderedpace) fullBatch() int {
 	if m.bulk && m.isTrial() {
-		return min(orderedbulkTrialBatch, m.window/2)
+		return min(orderedbulkTrialBatch, m.maxInFlight/2)
 	}
-	return min(orderedmaxBatch, m.window/2)
+	return min(orderedmaxBatch, m.maxInFlight/2)
 }
 
-// trialRows returns how many rows a trial has in flight, and how many it times.
+// trialRows returns how many rows a trial has in flight.
 func (m *orderedpace) trialRows() int { return orderedtrialBatches * m.fullBatch() }
 
-// choose sets gathers. rows are in flight or waiting.
+// choose updates gathers and bulk. rows counts those in flight and those that wait.
 func (m *orderedpace) choose(rows int, now time.Time) {
-	if rows >= orderedbacklog {
-		m.backlogUntil = now.Add(orderedbacklogLasts)
+	if rows >= orderedminBacklogRows {
+		m.backlogUntil = now.Add(orderedbacklogExpiry)
 	}
 	m.bulk = now.Before(m.bulkUntil)
-	m.gathers = now.Before(m.backlogUntil) && !now.Before(m.singlesUntil)
+	m.gathers = now.Before(m.backlogUntil) && !m.inSinglesPhase(now)
 }
 
-// measure records the acknowledgement of n rows that were sent at a time. inFlight includes them.
+// measure records the acknowledgement of a single message or, if n is above 1, of a batch of n rows. inFlight still includes them.
 func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
 	latency := now.Sub(sent)
-	took := min(latency, now.Sub(m.answered))
-	if m.quickest == 0 || latency < m.quickest {
-		m.quickest = latency
+	if m.minLatency == 0 || latency < m.minLatency {
+		m.minLatency = latency
 	}
-	m.adjustSingles(latency-m.quickest, inFlight, now)
-	if inFlight+waiting >= orderedbacklog {
-		m.owed = inFlight
+	m.adjustSinglesLimit(latency-m.minLatency, inFlight, now)
+
+	if inFlight+waiting >= orderedminBacklogRows {
+		m.rowsToTime = inFlight
 	}
+	// Messages in flight overlap, so each counts only from the acknowledgement before it. If two are sent together, and are
+	// acknowledged after 10 and 12 ms, they took 10 and 2 ms.
 	switch {
-	case m.owed <= 0 || m.replicated:
+	case m.rowsToTime <= 0 || m.replicated:
 	case n > 1:
-		m.timeBatch(n, min(latency, now.Sub(m.batchAnswered)), now)
-	case now.Before(m.singlesUntil):
-		m.race(took, inFlight, now)
+		m.timeBatch(n, min(latency, now.Sub(m.lastBatchAckAt)), now)
+	case m.inSinglesPhase(now):
+		m.timeSingle(min(latency, now.Sub(m.lastAckAt)), inFlight, now)
 	}
-	m.answered = now
-	m.owed -= n
+
+	m.lastAckAt = now
+	m.rowsToTime -= n
 	m.choose(inFlight+waiting, now)
 }
 
-// adjustSingles moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
-// shrink near that point, because an answer shows the queue as it was a round trip ago.
-func (m *orderedpace) adjustSingles(queued time.Duration, inFlight int, now time.Time) {
-	allowed := orderedlongestQueue
+// adjustSinglesLimit moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
+// shrink near that point, because an answer shows the queue as it was a round trip ago. With 40 ms allowed, a queueDelay of 0, 20, 60 and
+// 80 ms or more changes the limit by +1, +0.25, -0.25 and -0.5. It rises only while half of it is in use.
+func (m *orderedpace) adjustSinglesLimit(queueDelay time.Duration, inFlight int, now time.Time) {
+	allowed := orderedmaxQueueDelay
 	if m.bulk {
-		allowed = orderedlongestBulkQueue
+		allowed = orderedmaxBulkQueueDelay
 	}
-	spare := max(1-float64(queued)/float64(allowed), -1)
-	losing := now.Before(m.singlesUntil) && m.lead < -orderedfirstLead*m.each()/2
+
+	headroom := max(1-float64(queueDelay)/float64(allowed), -1)
+	fallingBehind := m.inSinglesPhase(now) && m.timeSaved < -orderedtoleratedLagRows*m.timePerBatchedRow()/2
 	switch {
-	case spare < 0:
-		m.moreSingles = max(0, m.moreSingles+spare/2)
-	case !m.gathers && !losing && m.limits(2*inFlight):
-		m.moreSingles += spare * spare
+	case headroom < 0:
+		m.extraSingles = max(0, m.extraSingles+headroom/2)
+	case !m.gathers && !fallingBehind && m.atSinglesLimit(2*inFlight):
+		m.extraSingles += headroom * headroom
 	}
 }
 
-// timeBatch records how long a batch of n rows took, and begins a race once enough rows were batched.
+// timeBatch records how long a batch of n rows took, and begins the singles phase once enough rows were batched.
 func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
-	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
-		m.worked = 0
-		m.batched = 0
+	if m.gathers && !m.singlesUntil.IsZero() { // the first batch after a singles phase begins a new average
+		m.batchTime = 0
+		m.batchRows = 0
 		m.singlesUntil = time.Time{}
 	}
-	m.worked += took
-	m.batched += n
-	m.batchAnswered = now
-	if m.gathers && m.batched >= max(min(m.trialRows(), m.window*2/3), m.patience) {
-		m.lead = max(0, m.lead)
-		m.singlesUntil = now.Add(orderedraceLasts)
+	m.batchTime += took
+	m.batchRows += n
+	m.lastBatchAckAt = now
+
+	enoughForTrial := min(m.trialRows(), m.maxInFlight*2/3) // a small window ends its trial sooner
+	if m.gathers && m.batchRows >= max(enoughForTrial, m.backoffRows) {
+		m.timeSaved = max(0, m.timeSaved)
+		m.singlesUntil = now.Add(orderedsinglesPhase)
 	}
 }
 
-// each returns the average time of a batched row.
-func (m *orderedpace) each() time.Duration { return m.worked / time.Duration(m.batched) }
+// timePerBatchedRow returns the average time of a batched row. A batch must have been timed, as is always the case in the singles phase.
+func (m *orderedpace) timePerBatchedRow() time.Duration {
+	return m.batchTime / time.Duration(m.batchRows)
+}
 
-// race records how long a single message took, and ends the race if single messages have lost their lead.
-func (m *orderedpace) race(took time.Duration, inFlight int, now time.Time) {
-	m.lead = min(m.lead+m.each()-took, orderedmostLead*m.each())
-	if m.lead+time.Duration(orderedfirstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
+// timeSingle records how long a single message took, and begins a back-off if single messages have fallen too far behind batches.
+// At 10 µs for a batched row and with 50 rows in flight, (750 + 50) × 10 µs = 8 ms are tolerated. A server that syncs for 1 ms
+// exceeds that with the ninth message.
+func (m *orderedpace) timeSingle(took time.Duration, inFlight int, now time.Time) {
+	perRow := m.timePerBatchedRow()
+	m.timeSaved = min(m.timeSaved+perRow-took, orderedmaxSavedRows*perRow)
+
+	tolerated := time.Duration(orderedtoleratedLagRows+inFlight) * perRow // the others in flight may be answered in the same moment
+	if m.timeSaved < -tolerated {
 		m.singlesUntil = now
-		m.moreSingles = 0
-		m.patience = min(max(orderedpatienceGrows*m.patience, orderedfirstPatience), orderedmostBatched)
-	} else if m.lead > orderedfirstLead*m.each() {
-		m.patience = 0
+		m.extraSingles = 0
+		m.backoffRows = min(max(orderedbackoffRowsFactor*m.backoffRows, orderedfirstBackoffRows), orderedmaxBackoffRows)
+	} else if m.timeSaved > orderedtoleratedLagRows*perRow {
+		m.backoffRows = 0
 	}
 }
 
@@ -1246,8 +1287,8 @@ type orderedPublisher struct {
 	noConsumer orderedqueueList
 	// releaseAt is when those queues are examined next.
 	releaseAt time.Time
-	// passed is the row number below which MaxUncovered does not apply: see mayPass.
-	passed uint64
+	// exemptBelow is the row number below which MaxUncovered does not apply: see mayExceedUncovered.
+	exemptBelow uint64
 
 	inFlight orderedinFlightTable
 	tracker  orderedackTracker
@@ -1305,9 +1346,10 @@ func (p *orderedPublisher) Add(r *orderedRow, now time.Time) {
 func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 	p.waiting++
 	if r.Bulk {
-		r.acks.pace.bulkUntil = now.Add(orderedbacklogLasts)
+		r.acks.pace.bulkUntil = now.Add(orderedbacklogExpiry)
 	}
 	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
+
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
 	if q == nil {
@@ -1321,7 +1363,7 @@ func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 	if q.head != r {
 		return
 	}
-	p.next(q)
+	p.makeReady(q)
 	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
@@ -1335,7 +1377,7 @@ func (p *orderedPublisher) Halt() { p.halted = true }
 func (p *orderedPublisher) Skip(s *Stream, at event.Position) {
 	p.tracker.skip(s, at)
 	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit { // an earlier session has passed rows
-		p.passed = p.tracker.end
+		p.exemptBelow = p.tracker.end
 	}
 }
 
@@ -1355,6 +1397,7 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 			Subject: strings.Join(s.Subjects, ", "), Want: orderedinDomain(s.Name, s.Domain()), Got: orderedinDomain(string(ack.stream), string(ack.domain)),
 		}
 	}
+
 	before := a.answer
 	a.answer = orderedoutcome(ack.seq)
 	if err != nil {
@@ -1373,22 +1416,25 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 		return p.refuse(r, err, now)
 	}
 	p.prefetchAfter(r)
+
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
-		return p.only(r), &ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
+		return p.answerWith(r), &ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
 	}
 	if ack.duplicate {
 		p.takeOutOfFlight(r)
-		return p.only(r), &orderedDuplicateError{Row: r, Seq: ack.seq}
+		return p.answerWith(r), &orderedDuplicateError{Row: r, Seq: ack.seq}
 	}
+
 	r.acks.pace.measure(1, r.sentAt, r.acks.inFlight, p.backlogOf(r.acks), now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}
-	return p.only(r), nil
+	return p.answerWith(r), nil
 }
 
-func (p *orderedPublisher) only(r *orderedRow) []*orderedRow {
+// answerWith returns r as the only result of Ack, without allocating.
+func (p *orderedPublisher) answerWith(r *orderedRow) []*orderedRow {
 	p.answered = append(p.answered[:0], r)
 	return p.answered
 }
@@ -1491,7 +1537,7 @@ func (p *orderedPublisher) refuse(r *orderedRow, err error, now time.Time) ([]*o
 	class, reason := Classify(err)
 	p.takeOutOfFlight(r)
 	if class != Transient {
-		return p.only(r), err
+		return p.answerWith(r), err
 	}
 	p.stats.Retries[reason]++
 	if reason == ReasonDuplicateInProcess && !r.outcomeUnknown {
@@ -1532,12 +1578,12 @@ func (p *orderedPublisher) advance(q *orderedaggregateQueue) {
 	if q.head == nil {
 		p.removeQueue(q)
 	} else if !q.head.inFlight {
-		p.next(q)
+		p.makeReady(q)
 	}
 }
 
-// next makes the first row of a queue ready to be sent.
-func (p *orderedPublisher) next(q *orderedaggregateQueue) {
+// makeReady makes the first row of a queue ready to be sent.
+func (p *orderedPublisher) makeReady(q *orderedaggregateQueue) {
 	if q.head.outcomeUnknown { // it was in a batch that was refused or interrupted
 		q.head.acks.retry.pushBack(q)
 	} else {
@@ -1649,13 +1695,13 @@ type orderedreadyQueue struct {
 	*orderedaggregateQueue
 }
 
-// bulkYields is by how many later rows a Bulk row may be passed.
-const orderedbulkYields = 8192
+// bulkRankOffset is by how many later rows a Bulk row may be passed.
+const orderedbulkRankOffset = 8192
 
 // rank returns the number by which rows are sent, the lowest first.
 func (r *orderedRow) rank() uint64 {
 	if r.Bulk {
-		return r.ord + orderedbulkYields
+		return r.ord + orderedbulkRankOffset
 	}
 	return r.ord
 }
@@ -1764,6 +1810,7 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 			d.window.restart(p.uncertain, now)
 		}
 	}
+
 	var completed []*orderedRow
 	oldestFirst := slices.SortedFunc(p.unknown, func(a, b *orderedRow) int { return cmp.Compare(a.ord, b.ord) })
 	for _, r := range oldestFirst {
@@ -1775,6 +1822,7 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 				r.acks.retry.pushBack(r.queue)
 			}
 		}
+
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
 			continue
 		}
@@ -1792,6 +1840,7 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 			p.stats.Retries[p.uncertain]++
 		}
 	}
+
 	p.uncertain = ""
 	p.pump(now)
 	return completed
@@ -1799,10 +1848,11 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 
 // restart reduces the window to one message. That may be sent without delay, because the streams have just answered.
 func (w *orderedwindow) restart(reason string, now time.Time) {
-	w.slow(reason, now)
+	w.backOff(reason, now)
 	w.backoff, w.notBefore = 0, time.Time{}
 }
 
+// storedIn looks r up in the tail of its stream. asked is Tail.Stored for the row's message, or Tail.Began for its First.
 func orderedstoredIn(tails []*Tail, r *orderedRow, asked func(*Tail, *Row) (uint64, bool)) (seq uint64, ok bool) {
 	for _, t := range tails {
 		if t.Stream == r.Stream {
@@ -1819,9 +1869,9 @@ func (p *orderedPublisher) becomeUncertain(reason string) {
 	}
 }
 
-// stale reports whether the tail has to be read again before r is sent. An earlier attempt may have been stored since the last
+// needsNewLookUp reports whether the tail has to be read again before r is sent. An earlier attempt may have been stored since the last
 // reading, and the stream may soon forget the id: it would then store the row twice.
-func (p *orderedPublisher) stale(r *orderedRow, now time.Time) bool {
+func (p *orderedPublisher) needsNewLookUp(r *orderedRow, now time.Time) bool {
 	return r.outcomeUnknown && now.Sub(r.lookedUp) > r.Stream.DuplicateWindow/2
 }
 
@@ -1950,19 +2000,21 @@ func (p *orderedPublisher) pump(now time.Time) {
 		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), q.head.acks.pace.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
+
 		keeps := q.head.Stream.Keeps(q.head.Outgoing().Subject)
 		d := q.head.acks
 		if busy && keeps {
 			p.sendBatch(p.collect(q), now)
 			continue
 		}
+
 		if q.ready {
 			d.ready.remove(q)
 			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}
-		d.alone = max(0, d.alone-1)
+		d.forcedSingles = max(0, d.forcedSingles-1)
 		if keeps {
 			p.send(q.head, now)
 		} else {
@@ -1984,13 +2036,14 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
+
 	var q *orderedaggregateQueue
 	for _, d := range p.tracker.streams {
 		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
 			continue
 		}
 		if again := d.retry.first; again != nil {
-			if p.stale(again.head, now) {
+			if p.needsNewLookUp(again.head, now) {
 				if p.inFlight.first == nil { // else Resolve would send again what the stream stores just after the tail was read
 					p.becomeUncertain(ReasonStale)
 				}
@@ -2007,6 +2060,7 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 			q = first
 		}
 	}
+
 	if q == nil || p.exceedsBytes(q.head) {
 		return nil
 	}
@@ -2022,7 +2076,7 @@ func (p *orderedPublisher) exceedsBytes(r *orderedRow) bool {
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
 // would let the checkpoint advance.
 func (p *orderedPublisher) admitted(d *orderedstreamAcks) *orderedaggregateQueue {
-	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayPass(first.head) {
+	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayExceedUncovered(first.head) {
 		return first
 	}
 	r := p.tracker.oldest()
@@ -2060,6 +2114,7 @@ func (p *orderedPublisher) begin(r *orderedRow, now time.Time) {
 	p.stats.Sent++
 }
 
+// send sends r as a single message. An error of the client stops all sending: until Resolve if it is transient, and otherwise until Remove.
 func (p *orderedPublisher) send(r *orderedRow, now time.Time) {
 	p.begin(r, now)
 	err := p.sender.PublishMsg(p.out.fill(r.Outgoing(), p.inFlight.replyTo(r)))
@@ -2099,11 +2154,12 @@ type orderedwindow struct {
 // failed records that r was refused. If r was sent before the last failure, it shows nothing new and is ignored.
 func (w *orderedwindow) failed(r *orderedRow, reason string, now time.Time) {
 	if r.epoch == w.epoch {
-		w.slow(reason, now)
+		w.backOff(reason, now)
 	}
 }
 
-func (w *orderedwindow) slow(reason string, now time.Time) {
+// backOff reduces the window to one message, which waits for the next longer delay.
+func (w *orderedwindow) backOff(reason string, now time.Time) {
 	w.epoch++
 	w.size = 1
 	w.backoff = retry.Backoff{First: orderedminBackoff, Max: orderedmaxBackoff}.Next(w.backoff)

@@ -45,7 +45,7 @@ func (s *Stream) hasRemovedItself(ctx context.Context, seq uint64) (bool, error)
 		return false, err
 	}
 	var limits Fingerprint
-	limits.seen(info)
+	limits.recordStream(info)
 	expires := limits.MaxAge > 0 && limits.MaxAge <= s.DuplicateWindow+ageSlack
 	removes := limits.Consumed || limits.Limited || expires
 	if !removes && seq < info.state.First {

@@ -232,11 +232,13 @@ func streamError(name string, err error) error {
 	if errors.As(err, &ours) || errors.As(err, &lost) || errors.As(err, &refused) {
 		return err
 	}
+
 	e := &StreamError{Stream: name, Reason: err.Error(), Err: err}
 	var code jetstream.ErrorCode
 	if errors.As(err, &api) {
 		e.Reason, code = api.Description, api.ErrorCode
 	}
+
 	switch {
 	case code == codeSubjectOverlap:
 		e.Fix = "another stream has some of these subjects: use that stream, or change its subjects or the subject template"

@@ -26,8 +26,8 @@ type Fingerprint struct {
 	Consumed bool          `json:"consumed,omitempty"`
 }
 
-// seen records everything except the message.
-func (w *Fingerprint) seen(i *streamInfo) {
+// recordStream records everything except the message.
+func (w *Fingerprint) recordStream(i *streamInfo) {
 	c := &i.config
 	w.Created = i.created
 	w.First, w.FirstAt = i.state.First, i.state.FirstAt
@@ -38,12 +38,12 @@ func (w *Fingerprint) seen(i *streamInfo) {
 	w.Consumed = c.Retention != jetstream.LimitsPolicy
 }
 
-// about returns a fingerprint of another message, with what the last check saw of the same stream. If there was no such check, it
+// forMessage returns a fingerprint of another message, with what the last check saw of the same stream. If there was no such check, it
 // has the stream's current limits, and no message counts as checked.
-func (w *Fingerprint) about(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
+func (w *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
 	other := *w
 	if !w.Created.Equal(i.created) {
-		other.seen(i)
+		other.recordStream(i)
 		other.First = 0
 	}
 	other.Seq = seq
@@ -55,13 +55,13 @@ func (w *Fingerprint) about(i *streamInfo, seq uint64, storedAt time.Time) Finge
 // hasLimitsOf reports whether the stream's limits are still the recorded ones.
 func (w *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 	var now Fingerprint
-	now.seen(i)
+	now.recordStream(i)
 	return now.MaxAge == w.MaxAge && now.Limited == w.Limited && now.Consumed == w.Consumed
 }
 
-// isEnough reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single
+// provesIntact reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single
 // messages have to be checked.
-func (w *Fingerprint) isEnough(i *streamInfo, m Mark) bool {
+func (w *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
 	needsFirstMessage := w.Seq == 0 && m.MsgID != ""
 	if needsFirstMessage || !w.hasLimitsOf(i) {
 		return false
@@ -88,7 +88,7 @@ const (
 // while older messages remain.
 func (w *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
 	now := *w
-	now.seen(i)
+	now.recordStream(i)
 	empty := i.state.Messages == 0
 	switch {
 	case w.Seq < w.First:

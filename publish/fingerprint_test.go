@@ -29,7 +29,7 @@ func TestWhenTheStateOfAStreamIsEnough(t *testing.T) {
 		{"limits do not explain an empty stream", Fingerprint{Seq: 3, Limited: true}, streamInfo{state: empty, config: limited}, false},
 		{"consumers explain an empty stream", Fingerprint{Seq: 3, Consumed: true}, streamInfo{state: empty, config: consumed}, true},
 	} {
-		if got := c.before.isEnough(&c.now, Mark{Seq: 9, MsgID: "id"}); got != c.want {
+		if got := c.before.provesIntact(&c.now, Mark{Seq: 9, MsgID: "id"}); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}
@@ -49,7 +49,7 @@ func TestWhichLimitsRemoveMessages(t *testing.T) {
 		{jetstream.StreamConfig{AllowRollup: true}, true},
 	} {
 		var f Fingerprint
-		if f.seen(&streamInfo{config: c.config}); f.Limited != c.want {
+		if f.recordStream(&streamInfo{config: c.config}); f.Limited != c.want {
 			t.Errorf("%+v: got %v", c.config, f.Limited)
 		}
 	}

@@ -32,7 +32,7 @@ func TestAPurgeBetweenTheRequestsOfACheckIsNoticed(t *testing.T) {
 	verifier := stream.NewVerifier(Fingerprint{})
 	check(verifier.Check(ctx, store("first")))
 	newest := store("second")
-	before, err := verifier.ask(ctx, newest)
+	before, err := verifier.readInfo(ctx, newest)
 	check(err)
 
 	handle, err := conn.js.Stream(ctx, "S")

@@ -33,6 +33,7 @@ func (s *Stream) Read(ctx context.Context, after, last uint64) iter.Seq2[*Messag
 // ReadWithRetry is Read for a whole stream, which may take minutes. After an interruption it continues where it stopped.
 func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
+		// A command's limits are in the context, so that they reach all of its connections without becoming public API.
 		limits, limited := waitlimit.Of(ctx)
 		read := after
 		var failingSince time.Time
@@ -113,6 +114,7 @@ func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint
 		}
 		return s.searchLast(ctx, ">", after, last)
 	}
+
 	for _, subject := range subjects {
 		m, err := s.conn.getMsg(ctx, s.Name, msgGet{LastFor: subject})
 		if err != nil {
@@ -122,6 +124,7 @@ func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint
 			end = max(end, min(m.Seq, last))
 			continue
 		}
+
 		// For the subject ">" servers look only at the last sequence, and find nothing if the message there was deleted.
 		found, err := s.searchLast(ctx, subject, after, last)
 		if err != nil {
@@ -202,6 +205,7 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 		return err
 	}
 	defer r.close(ctx)
+
 	delivered := uint64(0) // the last consumer sequence: a gap in it shows that a delivery was lost
 	heardAt := time.Now()
 	for after < end {
@@ -223,6 +227,7 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 				return nil
 			}
 		}
+
 		if delivered > before {
 			heardAt = time.Now()
 			continue

@@ -125,6 +125,7 @@ func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 			} `json:"permissions"`
 		} `json:"data"`
 	}
+
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	m, err := c.nc.RequestMsgWithContext(ctx, &nats.Msg{Subject: InfoSubject})
@@ -134,6 +135,7 @@ func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 	if err := json.Unmarshal(m.Data, &answer); err != nil {
 		return nil, err
 	}
+
 	grant := func(l *list) Grant {
 		if l == nil {
 			return Grant{Everything: true}

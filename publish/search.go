@@ -48,6 +48,7 @@ func (c *Conn) LastEvent(ctx context.Context, stream string, subjects []string, 
 	if err != nil {
 		return nil, err
 	}
+
 	take := func(m *Message) {
 		if _, own := m.ID(source); !own || m.Position().IsZero() {
 			return
@@ -65,6 +66,7 @@ func (c *Conn) LastEvent(ctx context.Context, stream string, subjects []string, 
 			take(m)
 		}
 	}
+
 	end := info.state.Last
 	after := end - min(end, searchAll)
 	if last != nil {

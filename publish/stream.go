@@ -248,6 +248,7 @@ func (c *Conn) streamInfo(ctx context.Context, name string) (*streamInfo, error)
 		return nil, err
 	}
 	c.domain.Store(&answer.Domain)
+
 	st := answer.State
 	info := &streamInfo{
 		state:     State{First: st.First, Last: st.Last, Messages: st.Messages, Deleted: st.Deleted, FirstAt: st.FirstAt, LastAt: st.LastAt},

@@ -182,6 +182,7 @@ func (t *Tail) Add(m *Message) {
 	if m.Seq == t.Last {
 		t.lastID = m.MsgID()
 	}
+
 	var aggregate []byte
 	if typ, name, ok := m.Aggregate(); ok {
 		t.scratch = event.AggregateKey(t.scratch[:0], id.Table, []byte(typ), []byte(name))
@@ -192,10 +193,12 @@ func (t *Tail) Add(m *Message) {
 	if p.IsZero() {
 		return
 	}
+
 	if !id.Left {
 		t.inserts[insert{event.KeyID(id.Key), p, m.CommittedAt().UnixMicro()}] = m.Seq
 	}
 	t.Highest = later(t.Highest, p)
+
 	reached := t.highest
 	if m.Seq <= t.Stream.unordered {
 		reached = t.survivors

@@ -46,7 +46,7 @@ func (w *Verifier) Outdated() bool { return w.last != nil && w.stream.differsFro
 // state or purged, and a *NotCoveredError if a subject was removed. After any other error nothing is known. A purge that the
 // stream's own limits can explain is not detected: see Fingerprint.
 func (w *Verifier) Check(ctx context.Context, m Mark) error {
-	info, err := w.ask(ctx, m)
+	info, err := w.readInfo(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 	}
 
 	unchanged := w.fingerprint.Seq == m.Seq && w.stream.checkOwn(info) == nil && info.state == w.state
-	if unchanged && w.fingerprint.isEnough(info, m) {
+	if unchanged && w.fingerprint.provesIntact(info, m) {
 		return nil
 	}
 	if err := w.compare(ctx, info, m); err != nil {
@@ -70,7 +70,7 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 // QuickCheck is Check without the subjects, and without requests for single messages unless there is a reason for doubt. It is
 // fast enough to run before every checkpoint.
 func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
-	info, err := w.ask(ctx, m)
+	info, err := w.readInfo(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
 		return err
 	}
 
-	if w.fingerprint.isEnough(info, m) {
+	if w.fingerprint.provesIntact(info, m) {
 		return nil
 	}
 	if err := w.compare(ctx, info, m); err != nil {
@@ -87,7 +87,8 @@ func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
 	return w.updateFingerprint(ctx, info, m)
 }
 
-func (w *Verifier) ask(ctx context.Context, m Mark) (*streamInfo, error) {
+// readInfo asks for the stream's state, and remembers the answer. If the stream does not exist, the error is a *LostError up to m.
+func (w *Verifier) readInfo(ctx context.Context, m Mark) (*streamInfo, error) {
 	info, err := w.stream.conn.streamInfo(ctx, w.stream.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, w.lost(m, "it does not exist any more")
@@ -122,19 +123,19 @@ func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error 
 		return w.lost(m, fmt.Sprintf("it was recreated at %s: its last sequence is %d and it has acknowledged %d",
 			info.created.UTC().Format(time.RFC3339), info.state.Last, m.Seq))
 	case info.state.Last < m.Seq:
-		return w.setBack(ctx, info, m)
+		return w.lostAfterLast(ctx, info, m)
 	case info.state.Last < w.fingerprint.Seq && !createdAgain: // a checkpoint's mark stays behind while rows are in flight
-		return w.setBack(ctx, info, Mark{Seq: w.fingerprint.Seq})
+		return w.lostAfterLast(ctx, info, Mark{Seq: w.fingerprint.Seq})
 	case w.fingerprint.Seq == 0:
-		return w.sinceBegun(info, m)
+		return w.checkWithoutFingerprint(info, m)
 	}
 	return w.checkFingerprint(ctx, info, m, createdAgain)
 }
 
-// sinceBegun checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
+// checkWithoutFingerprint checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
 // own limits must have removed it. Messages that were already gone at the last check are left out.
-func (w *Verifier) sinceBegun(info *streamInfo, m Mark) error {
-	first := w.fingerprint.about(info, w.from+1, w.began)
+func (w *Verifier) checkWithoutFingerprint(info *streamInfo, m Mark) error {
+	first := w.fingerprint.forMessage(info, w.from+1, w.began)
 	first.Seq = max(first.Seq, first.First)
 	if m.Seq >= first.Seq && first.isPurged(info, m) {
 		return w.purged(info, m, first.Seq)
@@ -142,9 +143,9 @@ func (w *Verifier) sinceBegun(info *streamInfo, m Mark) error {
 	return nil
 }
 
-// setBack returns the error for the loss of everything after the stream's last message, and describes that message.
-func (w *Verifier) setBack(ctx context.Context, info *streamInfo, m Mark) error {
-	reason := endsBefore(info.state, m)
+// lostAfterLast returns the error for the loss of everything after the stream's last message, and describes that message.
+func (w *Verifier) lostAfterLast(ctx context.Context, info *streamInfo, m Mark) error {
+	reason := endsBeforeReason(info.state, m)
 	var last *Message
 	if info.state.Last > 0 {
 		var err error
@@ -170,7 +171,7 @@ func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mar
 	case stored != nil && stored.hasID(w.fingerprint.MsgID):
 		return nil // this includes a stream that was restored completely
 	case stored != nil:
-		return w.recreated(ctx, m, w.lost(m, isAnother(stored, w.fingerprint.MsgID)))
+		return w.recreated(ctx, m, w.lost(m, otherMessageReason(stored, w.fingerprint.MsgID)))
 	case createdAgain:
 		return w.recreated(ctx, m, w.lost(m, fmt.Sprintf("it was recreated at %s", info.created.UTC().Format(time.RFC3339))))
 	}
@@ -182,7 +183,7 @@ func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mar
 func (w *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *streamInfo, m Mark) error {
 	mayBeOutdated := info.state.Messages > 0 && info.state.First <= gone.Seq
 	if mayBeOutdated {
-		now, err := w.ask(ctx, m)
+		now, err := w.readInfo(ctx, m)
 		if err != nil {
 			return err
 		}
@@ -227,11 +228,11 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 		case err != nil:
 			return err
 		case stored != nil && !stored.hasID(m.MsgID):
-			return w.lost(m, isAnother(stored, m.MsgID))
+			return w.lost(m, otherMessageReason(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
 		case wasLastInStream || followsFingerprint:
-			gone := w.fingerprint.about(info, m.Seq, w.fingerprint.StoredAt)
+			gone := w.fingerprint.forMessage(info, m.Seq, w.fingerprint.StoredAt)
 			if wasLastInStream {
 				gone.StoredAt = info.state.LastAt
 			}
@@ -240,12 +241,13 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 			}
 		}
 	}
-	next.seen(info)
+	next.recordStream(info)
 	w.fingerprint, w.state = next, info.state
 	w.stream.ForgetAcknowledged(next.Seq) // the fingerprint covers them now
 	return nil
 }
 
+// purged returns the error for the loss of everything before the stream's first message. seq is the stream sequence that showed the purge.
 func (w *Verifier) purged(info *streamInfo, m Mark, seq uint64) error {
 	lost := w.lost(m, fmt.Sprintf("it was purged: it begins at sequence %d, and its limits do not explain the loss of sequence %d",
 		info.state.First, seq))
@@ -266,7 +268,7 @@ func (s *Stream) VerifyMark(ctx context.Context, m Mark) error {
 		return err
 	}
 	if state.Last < m.Seq {
-		return &LostError{Stream: s.Name, From: state.Last + 1, To: m.Seq, Reason: endsBefore(state, m)}
+		return &LostError{Stream: s.Name, From: state.Last + 1, To: m.Seq, Reason: endsBeforeReason(state, m)}
 	}
 	if m.MsgID == "" || m.Seq == 0 {
 		return nil
@@ -275,17 +277,17 @@ func (s *Stream) VerifyMark(ctx context.Context, m Mark) error {
 	if err != nil || stored == nil || stored.hasID(m.MsgID) {
 		return err
 	}
-	return &LostError{Stream: s.Name, From: 1, To: m.Seq, Reason: isAnother(stored, m.MsgID)}
+	return &LostError{Stream: s.Name, From: 1, To: m.Seq, Reason: otherMessageReason(stored, m.MsgID)}
 }
 
-// endsBefore returns the reason of a loss if a stream ends before the mark.
-func endsBefore(state State, m Mark) string {
+// endsBeforeReason returns the reason of a loss if a stream ends before the mark.
+func endsBeforeReason(state State, m Mark) string {
 	return fmt.Sprintf("its last sequence is %d and it has acknowledged %d: it was recreated, restored, or lost messages that were not yet on disk",
 		state.Last, m.Seq)
 }
 
-// isAnother returns the reason of a loss if a stream holds another message than the one that it acknowledged.
-func isAnother(stored *Message, want string) string {
+// otherMessageReason returns the reason of a loss if a stream holds another message than the one that it acknowledged.
+func otherMessageReason(stored *Message, want string) string {
 	return fmt.Sprintf("sequence %d holds message %q, but %q was acknowledged there: it was recreated or restored",
 		stored.Seq, stored.MsgID(), want)
 }

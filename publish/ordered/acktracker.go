@@ -80,6 +80,7 @@ func newAckTracker(maxUncovered, maxInFlight int) ackTracker {
 	return ackTracker{ring: make([]trackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8, maxInFlight: maxInFlight}
 }
 
+// open registers the stream of a tail. from and covered are the checkpoint's mark for that stream, and its outbox position.
 func (t *ackTracker) open(tail *publish.Tail, from publish.Mark, covered event.Position) {
 	b := t.acksOf(tail.Stream)
 	last := tail.Mark()
@@ -91,6 +92,7 @@ func (t *ackTracker) open(tail *publish.Tail, from publish.Mark, covered event.P
 	}
 }
 
+// acksOf returns the state of a stream, and creates it at the first call.
 func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 	for _, b := range t.streams {
 		if b.stream == s {
@@ -99,7 +101,7 @@ func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 	}
 	b := &streamAcks{stream: s}
 	b.window.size = t.maxInFlight
-	b.pace.window = t.maxInFlight
+	b.pace.maxInFlight = t.maxInFlight
 	b.pace.replicated = s.Replicas > 1
 	b.from = &resumeMark{acks: b}
 	b.latest = b.from

@@ -23,18 +23,18 @@ const (
 
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
-	worthAlone, worthReplicated = 32, 4
+	minBatchRows, minBatchRowsReplicated = 32, 4
 	// To be busy, an aggregate must also have at least 1/share of all waiting rows. If the rows are spread over more aggregates, enough
 	// single messages are in flight, and those cost the server less.
-	shareAlone, shareReplicated = 16, 256
+	busyShare, busyShareReplicated = 16, 256
 )
 
 // batchThresholds returns how many rows, and which share of the waiting rows, make an aggregate of a stream busy.
 func batchThresholds(s *publish.Stream) (rows, share int) {
 	if s.Replicas > 1 {
-		return worthReplicated, shareReplicated
+		return minBatchRowsReplicated, busyShareReplicated
 	}
-	return worthAlone, shareAlone
+	return minBatchRows, busyShare
 }
 
 // mayBatch reports whether atomic batches may be sent to a stream now. They may not until its window has recovered from a failure.
@@ -56,7 +56,7 @@ func (p *Publisher) isBusy(q *aggregateQueue) bool {
 		return true
 	}
 	// While the stream gathers, the ready rows of all aggregates count together.
-	return d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	return d.pace.gathers && d.forcedSingles == 0 && d.ready.rows >= rows
 }
 
 // mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
@@ -65,9 +65,9 @@ func (p *Publisher) isBusy(q *aggregateQueue) bool {
 func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	d := first.head.acks
 	if !p.gathers(d) {
-		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
+		return d.pace.atSinglesLimit(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	if d.alone > 0 || d.inFlight < worthAlone {
+	if d.forcedSingles > 0 || d.inFlight < minBatchRows {
 		return false
 	}
 	if d.pace.isTrial() && d.batched >= d.pace.trialRows() {
@@ -90,13 +90,14 @@ func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	first := q.head
 	d := first.acks
 	gathers := first.acks.pace.gathers
-	most := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
-	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	maxRows := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	bytesLeft := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
-	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.
-	var passed []*aggregateQueue
+
+	// unbatchable holds the queues whose first rows have to be sent alone. They become ready again at the end.
+	var unbatchable []*aggregateQueue
 	takeNextQueue := func() *Row {
-		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < maxBatch; q = d.ready.first() {
+		for q := d.ready.first(); q != nil && q.head.Size <= bytesLeft && len(unbatchable) < maxBatch; q = d.ready.first() {
 			fits := p.canBatch(q.head, d.stream)
 			if !gathers && !p.isBusy(q) {
 				break
@@ -105,16 +106,17 @@ func (p *Publisher) collect(q *aggregateQueue) []*Row {
 			if fits {
 				return q.head
 			}
-			passed = append(passed, q)
+			unbatchable = append(unbatchable, q)
 		}
 		return nil
 	}
+
 	rows := []*Row{first}
-	for r := first.behind; len(rows) < most; r = r.behind {
-		queueIsExhausted := r == nil || r.Size > room || !p.canBatch(r, d.stream)
+	for r := first.behind; len(rows) < maxRows; r = r.behind {
+		queueIsExhausted := r == nil || r.Size > bytesLeft || !p.canBatch(r, d.stream)
 		if queueIsExhausted {
-			most = min(most, p.tracker.roomFrom(nil))
-			if len(rows) >= most {
+			maxRows = min(maxRows, p.tracker.roomFrom(nil))
+			if len(rows) >= maxRows {
 				break
 			}
 			r = takeNextQueue()
@@ -123,12 +125,13 @@ func (p *Publisher) collect(q *aggregateQueue) []*Row {
 			}
 		}
 		rows = append(rows, r)
-		room -= r.Size
+		bytesLeft -= r.Size
 	}
-	if len(rows) < worthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
-		d.alone = len(passed)
+
+	if len(rows) < minBatchRows && len(unbatchable) > 0 { // few rows fit into batches, and looking again for each would be slow
+		d.forcedSingles = len(unbatchable)
 	}
-	for _, q := range passed {
+	for _, q := range unbatchable {
 		d.ready.push(q)
 	}
 	return rows
@@ -153,6 +156,7 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 		p.send(last, now)
 		return
 	}
+
 	for _, r := range rows {
 		p.begin(r, now)
 		r.batched = true
@@ -160,6 +164,7 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 	last.acks.batched += len(rows)
 	last.batch = rows
 	p.stats.Batches++
+
 	id := event.Header{Name: publish.HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
 		m := r.Msg

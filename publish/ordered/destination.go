@@ -14,8 +14,8 @@ type destination struct {
 	// batched counts the rows in flight that are part of a batch.
 	batched int
 	pace    pace
-	// alone is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
-	alone int
+	// forcedSingles is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
+	forcedSingles int
 }
 
 func (d *destination) hasWork() bool {
@@ -38,20 +38,20 @@ func (p *Publisher) resumeWithConsumer(now time.Time) {
 		behind := q.next
 		if q.head.Stream.Keeps(q.head.Outgoing().Subject) {
 			p.noConsumer.remove(q)
-			p.next(q)
+			p.makeReady(q)
 		}
 		q = behind
 	}
 }
 
-// mayPass reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
+// mayExceedUncovered reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
 // overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
-func (p *Publisher) mayPass(r *Row) bool {
+func (p *Publisher) mayExceedUncovered(r *Row) bool {
 	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
-		p.passed = max(p.passed, r.ord+1)
+		p.exemptBelow = max(p.exemptBelow, r.ord+1)
 	}
-	return r.ord < p.passed
+	return r.ord < p.exemptBelow
 }
 
 // waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.

@@ -83,6 +83,7 @@ func (f *inFlightTable) replyTo(r *Row) string {
 	return string(b)
 }
 
+// remove takes r out of flight. Its entry goes to the end of the ring of unused ones, which has len(free)-rows entries from next on.
 func (f *inFlightTable) remove(r *Row) {
 	f.attempts[r.entry].row = nil
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry

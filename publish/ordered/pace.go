@@ -3,161 +3,192 @@ package ordered
 import "time"
 
 const (
-	// backlog is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
-	backlog      = 256
-	backlogLasts = time.Second
+	// minBacklogRows is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
+	minBacklogRows = 256
+	// backlogExpiry is how long a backlog, or a Bulk row, still counts after it was last seen.
+	backlogExpiry = time.Second
 
-	// trialBatches are timed before a race, and no more are in flight meanwhile.
+	// trialBatches is how many batches a trial times. No more are in flight meanwhile, because new events would wait behind them.
 	trialBatches = 2
-	// After single messages have lost, firstPatience rows are batched. Each further loss multiplies that by patienceGrows, up to mostBatched.
-	firstPatience = 125_000
-	patienceGrows = 50
-	mostBatched   = 1_000_000
-	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	firstLead = 750
-	mostLead  = 8000
-	raceLasts = 3 * time.Second
+	// singlesPhase is how long single messages are sent, if they keep up, before batches are timed again.
+	singlesPhase = 3 * time.Second
 
-	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
-	leastSingles = 32
-	longestQueue = 40 * time.Millisecond
+	// These give pace.backoffRows: 125,000 after single messages were too slow once, and 1,000,000 from the second time on.
+	firstBackoffRows  = 125_000
+	backoffRowsFactor = 50
+	maxBackoffRows    = 1_000_000
 
-	// An event can pass Bulk rows only until they are sent. So these replace longestQueue, and maxBatch in a trial, while there are any.
-	longestBulkQueue = 20 * time.Millisecond
-	bulkTrialBatch   = maxBatch / 4
+	// Single messages may fall behind batches by the time of toleratedLagRows batched rows.
+	toleratedLagRows = 750
+	// If they are faster, they can save the time of maxSavedRows batched rows for a moment in which the server is busy.
+	maxSavedRows = 8000
+
+	// minSingles single messages may always be in flight, and more while none waits in the server for longer than maxQueueDelay.
+	minSingles    = 32
+	maxQueueDelay = 40 * time.Millisecond
+
+	// An event can pass Bulk rows only until they are sent. So these replace maxQueueDelay, and maxBatch in a trial, while there are any.
+	maxBulkQueueDelay = 20 * time.Millisecond
+	bulkTrialBatch    = maxBatch / 4
 )
 
 // pace chooses between single messages, and gathering the rows of all aggregates into atomic batches. Batches are much faster if the server
-// syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
-// against their time, until they have lost their lead. A stream with replicas keeps to batches.
+// syncs each write, and else a little slower. A client cannot ask whether it does, and a fixed threshold would fit only one disk. So pace
+// times both. It affects only speed and latency, never the order within an aggregate.
+//
+// Without a backlog, nothing is gathered. A backlog goes through these phases, and begins with a trial:
+//
+//	Phase     Sends            Ends                    Next
+//	trial     batches          after trialBatches      singles
+//	singles   single messages  after singlesPhase      trial, or back-off while backoffRows is set
+//	                           when they are too slow  back-off
+//	back-off  batches          after backoffRows rows  singles
+//
+// The backlog of a stream with replicas is always gathered.
 type pace struct {
-	// replicated is set for a stream with replicas, which never races.
+	// replicated is set for a stream with replicas.
 	replicated bool
 	// gathers is the present choice: the rows of all aggregates are batched.
 	gathers bool
-	// window is Options.MaxInFlight.
-	window int
+	// maxInFlight is Options.MaxInFlight.
+	maxInFlight int
 	// backlogUntil is when the last backlog no longer counts.
 	backlogUntil time.Time
 	// bulkUntil is when the last Bulk row no longer counts, and bulk says that it still does.
 	bulkUntil time.Time
 	bulk      bool
-	// singlesUntil is when the race ends. It becomes zero with the first gathered batch that is timed afterwards.
+	// singlesUntil is when the singles phase ends. It becomes zero with the first gathered batch that is timed afterwards.
 	singlesUntil time.Time
 
-	// answered is when the last acknowledgement arrived, and batchAnswered when that of the last timed batch did.
-	answered, batchAnswered time.Time
-	// owed counts the rows of a backlog that are still in flight. Only their answers are timed.
-	owed int
+	// lastAckAt is when the last acknowledgement arrived, and lastBatchAckAt when that of the last timed batch did.
+	lastAckAt, lastBatchAckAt time.Time
+	// rowsToTime counts the rows of a backlog that are still in flight. Acknowledgements are timed only while it is positive.
+	rowsToTime int
 
-	// worked is how long the batches since the last race took. A server answers several at once, so only the sum shows the time for a row.
-	worked time.Duration
-	// batched counts the rows of those batches.
-	batched int
-	// patience is how many rows must be batched before the next race, after single messages have lost.
-	patience int
-	// lead is how far single messages are ahead of the time that batches would have taken, without firstLead.
-	lead time.Duration
+	// batchTime is how long the batches since the last singles phase took. A server answers several at once, so only the sum shows the time for a row.
+	batchTime time.Duration
+	// batchRows counts the rows of those batches.
+	batchRows int
+	// backoffRows is how many rows must be batched before single messages, which were too slow, are tried again. It is 0 at first, and once
+	// they were clearly faster.
+	backoffRows int
+	// timeSaved is how much less time single messages took than batches would have. It is negative if they are slower.
+	timeSaved time.Duration
 
-	// moreSingles is how many single messages may be in flight besides leastSingles.
-	moreSingles float64
-	// quickest is the shortest time that any answer took.
-	quickest time.Duration
+	// extraSingles is how many single messages may be in flight besides minSingles.
+	extraSingles float64
+	// minLatency is the shortest time that any acknowledgement took. What another takes beyond it counts as time in the server's queue.
+	minLatency time.Duration
 }
 
-// limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *pace) limits(inFlight int) bool { return inFlight >= leastSingles+int(m.moreSingles) }
+// atSinglesLimit reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
+func (m *pace) atSinglesLimit(inFlight int) bool { return inFlight >= minSingles+int(m.extraSingles) }
 
 // isTrial reports whether rows are gathered only to time the batches.
-func (m *pace) isTrial() bool { return m.gathers && m.patience == 0 && !m.replicated }
+func (m *pace) isTrial() bool { return m.gathers && m.backoffRows == 0 && !m.replicated }
+
+// inSinglesPhase reports whether single messages are being compared with the batches before them.
+func (m *pace) inSinglesPhase(now time.Time) bool { return now.Before(m.singlesUntil) }
 
 // fullBatch returns the most rows of a batch. Half of the window leaves room for other aggregates.
 func (m *pace) fullBatch() int {
 	if m.bulk && m.isTrial() {
-		return min(bulkTrialBatch, m.window/2)
+		return min(bulkTrialBatch, m.maxInFlight/2)
 	}
-	return min(maxBatch, m.window/2)
+	return min(maxBatch, m.maxInFlight/2)
 }
 
-// trialRows returns how many rows a trial has in flight, and how many it times.
+// trialRows returns how many rows a trial has in flight.
 func (m *pace) trialRows() int { return trialBatches * m.fullBatch() }
 
-// choose sets gathers. rows are in flight or waiting.
+// choose updates gathers and bulk. rows counts those in flight and those that wait.
 func (m *pace) choose(rows int, now time.Time) {
-	if rows >= backlog {
-		m.backlogUntil = now.Add(backlogLasts)
+	if rows >= minBacklogRows {
+		m.backlogUntil = now.Add(backlogExpiry)
 	}
 	m.bulk = now.Before(m.bulkUntil)
-	m.gathers = now.Before(m.backlogUntil) && !now.Before(m.singlesUntil)
+	m.gathers = now.Before(m.backlogUntil) && !m.inSinglesPhase(now)
 }
 
-// measure records the acknowledgement of n rows that were sent at a time. inFlight includes them.
+// measure records the acknowledgement of a single message or, if n is above 1, of a batch of n rows. inFlight still includes them.
 func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
 	latency := now.Sub(sent)
-	took := min(latency, now.Sub(m.answered))
-	if m.quickest == 0 || latency < m.quickest {
-		m.quickest = latency
+	if m.minLatency == 0 || latency < m.minLatency {
+		m.minLatency = latency
 	}
-	m.adjustSingles(latency-m.quickest, inFlight, now)
-	if inFlight+waiting >= backlog {
-		m.owed = inFlight
+	m.adjustSinglesLimit(latency-m.minLatency, inFlight, now)
+
+	if inFlight+waiting >= minBacklogRows {
+		m.rowsToTime = inFlight
 	}
+	// Messages in flight overlap, so each counts only from the acknowledgement before it. If two are sent together, and are
+	// acknowledged after 10 and 12 ms, they took 10 and 2 ms.
 	switch {
-	case m.owed <= 0 || m.replicated:
+	case m.rowsToTime <= 0 || m.replicated:
 	case n > 1:
-		m.timeBatch(n, min(latency, now.Sub(m.batchAnswered)), now)
-	case now.Before(m.singlesUntil):
-		m.race(took, inFlight, now)
+		m.timeBatch(n, min(latency, now.Sub(m.lastBatchAckAt)), now)
+	case m.inSinglesPhase(now):
+		m.timeSingle(min(latency, now.Sub(m.lastAckAt)), inFlight, now)
 	}
-	m.answered = now
-	m.owed -= n
+
+	m.lastAckAt = now
+	m.rowsToTime -= n
 	m.choose(inFlight+waiting, now)
 }
 
-// adjustSingles moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
-// shrink near that point, because an answer shows the queue as it was a round trip ago.
-func (m *pace) adjustSingles(queued time.Duration, inFlight int, now time.Time) {
-	allowed := longestQueue
+// adjustSinglesLimit moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
+// shrink near that point, because an answer shows the queue as it was a round trip ago. With 40 ms allowed, a queueDelay of 0, 20, 60 and
+// 80 ms or more changes the limit by +1, +0.25, -0.25 and -0.5. It rises only while half of it is in use.
+func (m *pace) adjustSinglesLimit(queueDelay time.Duration, inFlight int, now time.Time) {
+	allowed := maxQueueDelay
 	if m.bulk {
-		allowed = longestBulkQueue
+		allowed = maxBulkQueueDelay
 	}
-	spare := max(1-float64(queued)/float64(allowed), -1)
-	losing := now.Before(m.singlesUntil) && m.lead < -firstLead*m.each()/2
+
+	headroom := max(1-float64(queueDelay)/float64(allowed), -1)
+	fallingBehind := m.inSinglesPhase(now) && m.timeSaved < -toleratedLagRows*m.timePerBatchedRow()/2
 	switch {
-	case spare < 0:
-		m.moreSingles = max(0, m.moreSingles+spare/2)
-	case !m.gathers && !losing && m.limits(2*inFlight):
-		m.moreSingles += spare * spare
+	case headroom < 0:
+		m.extraSingles = max(0, m.extraSingles+headroom/2)
+	case !m.gathers && !fallingBehind && m.atSinglesLimit(2*inFlight):
+		m.extraSingles += headroom * headroom
 	}
 }
 
-// timeBatch records how long a batch of n rows took, and begins a race once enough rows were batched.
+// timeBatch records how long a batch of n rows took, and begins the singles phase once enough rows were batched.
 func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
-	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
-		m.worked = 0
-		m.batched = 0
+	if m.gathers && !m.singlesUntil.IsZero() { // the first batch after a singles phase begins a new average
+		m.batchTime = 0
+		m.batchRows = 0
 		m.singlesUntil = time.Time{}
 	}
-	m.worked += took
-	m.batched += n
-	m.batchAnswered = now
-	if m.gathers && m.batched >= max(min(m.trialRows(), m.window*2/3), m.patience) {
-		m.lead = max(0, m.lead)
-		m.singlesUntil = now.Add(raceLasts)
+	m.batchTime += took
+	m.batchRows += n
+	m.lastBatchAckAt = now
+
+	enoughForTrial := min(m.trialRows(), m.maxInFlight*2/3) // a small window ends its trial sooner
+	if m.gathers && m.batchRows >= max(enoughForTrial, m.backoffRows) {
+		m.timeSaved = max(0, m.timeSaved)
+		m.singlesUntil = now.Add(singlesPhase)
 	}
 }
 
-// each returns the average time of a batched row.
-func (m *pace) each() time.Duration { return m.worked / time.Duration(m.batched) }
+// timePerBatchedRow returns the average time of a batched row. A batch must have been timed, as is always the case in the singles phase.
+func (m *pace) timePerBatchedRow() time.Duration { return m.batchTime / time.Duration(m.batchRows) }
 
-// race records how long a single message took, and ends the race if single messages have lost their lead.
-func (m *pace) race(took time.Duration, inFlight int, now time.Time) {
-	m.lead = min(m.lead+m.each()-took, mostLead*m.each())
-	if m.lead+time.Duration(firstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
+// timeSingle records how long a single message took, and begins a back-off if single messages have fallen too far behind batches.
+// At 10 µs for a batched row and with 50 rows in flight, (750 + 50) × 10 µs = 8 ms are tolerated. A server that syncs for 1 ms
+// exceeds that with the ninth message.
+func (m *pace) timeSingle(took time.Duration, inFlight int, now time.Time) {
+	perRow := m.timePerBatchedRow()
+	m.timeSaved = min(m.timeSaved+perRow-took, maxSavedRows*perRow)
+
+	tolerated := time.Duration(toleratedLagRows+inFlight) * perRow // the others in flight may be answered in the same moment
+	if m.timeSaved < -tolerated {
 		m.singlesUntil = now
-		m.moreSingles = 0
-		m.patience = min(max(patienceGrows*m.patience, firstPatience), mostBatched)
-	} else if m.lead > firstLead*m.each() {
-		m.patience = 0
+		m.extraSingles = 0
+		m.backoffRows = min(max(backoffRowsFactor*m.backoffRows, firstBackoffRows), maxBackoffRows)
+	} else if m.timeSaved > toleratedLagRows*perRow {
+		m.backoffRows = 0
 	}
 }

@@ -96,7 +96,7 @@ func TestABacklogTakesAboutTheTimeOfTheFasterWay(t *testing.T) {
 					s.noise = rand.New(rand.NewPCG(uint64(seed), uint64(sync)))
 				}
 				began, best := s.now, rows*min(s.single+sync, s.batched+3*sync/maxBatch)
-				best += 2 * leastSingles * sync // before the backlog shows, and in one race
+				best += 2 * minSingles * sync // before the backlog shows, and in one singles phase
 				share := s.drain(rows, aggregates)
 				if took := s.now.Sub(began); took > best*4/3 {
 					t.Errorf("it took %v instead of %v, with %.2f of the rows in batches", took, best, share)

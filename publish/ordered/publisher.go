@@ -71,8 +71,8 @@ type Publisher struct {
 	noConsumer queueList
 	// releaseAt is when those queues are examined next.
 	releaseAt time.Time
-	// passed is the row number below which MaxUncovered does not apply: see mayPass.
-	passed uint64
+	// exemptBelow is the row number below which MaxUncovered does not apply: see mayExceedUncovered.
+	exemptBelow uint64
 
 	inFlight inFlightTable
 	tracker  ackTracker
@@ -130,9 +130,10 @@ func (p *Publisher) Add(r *Row, now time.Time) {
 func (p *Publisher) enqueue(r *Row, now time.Time) {
 	p.waiting++
 	if r.Bulk {
-		r.acks.pace.bulkUntil = now.Add(backlogLasts)
+		r.acks.pace.bulkUntil = now.Add(backlogExpiry)
 	}
 	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
+
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
 	if q == nil {
@@ -146,7 +147,7 @@ func (p *Publisher) enqueue(r *Row, now time.Time) {
 	if q.head != r {
 		return
 	}
-	p.next(q)
+	p.makeReady(q)
 	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
@@ -160,7 +161,7 @@ func (p *Publisher) Halt() { p.halted = true }
 func (p *Publisher) Skip(s *publish.Stream, at event.Position) {
 	p.tracker.skip(s, at)
 	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit { // an earlier session has passed rows
-		p.passed = p.tracker.end
+		p.exemptBelow = p.tracker.end
 	}
 }
 
@@ -180,6 +181,7 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 			Subject: strings.Join(s.Subjects, ", "), Want: inDomain(s.Name, s.Domain()), Got: inDomain(string(ack.stream), string(ack.domain)),
 		}
 	}
+
 	before := a.answer
 	a.answer = outcome(ack.seq)
 	if err != nil {
@@ -198,22 +200,25 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		return p.refuse(r, err, now)
 	}
 	p.prefetchAfter(r)
+
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
-		return p.only(r), &publish.ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
+		return p.answerWith(r), &publish.ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
 	}
 	if ack.duplicate {
 		p.takeOutOfFlight(r)
-		return p.only(r), &DuplicateError{Row: r, Seq: ack.seq}
+		return p.answerWith(r), &DuplicateError{Row: r, Seq: ack.seq}
 	}
+
 	r.acks.pace.measure(1, r.sentAt, r.acks.inFlight, p.backlogOf(r.acks), now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}
-	return p.only(r), nil
+	return p.answerWith(r), nil
 }
 
-func (p *Publisher) only(r *Row) []*Row {
+// answerWith returns r as the only result of Ack, without allocating.
+func (p *Publisher) answerWith(r *Row) []*Row {
 	p.answered = append(p.answered[:0], r)
 	return p.answered
 }
@@ -316,7 +321,7 @@ func (p *Publisher) refuse(r *Row, err error, now time.Time) ([]*Row, error) {
 	class, reason := publish.Classify(err)
 	p.takeOutOfFlight(r)
 	if class != publish.Transient {
-		return p.only(r), err
+		return p.answerWith(r), err
 	}
 	p.stats.Retries[reason]++
 	if reason == publish.ReasonDuplicateInProcess && !r.outcomeUnknown {
@@ -357,12 +362,12 @@ func (p *Publisher) advance(q *aggregateQueue) {
 	if q.head == nil {
 		p.removeQueue(q)
 	} else if !q.head.inFlight {
-		p.next(q)
+		p.makeReady(q)
 	}
 }
 
-// next makes the first row of a queue ready to be sent.
-func (p *Publisher) next(q *aggregateQueue) {
+// makeReady makes the first row of a queue ready to be sent.
+func (p *Publisher) makeReady(q *aggregateQueue) {
 	if q.head.outcomeUnknown { // it was in a batch that was refused or interrupted
 		q.head.acks.retry.pushBack(q)
 	} else {

@@ -18,13 +18,13 @@ type readyQueue struct {
 	*aggregateQueue
 }
 
-// bulkYields is by how many later rows a Bulk row may be passed.
-const bulkYields = 8192
+// bulkRankOffset is by how many later rows a Bulk row may be passed.
+const bulkRankOffset = 8192
 
 // rank returns the number by which rows are sent, the lowest first.
 func (r *Row) rank() uint64 {
 	if r.Bulk {
-		return r.ord + bulkYields
+		return r.ord + bulkRankOffset
 	}
 	return r.ord
 }

@@ -42,6 +42,7 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 			d.window.restart(p.uncertain, now)
 		}
 	}
+
 	var completed []*Row
 	oldestFirst := slices.SortedFunc(p.unknown, func(a, b *Row) int { return cmp.Compare(a.ord, b.ord) })
 	for _, r := range oldestFirst {
@@ -53,6 +54,7 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 				r.acks.retry.pushBack(r.queue)
 			}
 		}
+
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
 			continue
 		}
@@ -70,6 +72,7 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 			p.stats.Retries[p.uncertain]++
 		}
 	}
+
 	p.uncertain = ""
 	p.pump(now)
 	return completed
@@ -77,10 +80,11 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 
 // restart reduces the window to one message. That may be sent without delay, because the streams have just answered.
 func (w *window) restart(reason string, now time.Time) {
-	w.slow(reason, now)
+	w.backOff(reason, now)
 	w.backoff, w.notBefore = 0, time.Time{}
 }
 
+// storedIn looks r up in the tail of its stream. asked is Tail.Stored for the row's message, or Tail.Began for its First.
 func storedIn(tails []*publish.Tail, r *Row, asked func(*publish.Tail, *publish.Row) (uint64, bool)) (seq uint64, ok bool) {
 	for _, t := range tails {
 		if t.Stream == r.Stream {
@@ -97,9 +101,9 @@ func (p *Publisher) becomeUncertain(reason string) {
 	}
 }
 
-// stale reports whether the tail has to be read again before r is sent. An earlier attempt may have been stored since the last
+// needsNewLookUp reports whether the tail has to be read again before r is sent. An earlier attempt may have been stored since the last
 // reading, and the stream may soon forget the id: it would then store the row twice.
-func (p *Publisher) stale(r *Row, now time.Time) bool {
+func (p *Publisher) needsNewLookUp(r *Row, now time.Time) bool {
 	return r.outcomeUnknown && now.Sub(r.lookedUp) > r.Stream.DuplicateWindow/2
 }
 

@@ -17,19 +17,21 @@ func (p *Publisher) pump(now time.Time) {
 		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), q.head.acks.pace.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
+
 		keeps := q.head.Stream.Keeps(q.head.Outgoing().Subject)
 		d := q.head.acks
 		if busy && keeps {
 			p.sendBatch(p.collect(q), now)
 			continue
 		}
+
 		if q.ready {
 			d.ready.remove(q)
 			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}
-		d.alone = max(0, d.alone-1)
+		d.forcedSingles = max(0, d.forcedSingles-1)
 		if keeps {
 			p.send(q.head, now)
 		} else {
@@ -51,13 +53,14 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
+
 	var q *aggregateQueue
 	for _, d := range p.tracker.streams {
 		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
 			continue
 		}
 		if again := d.retry.first; again != nil {
-			if p.stale(again.head, now) {
+			if p.needsNewLookUp(again.head, now) {
 				if p.inFlight.first == nil { // else Resolve would send again what the stream stores just after the tail was read
 					p.becomeUncertain(publish.ReasonStale)
 				}
@@ -74,6 +77,7 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 			q = first
 		}
 	}
+
 	if q == nil || p.exceedsBytes(q.head) {
 		return nil
 	}
@@ -89,7 +93,7 @@ func (p *Publisher) exceedsBytes(r *Row) bool {
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
 // would let the checkpoint advance.
 func (p *Publisher) admitted(d *streamAcks) *aggregateQueue {
-	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayPass(first.head) {
+	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayExceedUncovered(first.head) {
 		return first
 	}
 	r := p.tracker.oldest()
@@ -127,6 +131,7 @@ func (p *Publisher) begin(r *Row, now time.Time) {
 	p.stats.Sent++
 }
 
+// send sends r as a single message. An error of the client stops all sending: until Resolve if it is transient, and otherwise until Remove.
 func (p *Publisher) send(r *Row, now time.Time) {
 	p.begin(r, now)
 	err := p.sender.PublishMsg(p.out.fill(r.Outgoing(), p.inFlight.replyTo(r)))

@@ -30,11 +30,12 @@ type window struct {
 // failed records that r was refused. If r was sent before the last failure, it shows nothing new and is ignored.
 func (w *window) failed(r *Row, reason string, now time.Time) {
 	if r.epoch == w.epoch {
-		w.slow(reason, now)
+		w.backOff(reason, now)
 	}
 }
 
-func (w *window) slow(reason string, now time.Time) {
+// backOff reduces the window to one message, which waits for the next longer delay.
+func (w *window) backOff(reason string, now time.Time) {
 	w.epoch++
 	w.size = 1
 	w.backoff = retry.Backoff{First: minBackoff, Max: maxBackoff}.Next(w.backoff)
