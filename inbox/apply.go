@@ -81,7 +81,7 @@ func (s *session) work(starting, handling context.Context) error {
 			if ended(starting) {
 				return nil
 			}
-			if err := s.turn(starting, handling, l); err != nil {
+			if err := s.workOnLane(starting, handling, l); err != nil {
 				return err
 			}
 		case <-starting.Done():
@@ -90,14 +90,14 @@ func (s *session) work(starting, handling context.Context) error {
 	}
 }
 
-// turn works on a lane, and on others that are ready, up to the first parked one.
-func (s *session) turn(starting, handling context.Context, l *lane) (err error) {
+// workOnLane works on a lane, and on others that are ready, up to the first parked one.
+func (s *session) workOnLane(starting, handling context.Context, l *lane) (err error) {
 	switch {
 	case l.parked:
 	case s.store.batches():
-		l, err = s.batch(starting, handling, l)
+		l, err = s.applyBatch(starting, handling, l)
 	default:
-		l, err = s.series(starting, handling, l)
+		l, err = s.applySeries(starting, handling, l)
 	}
 	if l != nil && err == nil && !ended(starting) {
 		s.queue.released(l, s.release(handling, l))
@@ -111,11 +111,11 @@ func (s *session) settle(ctx context.Context, e *Event, err error) error {
 	return s.repeat(ctx, e, err, func() error { return s.apply(ctx, e) })
 }
 
-// repeat calls again for as long as that may help against err. A failure that lasts parks e.
+// repeat calls again for as long as that may help against err. A final failure parks e.
 func (s *session) repeat(ctx context.Context, e *Event, err error, again func() error) error {
 	for attempt := 1; ; attempt++ {
 		var failed *failure
-		if errors.As(err, &failed) && failed.lasts(attempt) {
+		if errors.As(err, &failed) && failed.isFinal(attempt) {
 			err = s.park(ctx, e, failed)
 			failed = nil
 		}
@@ -132,8 +132,8 @@ func (s *session) repeat(ctx context.Context, e *Event, err error, again func() 
 	}
 }
 
-// lasts reports whether the event is parked after this attempt, which is counted from 1.
-func (f *failure) lasts(attempt int) bool { return !f.transient || attempt >= 3 }
+// isFinal reports whether the event is parked after this attempt, which is counted from 1.
+func (f *failure) isFinal(attempt int) bool { return !f.transient || attempt >= 3 }
 
 // worthRepeating reports whether another attempt follows one that ended with err. ofHandler means that err is a transient failure.
 func worthRepeating(err error, ofHandler bool, attempt int) bool {
@@ -161,7 +161,7 @@ func (s *session) apply(ctx context.Context, e *Event) error {
 
 // claim begins the transaction of an event. It returns none if the event was applied before, or is now stored to wait.
 func (s *session) claim(ctx context.Context, e *Event) (transaction, error) {
-	if s.inTheWay(e) {
+	if s.blocksReading(e) {
 		return nil, s.park(ctx, e, nil)
 	}
 	tx, err := s.store.begin(ctx, []any{new(int)}, claimSQL, s.claimArgs(e)...)
@@ -175,15 +175,17 @@ func (s *session) claimArgs(e *Event) []any {
 	return []any{s.cfg.Name, s.lease.holder, e.key, e.aggregate, s.idleTimeout(), e.markers}
 }
 
-// inTheWay reports whether e has to leave memory, so that other aggregates can be read.
-func (s *session) inTheWay(e *Event) bool { return s.queue.blocks(e, s.cfg.Workers, s.patience) }
+// blocksReading reports whether e has to leave memory, so that other aggregates can be read.
+func (s *session) blocksReading(e *Event) bool {
+	return s.queue.blocks(e, s.cfg.Workers, s.maxBlocking)
+}
 
 // idleTimeout returns the timeout for an open transaction from which the server hears nothing.
 func (s *session) idleTimeout() string { return strconv.FormatInt(s.cfg.Timeout.Milliseconds(), 10) }
 
 // handle lets the handler apply events in tx, and commits. An error is a failure.
 func (s *session) handle(ctx context.Context, tx transaction, events []*Event, commit func(context.Context) error) error {
-	fresh, err := s.fresh(ctx, tx, events)
+	fresh, err := s.withoutStale(ctx, tx, events)
 	if err == nil && len(fresh) > 0 {
 		err = s.call(ctx, tx, fresh)
 	}
@@ -212,11 +214,12 @@ func (s *session) countHandled(events ...*Event) {
 	}
 }
 
-// fresh returns the events without those that follow a later version of their aggregate, and remembers the versions.
-func (s *session) fresh(ctx context.Context, tx transaction, events []*Event) ([]*Event, error) {
+// withoutStale returns the events without those that follow a later version of their aggregate, and remembers the versions.
+func (s *session) withoutStale(ctx context.Context, tx transaction, events []*Event) ([]*Event, error) {
 	if !s.cfg.DiscardStale {
 		return events, nil
 	}
+
 	var fresh []*Event
 	highest := map[string]int64{}
 	for _, e := range events {
@@ -227,6 +230,7 @@ func (s *session) fresh(ctx context.Context, tx transaction, events []*Event) ([
 	if len(highest) == 0 {
 		return events, nil
 	}
+
 	var applied map[string]int64
 	if err := tx.row(ctx, []any{fromJSON{&applied}}, versionSQL, s.cfg.Name, toJSON(highest)); err != nil {
 		return nil, err
@@ -240,6 +244,7 @@ func (s *session) fresh(ctx context.Context, tx transaction, events []*Event) ([
 		}
 		fresh = append(fresh, e)
 	}
+
 	if s.cfg.VersionsRestart {
 		return fresh, tx.row(ctx, []any{new(int64)}, restartSQL, s.cfg.Name, toJSON(applied))
 	}
@@ -275,15 +280,15 @@ func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
 		_, err := s.parkAs(ctx, e, 0, nil, 0.0)
 		return err
 	}
-	pause := s.next(1)
+	pause := s.retryDelay(1)
 	parked, err := s.parkAs(ctx, e, 1, failed, pause)
 	if parked {
-		s.failed(e, 1, pause, failed)
+		s.reportFailure(e, 1, pause, failed)
 	}
 	return err
 }
 
-// parkAs inserts the row of a parked event, and reports whether it was not claimed before. cause may be nil, and pause is as from next.
+// parkAs inserts the row of a parked event, and reports whether it was not claimed before. cause may be nil, and pause is a result of retryDelay.
 func (s *session) parkAs(ctx context.Context, e *Event, attempts int, cause error, pause any) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
@@ -312,8 +317,9 @@ func (s *session) parkAs(ctx context.Context, e *Event, attempts int, cause erro
 	return parked > 0, nil
 }
 
-// next returns how many milliseconds to wait after an attempt has failed, or nil if an operator has to act.
-func (s *session) next(attempts int) any {
+// retryDelay returns how many milliseconds to wait after an attempt has failed, or nil if an operator has to act.
+// It is an argument for SQL: a float64, or NULL. The delays are 1 s, 4 s, 16 s and so on, up to an hour.
+func (s *session) retryDelay(attempts int) any {
 	if attempts >= s.cfg.Attempts {
 		return nil
 	}
@@ -324,7 +330,8 @@ func (s *session) next(attempts int) any {
 	return float64(min(pause, time.Hour).Milliseconds())
 }
 
-func (s *session) failed(e *Event, attempts int, pause any, err error) {
+// reportFailure counts and logs a failed attempt. pause is a result of retryDelay.
+func (s *session) reportFailure(e *Event, attempts int, pause any, err error) {
 	s.stats.failures.Add(1)
 	log := s.log.With("event", e.ID, "aggregate", e.aggregate, "attempts", attempts, "error", err)
 	if ms, again := pause.(float64); again {
@@ -347,6 +354,7 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 	aggregate := l.aggregate
 	limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
+
 	var id int64
 	var attempts int
 	row := batchRow{Aggregate: aggregate}
@@ -355,6 +363,7 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 	if errors.Is(err, sql.ErrNoRows) {
 		return false
 	}
+
 	var failed *failure
 	if err == nil {
 		e := parkedEvent(row)
@@ -365,15 +374,16 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 		if err == nil {
 			err = s.handle(limited, tx, events, tx.commit)
 		}
+
 		switch {
-		case err == nil && s.store.batches():
+		case err == nil && s.store.batches(): // the batches double: 1, 2, 4 events and so on
 			l.extra = min(2*l.extra+1, s.cfg.BatchSize-1)
-		case len(events) > 1:
+		case len(events) > 1: // it is unknown which event has failed, so half as many are tried, and no attempt is counted
 			l.extra = len(events)/2 - 1
 			return true
 		case errors.As(err, &failed):
 			attempts++
-			pause := s.next(attempts)
+			pause := s.retryDelay(attempts)
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 			defer cancel()
 			var reason string
@@ -381,10 +391,11 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 				err = query(ctx, s.store, []any{&id}, failedSQL, s.cfg.Name, aggregate, id, attempts, reason, pause)
 			}
 			if err == nil {
-				s.failed(e, attempts, pause, failed)
+				s.reportFailure(e, attempts, pause, failed)
 			}
 		}
 	}
+
 	if err != nil { // the row is still there, and the next look at the table finds it
 		s.log.Warn("release parked events", "aggregate", aggregate, "error", err)
 	}

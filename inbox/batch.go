@@ -52,8 +52,8 @@ type batchRow struct {
 	Body      []byte `json:"body,omitzero"`
 }
 
-// batch applies events of a lane, and of others that are ready, together. If it comes upon a parked lane, it returns that.
-func (s *session) batch(starting, handling context.Context, l *lane) (parked *lane, err error) {
+// applyBatch applies events of a lane, and of others that are ready, together. If it comes upon a parked lane, it returns that.
+func (s *session) applyBatch(starting, handling context.Context, l *lane) (parked *lane, err error) {
 	events, taken, parked := s.gather(l)
 	slices.SortFunc(events, func(a, b *Event) int { return cmp.Compare(a.seq, b.seq) })
 	var together []*Event
@@ -85,7 +85,7 @@ func (s *session) gather(l *lane) (events []*Event, taken map[*lane]int, parked 
 	taken = map[*lane]int{}
 	for bytes := 0; l != nil && !l.parked; l = s.queue.another() {
 		first := s.queue.peek(l, s.cfg.BatchSize-len(events))
-		if !s.inTheWay(first[0]) && s.queue.hold(l) {
+		if !s.blocksReading(first[0]) && s.queue.hold(l) {
 			continue
 		}
 		for _, e := range first {
@@ -130,7 +130,7 @@ func (s *session) settleAll(starting, handling context.Context, events []*Event)
 func (s *session) applyAll(ctx context.Context, events []*Event) (parts [][]*Event, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	if s.inTheWay(events[0]) {
+	if s.blocksReading(events[0]) {
 		return s.parkAll(ctx, events, func(e *Event) bool { return e.aggregate == events[0].aggregate })
 	}
 	rows := make([]batchRow, len(events))

@@ -25,7 +25,7 @@ func (c *Consumer) Drain(ctx context.Context, messages []*nats.Msg) error {
 	}
 	table, err := l.parked(ctx, c.store)
 	for s.queue.release(table.due...); err == nil && len(s.queue.ready) > 0; {
-		err = s.turn(ctx, ctx, <-s.queue.ready)
+		err = s.workOnLane(ctx, ctx, <-s.queue.ready)
 	}
 	if err != nil {
 		return err

@@ -58,10 +58,12 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 			e.size += len(name) + len(value)
 		}
 	}
+
 	e.ID = header.Get(nats.MsgIdHdr) // ids are compared as they are
 	if e.ID == "" {
 		e.ID = fallback
 	}
+
 	get := e.Header.Get
 	e.Type = get("Tidegate-Event-Type")
 	e.AggregateType = get("Tidegate-Aggregate-Type")
@@ -75,6 +77,7 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	} else if data == nil {
 		e.Data = []byte{}
 	}
+
 	e.key = storable(e.ID)
 	e.aggregate = storable(aggregate(e.ID, subject, header))
 	e.markers = markersOf(header.Get(nats.MsgIdHdr))

@@ -6,7 +6,8 @@ import "time"
 func (c *Consumer) UseShortIntervals() *Consumer {
 	c.tuning = tuning{
 		beat: 50 * time.Millisecond, expiry: time.Second, standby: 20 * time.Millisecond, notice: 500 * time.Millisecond, grace: 3 * time.Second,
-		watch: 50 * time.Millisecond, clean: 50 * time.Millisecond, pause: 20 * time.Millisecond, silence: time.Second, patience: 100 * time.Millisecond, events: 100,
+		watch: 50 * time.Millisecond, clean: 50 * time.Millisecond, pause: 20 * time.Millisecond, silence: time.Second,
+		maxBlocking: 100 * time.Millisecond, events: 100,
 	}
 	return c
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // group is the instances that share a consumer's partitions, as the table sharing has them. Together they hold the consumer's
@@ -63,6 +65,7 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	// A statement that is cancelled would close the connection, which is still needed to leave the group.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
+
 	var g group
 	var at partition
 	var sameServer, alive bool
@@ -76,6 +79,7 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 			_ = tx.rollback(ctx) // err is the cause
 		}
 	}()
+
 	var state []byte
 	if err := tx.row(ctx, []any{&g.now, &state}, loadGroupSQL, c.cfg.Name, g.holder); err != nil {
 		return nil, err
@@ -86,23 +90,25 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	if g.rank(id) < 0 && !c.streams[at.Stream] && c.admitted != (tenure{at.Stream, g.holder}) {
 		return nil, errOtherStream
 	}
+
 	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects
 	mayTake := g.subjects == c.subjects || c.admitted == tenure{at.Stream, g.holder}
 	switch {
-	case (!alive || !sameServer) && mayTake:
+	case (!alive || !sameServer) && mayTake: // the lease is no longer valid, so a new group begins
 		g.holder = ""
 		g.remove(func(member) bool { return true })
 		if !agree || earliest(g.Partitions).Seq != at.Seq { // an operator may have set the position
 			g.Partitions = slices.Repeat([]partition{at}, c.cfg.Partitions)
 		}
 	case !agree:
-		return nil, fmt.Errorf("%w: %d partitions of %q", errDisagree, len(g.Partitions), g.subjects)
+		return nil, fmt.Errorf("%w: %s of %q", errDisagree, units.Count(len(g.Partitions), "partition", "partitions"), g.subjects)
 	default:
 		expired := g.remove(func(m member) bool { return g.now.Sub(m.Beat).Abs() > c.expiry })
 		if expired {
 			g.holder = "" // the member may only be frozen, and must not continue under the old lease
 		}
 	}
+
 	change(&g)
 	if state, err = json.Marshal(g); err != nil {
 		return nil, err
@@ -157,12 +163,13 @@ func (g *group) owned(id string) []partition {
 	return slices.DeleteFunc(slices.Clone(g.Partitions), func(p partition) bool { return p.Owner != id })
 }
 
-// due returns how many free partitions a member is to take, or if negative, how many it is to give up.
-func (g *group) due(id string) int {
+// partitionsToTake returns how many free partitions a member is to take, or if negative, how many it is to give up.
+func (g *group) partitionsToTake(id string) int {
 	return min(g.evenShare(id)-len(g.owned(id)), len(g.owned("")))
 }
 
 // evenShare returns how many partitions a member should have. One that cannot reach its application has none, unless no member can.
+// The oldest members get the remainder: three members have 3, 3 and 2 of 8 partitions.
 func (g *group) evenShare(id string) int {
 	able := group{Members: slices.DeleteFunc(slices.Clone(g.Members), func(m member) bool { return m.Unable })}
 	if len(able.Members) == 0 {
@@ -177,7 +184,7 @@ func (g *group) evenShare(id string) int {
 
 // balance takes or releases partitions for a member that handles no event at present.
 func (g *group) balance(id string) {
-	due := g.due(id)
+	due := g.partitionsToTake(id)
 	for i := range g.Partitions {
 		switch p := &g.Partitions[i]; {
 		case due > 0 && p.Owner == "":

@@ -131,8 +131,8 @@ type tuning struct {
 	pause time.Duration
 	// silence is how long the stream may send nothing before it is read through another JetStream consumer.
 	silence time.Duration
-	// patience is how long a slow aggregate may block reading when the queue is full.
-	patience time.Duration
+	// maxBlocking is how long a slow aggregate may block reading when the queue is full.
+	maxBlocking time.Duration
 	// events limits the events in memory.
 	events int
 }
@@ -162,6 +162,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 			return nil, fmt.Errorf("inbox: %q in Config.Subjects is not a valid subject", subject)
 		}
 	}
+
 	cfg.Timeout = cmp.Or(cfg.Timeout, time.Minute)
 	cfg.Attempts = cmp.Or(cfg.Attempts, 16)
 	cfg.MaxParked = cmp.Or(cfg.MaxParked, 10_000)
@@ -170,11 +171,13 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 	if store.batches() {
 		events = max(events, 4*cfg.BatchSize)
 	}
+
 	log := cfg.Logger
 	if log == nil {
 		log = slog.Default()
 	}
 	log = log.With("consumer", cfg.Name)
+
 	switch n := store.connections(); {
 	case n == 1:
 		return nil, errors.New("inbox: the connection pool needs at least 2 connections")
@@ -186,20 +189,21 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 		cfg.Workers = min(8, n-1)
 	}
 	cfg.Workers = cmp.Or(cfg.Workers, 8)
+
 	return &Consumer{
 		js: js, store: store, cfg: cfg, log: log, streams: map[string]bool{},
 		tuning: tuning{
-			beat:     time.Second,
-			expiry:   5 * time.Second,
-			standby:  500 * time.Millisecond,
-			notice:   5 * time.Second,
-			grace:    30 * time.Second,
-			watch:    5 * time.Second,
-			clean:    time.Minute,
-			pause:    time.Second,
-			silence:  2 * time.Second,
-			patience: 5 * time.Second,
-			events:   events,
+			beat:        time.Second,
+			expiry:      5 * time.Second,
+			standby:     500 * time.Millisecond,
+			notice:      5 * time.Second,
+			grace:       30 * time.Second,
+			watch:       5 * time.Second,
+			clean:       time.Minute,
+			pause:       time.Second,
+			silence:     2 * time.Second,
+			maxBlocking: 5 * time.Second,
+			events:      events,
 		},
 	}, nil
 }
@@ -215,6 +219,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 // A Consumer can run once at a time.
 func (c *Consumer) Run(ctx context.Context) error {
 	c.setProblem("starting")
+	// tidegate deliver passes a receiver, which replaces the handler. It is in the context because a field of Config would become public API.
 	if c.receiver = receiver.From(ctx); c.receiver != nil {
 		c.cfg.Workers = c.receiver.Workers()
 	}

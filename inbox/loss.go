@@ -14,8 +14,8 @@ type gap struct {
 	since int64
 }
 
-// missed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
-func (s *session) missed(last, upTo uint64) {
+// countMissed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
+func (s *session) countMissed(last, upTo uint64) {
 	if upTo <= last {
 		return
 	}
@@ -85,6 +85,7 @@ func (s *session) losses(ctx context.Context, gaps []gap) (lost []gap) {
 }
 
 // withLosses returns the notes about losses after some more. Instances with partitions find the same gaps, which count once.
+// If the notes count 10 messages up to sequence 20, a gap after 15 and up to 25 adds 5. lost must not be empty.
 func withLosses(old inboxnote.Notes, lost []gap) inboxnote.Notes {
 	var count, upTo int64
 	since := lost[0].since / int64(time.Second)

@@ -56,6 +56,7 @@ func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 	var beatBefore string
 	var began, changed time.Time
 	var silence time.Duration // after which the others count as stopped
+
 	for {
 		var found tenure
 		var beat string
@@ -67,6 +68,7 @@ func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 		if err != nil {
 			return err
 		}
+
 		switch now := time.Now(); {
 		case c.streams[found.stream]:
 			c.admitted = found
@@ -87,6 +89,7 @@ func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 			c.admitted = found
 			return nil
 		}
+
 		before, beatBefore = found, beat
 		if !wait(ctx, c.standby) {
 			return ctx.Err()

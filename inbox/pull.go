@@ -74,6 +74,7 @@ func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single b
 	if err := r.request("CONSUMER.MSG.NEXT."+of.Stream+"."+of.Name, request); err != nil {
 		return false, err
 	}
+
 	for count, size := 0, 0; count < batch && size != r.maxBytes; { // at exactly its limit, a pull ends without an answer
 		m, err := r.next(ctx, silence)
 		if err != nil {
@@ -111,6 +112,7 @@ func (c *Consumer) storedAt(ctx context.Context, stream jetstream.Stream, seq ui
 		}
 		return m.Time.UnixNano(), nil
 	}
+
 	r, err := subscribe(c.js)
 	if err != nil {
 		return 0, err
@@ -123,6 +125,7 @@ func (c *Consumer) storedAt(ctx context.Context, stream jetstream.Stream, seq ui
 	if err != nil {
 		return 0, err
 	}
+
 	if times := m.Header.Values(nats.JSTimeStamp); len(times) > 0 {
 		at, err := time.Parse(time.RFC3339Nano, times[len(times)-1]) // a republished message has an earlier one too
 		return at.UnixNano(), err

@@ -111,7 +111,7 @@ func (q *queue) first(l *lane) *Event {
 
 func (q *queue) full() bool { return q.count >= q.max || q.bytes >= maxBytes }
 
-// isFull is full for a caller that does not hold q.mu.
+// isFull reports whether the events in memory have reached their limit, in number or in bytes. Unlike full, it locks q.mu.
 func (q *queue) isFull() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,7 +143,7 @@ func (q *queue) signal() {
 // finish removes the first event of a lane, which is applied or parked, and lets the next one follow.
 func (q *queue) finish(l *lane) { q.finishFirst(l, 1) }
 
-// finishFirst is finish for n events.
+// finishFirst removes the first n events of a lane, which are applied or parked, and hands the lane back. n may be 0.
 func (q *queue) finishFirst(l *lane, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -157,7 +157,7 @@ func (q *queue) finishFirst(l *lane, n int) {
 	}
 }
 
-// advance is finish for a worker that keeps the lane.
+// advance removes the first event of a lane, which is applied or parked. The worker keeps the lane.
 func (q *queue) advance(l *lane) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -228,11 +228,11 @@ func (q *queue) length() int {
 	return q.count
 }
 
-// blocks reports whether e keeps events of other aggregates out: memory is full, workers are idle, and e has waited longer than patience.
-func (q *queue) blocks(e *Event, workers int, patience time.Duration) bool {
+// blocks reports whether e keeps events of other aggregates out: memory is full, workers are idle, and e has waited longer than maxBlocking.
+func (q *queue) blocks(e *Event, workers int, maxBlocking time.Duration) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.full() && len(q.lanes) < workers && time.Since(e.read) > patience
+	return q.full() && len(q.lanes) < workers && time.Since(e.read) > maxBlocking
 }
 
 // release hands out a lane for the parked events of each aggregate that has none, maxReleasing at a time.

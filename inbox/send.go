@@ -19,8 +19,8 @@ type sender struct {
 	// starting ends when no further request may begin, and handling when those under way are abandoned.
 	starting, handling context.Context //nolint:containedctx // they are the session's, and no call's
 
-	checks  together[*Event, map[string]bool]
-	records together[*Event, struct{}]
+	checks  sharedStatement[*Event, map[string]bool]
+	records sharedStatement[*Event, struct{}]
 	// sending holds the aggregates whose parked event is under way. Its row may be deleted meanwhile.
 	sending sync.Map
 	// lookingUp is held while the next parked event of an aggregate is read. Thousands may be due, and must leave connections to the rest.
@@ -139,9 +139,9 @@ func (d *sender) send(e *Event) (parked bool, err error) {
 			_, err := d.records.do(e)
 			return false, err
 		case result.Outcome == receiver.Failed:
-			return true, d.persist(e, func() error { return d.park(d.handling, e, &failure{err: errors.New(result.Reason)}) })
+			return true, d.retryStatement(e, func() error { return d.park(d.handling, e, &failure{err: errors.New(result.Reason)}) })
 		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && d.refusalsFillMemory():
-			return true, d.persist(e, func() error { return d.setAside(e, result) })
+			return true, d.retryStatement(e, func() error { return d.setAside(e, result) })
 		}
 
 		if !wait(d.starting, result.After) {
@@ -154,7 +154,7 @@ func (d *sender) send(e *Event) (parked bool, err error) {
 func (d *sender) attempt(e *Event) (receiver.Result, error) {
 	aside := receiver.Result{Outcome: receiver.Aside}
 	// After an outage every event is old, although its aggregate is not slow.
-	if d.inTheWay(e) && time.Since(*d.waitedAt.Load()) > d.patience {
+	if d.blocksReading(e) && time.Since(*d.waitedAt.Load()) > d.maxBlocking {
 		return aside, nil
 	}
 
@@ -190,7 +190,7 @@ func (d *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) 
 // refusalsFillMemory reports whether the application refuses all events in memory, but might accept those that cannot be read meanwhile.
 func (d *sender) refusalsFillMemory() bool {
 	w := d.receiver.Waiting()
-	return w.Cause != "" && time.Since(w.Since) > d.patience && d.queue.isFull()
+	return w.Cause != "" && time.Since(w.Since) > d.maxBlocking && d.queue.isFull()
 }
 
 // setAside parks an event without counting an attempt.
@@ -217,7 +217,7 @@ func (d *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 		return nil
 	}
 
-	return d.persist(distinct[0], func() error {
+	return d.retryStatement(distinct[0], func() error {
 		ctx, cancel := context.WithTimeout(d.handling, d.cfg.Timeout)
 		defer cancel()
 		_, err := d.parkAll(ctx, distinct, chosen)
@@ -231,7 +231,7 @@ func (d *sender) checkAll(events []*Event) (skipped map[string]bool, err error) 
 	for i, e := range events {
 		rows[i] = batchRow{ID: e.key, Aggregate: e.aggregate, Markers: e.markers}
 	}
-	err = d.fenced(events[0], []any{fromJSON{&skipped}}, checkSQL, toJSON(rows))
+	err = d.runUnderLease(events[0], []any{fromJSON{&skipped}}, checkSQL, toJSON(rows))
 	return skipped, err
 }
 
@@ -241,20 +241,20 @@ func (d *sender) recordAll(events []*Event) (struct{}, error) {
 	for i, e := range events {
 		keys[i] = e.key
 	}
-	err := d.fenced(events[0], nil, recordSQL, toJSON(keys))
+	err := d.runUnderLease(events[0], nil, recordSQL, toJSON(keys))
 	if err == nil {
 		d.countHandled(events...)
 	}
 	return struct{}{}, err
 }
 
-// fenced runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column.
-func (d *sender) fenced(e *Event, dest []any, text string, args ...any) error {
+// runUnderLease runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column.
+func (d *sender) runUnderLease(e *Event, dest []any, text string, args ...any) error {
 	var leased bool
 	dest = append([]any{&leased}, dest...)
 	args = append([]any{d.cfg.Name, d.lease.holder}, args...)
 
-	err := d.persist(e, func() error { return d.statement(dest, text, args...) })
+	err := d.retryStatement(e, func() error { return d.statement(dest, text, args...) })
 	if err == nil && !leased {
 		return errTakenOver
 	}
@@ -270,7 +270,7 @@ func (d *sender) statement(dest []any, text string, args ...any) error {
 	return query(ctx, d.store, dest, text, args...)
 }
 
-// persist repeats a statement about e for as long as that may help.
-func (d *sender) persist(e *Event, statement func() error) error {
+// retryStatement repeats a statement about e for as long as that may help.
+func (d *sender) retryStatement(e *Event, statement func() error) error {
 	return d.repeat(d.handling, e, statement(), statement)
 }

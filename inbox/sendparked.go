@@ -30,7 +30,7 @@ var (
 )
 
 // unmarkParked makes the events due that an earlier instance was sending. Otherwise Discard would wait for them during an outage.
-func (d *sender) unmarkParked() error { return d.fenced(&Event{}, nil, unmarkSQL) }
+func (d *sender) unmarkParked() error { return d.runUnderLease(&Event{}, nil, unmarkSQL) }
 
 // releaseLane sends the first parked event of an aggregate if it is due, and hands the lane back.
 func (d *sender) releaseLane(l *lane) error {
@@ -77,7 +77,7 @@ func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
 		return false, d.postpone(e, id, attempts, result)
 	}
 
-	if err := d.fenced(e, nil, deliveredSQL, aggregate, id); err != nil {
+	if err := d.runUnderLease(e, nil, deliveredSQL, aggregate, id); err != nil {
 		return false, err
 	}
 	d.countHandled(e)
@@ -107,14 +107,14 @@ func (d *sender) postpone(e *Event, id int64, attempts int, result receiver.Resu
 	}
 
 	if result.Outcome != receiver.Failed {
-		return d.fenced(e, nil, postponeSQL, e.aggregate, id, attempts, reason, float64(result.After.Milliseconds()))
+		return d.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, float64(result.After.Milliseconds()))
 	}
 
 	attempts++
-	pause := d.next(attempts)
-	if err := d.fenced(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
+	pause := d.retryDelay(attempts)
+	if err := d.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
 		return err
 	}
-	d.failed(e, attempts, pause, cause)
+	d.reportFailure(e, attempts, pause, cause)
 	return nil
 }

@@ -7,22 +7,24 @@ import (
 	"time"
 )
 
-// series applies the first event of a lane and then others that are ready, each in a transaction of its own. It saves a round trip
+// applySeries applies the first event of a lane and then others that are ready, each in a transaction of its own. It saves a round trip
 // by sending each commit together with the next claim. That keeps the connection from others, also in a pooler, so a series is
 // short. It also ends at a parked lane, which it returns.
-func (s *session) series(starting, handling context.Context, l *lane) (parked *lane, err error) {
+func (s *session) applySeries(starting, handling context.Context, l *lane) (parked *lane, err error) {
 	end := time.Now().Add(s.beat / 10)
 	ctx, cancel := context.WithDeadline(handling, end.Add(s.cfg.Timeout)) // database/sql ends the transaction with it
 	defer cancel()
+
 	e := s.queue.first(l)
 	tx, err := s.claim(ctx, e)
 	for tx != nil {
+		// tx has claimed e. Its commit may choose the following event, from the lane next, and claim that in a new transaction.
 		var next *lane
 		var following *Event
 		var claimed int
 		limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		err = s.handle(limited, tx, []*Event{e}, func(ctx context.Context) error {
-			if !ended(starting) && time.Now().Before(end) && !s.inTheWay(e) {
+			if !ended(starting) && time.Now().Before(end) && !s.blocksReading(e) {
 				next, following = s.following(l)
 			}
 			if following == nil {
@@ -34,28 +36,32 @@ func (s *session) series(starting, handling context.Context, l *lane) (parked *l
 			return nil
 		})
 		cancel()
+
 		if following == nil {
 			parked = next
 			break
 		}
 		if err != nil {
-			if next != l {
+			if next != l { // the other lane was taken in vain
 				s.queue.ready <- next
 			}
 			break
 		}
+
 		if next == l {
 			s.queue.advance(l)
 		} else {
 			s.queue.finish(l)
 		}
 		l, e = next, following
-		if claimed == 0 {
+		if claimed == 0 { // a repeat, an event behind parked ones, or a lost lease: park tells them apart
 			_ = tx.rollback(ctx) // it has written nothing
 			tx = nil
 			err = s.park(handling, e, nil)
 		}
 	}
+
+	// Only the last event is unfinished here, and err is the result of its first attempt.
 	if err = s.settle(handling, e, err); err == nil {
 		s.queue.finish(l)
 	}

@@ -147,7 +147,7 @@ func (s *session) run(ctx context.Context, conn Store) error {
 	saving, saved := context.WithCancel(handling)
 	defer saved()
 	start(&others, func() error {
-		return every(saving, s.beat, func(ctx context.Context) error { return s.keep(ctx, conn) })
+		return every(saving, s.beat, func(ctx context.Context) error { return s.heartbeat(ctx, conn) })
 	})
 	workers.Wait()
 	saved()
@@ -165,8 +165,8 @@ func every(ctx context.Context, interval time.Duration, f func(context.Context) 
 	return nil
 }
 
-// keep saves the position, and releases the parked events that are due.
-func (s *session) keep(ctx context.Context, conn Store) error {
+// heartbeat saves the position, which renews the lease. It also updates the statistics, and releases the parked events that are due.
+func (s *session) heartbeat(ctx context.Context, conn Store) error {
 	// A statement that is cancelled would close the connection, which is still needed to give up the lease.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.expiry)
 	defer cancel()
@@ -183,7 +183,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	s.reportContest(ctx, conn)
 
 	var counted parkedTable
-	if s.share.counts() {
+	if s.share.reportsTotals() {
 		counted = table
 	}
 	s.stats.parked.Store(counted.failed)

@@ -36,6 +36,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 			g.interrupted = c.triesAgain(ctx)
 		})
 	}()
+
 	var reported time.Time
 	for !ended(ctx) {
 		if err := c.admit(ctx, conn); err != nil {
@@ -60,6 +61,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 			}
 			continue
 		}
+
 		c.stats.partitions.Store(0)
 		c.clearProblem()
 		wait(ctx, c.standby)
@@ -81,7 +83,8 @@ func (c *Consumer) serveShare(ctx context.Context, conn Store, g *group, id stri
 	return c.serve(ctx, conn, l, sh)
 }
 
-// save is lease.save for a session with or without partitions. It ends a session whose share is to change.
+// save stores the position and renews the lease, with or without partitions. last is set at the end of the session.
+// It ends a session whose share is to change.
 func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	if err := s.noteGaps(ctx, conn); err != nil {
 		return err
@@ -117,7 +120,7 @@ func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen u
 		return errTakenOver
 	}
 	sh.latest.Store(g)
-	if g.holder != s.lease.holder || g.due(sh.member) != 0 {
+	if g.holder != s.lease.holder || g.partitionsToTake(sh.member) != 0 {
 		sh.ending = true
 		sh.end()
 	}
@@ -133,8 +136,8 @@ func (sh *share) foreign(aggregate string) bool {
 	return sh != nil && sh.partition(aggregate).Owner != sh.member
 }
 
-// counts reports whether this instance has the numbers of the whole consumer in its Stats. One has, so that sums are right.
-func (sh *share) counts() bool { return sh == nil || sh.start.Partitions[0].Owner == sh.member }
+// reportsTotals reports whether this instance has the numbers of the whole consumer in its Stats. One has, so that sums are right.
+func (sh *share) reportsTotals() bool { return sh == nil || sh.start.Partitions[0].Owner == sh.member }
 
 // part estimates how many of n unread messages are for this instance.
 func (sh *share) part(n uint64) uint64 {

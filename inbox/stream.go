@@ -164,12 +164,12 @@ func (s *session) open(ctx context.Context) error {
 		s.queue.maxReleasing = maxSending
 	}
 
-	s.missed(0, dropped(info))
+	s.countMissed(0, dropped(info))
 	s.reportMissed()
 	return nil
 }
 
-// timeOf returns streamPlace.stored for a sequence.
+// timeOf returns when the message at a stream sequence was stored, in ns since 1970, or 0 if there is none.
 func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
 	if seq == 0 {
 		return 0, nil
@@ -227,6 +227,7 @@ func (s *session) read(ctx context.Context) error {
 	// outcome is why the reader before has ended, and backlog is what it had pending.
 	var outcome error
 	var backlog uint64
+
 	for {
 		r, err := s.nextReader(ctx, last, outcome, backlog)
 		if err != nil {
@@ -239,6 +240,7 @@ func (s *session) read(ctx context.Context) error {
 		} else {
 			err = s.receive(ctx, r, silence)
 		}
+
 		outcome = err
 		backlog = r.pending
 		if errors.Is(err, errSilent) && r.last == last && behind { // a large message on a slow link looks like silence
@@ -249,6 +251,7 @@ func (s *session) read(ctx context.Context) error {
 		if ended(ctx) {
 			return nil
 		}
+
 		switch {
 		case errors.Is(err, errDense), errors.Is(err, errSparse), errors.Is(err, errSwept):
 			continue
@@ -324,6 +327,7 @@ func deleteReader(ctx context.Context, stream jetstream.Stream, r jetstream.Cons
 	_ = stream.DeleteConsumer(ctx, r.CachedInfo().Name) // the server removes an unused one after a while
 }
 
+// receive queues the messages of r, pull after pull. It returns why r has to be replaced, and never nil.
 func (s *session) receive(ctx context.Context, r *reader, silence time.Duration) error {
 	from, err := subscribe(s.js)
 	if err != nil {
@@ -356,16 +360,18 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 	if meta.Sequence.Consumer != r.received.Load()+1 {
 		return errGap
 	}
+
 	seq := meta.Sequence.Stream
 	if len(s.cfg.Subjects) == 0 {
-		s.missed(r.last.seq, seq-1)
+		s.countMissed(r.last.seq, seq-1)
 	} else if first && seq-1 > max(r.last.seq, s.seen.Load()) { // other subjects, or dropped between two pulls
 		_, info, err := s.lookUp(ctx)
 		if err != nil {
 			return err
 		}
-		s.missed(r.last.seq, min(seq-1, dropped(info)))
+		s.countMissed(r.last.seq, min(seq-1, dropped(info)))
 	}
+
 	at := streamPlace{seq, meta.Timestamp.UnixNano()}
 	selected := r.sweep == nil || selects(s.cfg.Subjects, m.Subject)
 	if selected {
@@ -373,6 +379,7 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 			return err
 		}
 	}
+
 	r.last = at
 	r.pending = meta.NumPending
 	r.reached.Store(seq)
@@ -439,9 +446,9 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	read = true
 	s.noteProgress(stream, consumer.NumPending+onTheWay)
 	if onTheWay == 0 { // a purge moves Delivered.Stream too
-		s.missed(r.reached.Load(), dropped(stream))
+		s.countMissed(r.reached.Load(), dropped(stream))
 	} else if len(s.cfg.Subjects) > 0 {
-		s.missed(consumer.Delivered.Stream, dropped(stream))
+		s.countMissed(consumer.Delivered.Stream, dropped(stream))
 	}
 	if consumer.NumPending+onTheWay == 0 && s.queue.length() == 0 { // the next session has to read queued events again
 		s.seen.Store(stream.State.LastSeq)
@@ -460,7 +467,7 @@ func (s *session) lookWithoutReader(ctx context.Context, stream *jetstream.Strea
 
 	s.stats.lag.Store(s.share.part(counter.pending) + uint64(s.queue.length()))
 	s.noteProgress(stream, counter.pending)
-	s.missed(max(r.delivered, r.reached.Load()), dropped(stream))
+	s.countMissed(max(r.delivered, r.reached.Load()), dropped(stream))
 	s.reportMissed()
 	return true
 }

@@ -2,8 +2,8 @@ package inbox
 
 import "sync"
 
-// together lets goroutines share a statement. Those that arrive while one statement runs form the next one.
-type together[T, R any] struct {
+// sharedStatement lets goroutines share a statement. Those that arrive while one statement runs form the next one.
+type sharedStatement[T, R any] struct {
 	run func([]T) (R, error)
 
 	// running is held during a statement.
@@ -12,6 +12,7 @@ type together[T, R any] struct {
 	next    *round[T, R]
 }
 
+// round holds the items of one statement, and its result once done is closed.
 type round[T, R any] struct {
 	items  []T
 	done   chan struct{}
@@ -20,17 +21,18 @@ type round[T, R any] struct {
 }
 
 // do returns the result of a statement that has begun after the call, and that includes items.
-func (t *together[T, R]) do(items ...T) (R, error) {
+func (t *sharedStatement[T, R]) do(items ...T) (R, error) {
 	t.mu.Lock()
-	leads := t.next == nil
-	if leads {
+	isFirst := t.next == nil
+	if isFirst {
 		t.next = &round[T, R]{done: make(chan struct{})}
 	}
 	r := t.next
 	r.items = append(r.items, items...)
 	t.mu.Unlock()
 
-	if leads {
+	// The first caller runs the statement for all. Others can join its round while it waits for the statement before.
+	if isFirst {
 		t.running.Lock()
 		t.mu.Lock()
 		t.next = nil
