@@ -43,6 +43,7 @@ func (a *Area) read(o object, depth int) error {
 	if depth > maxDepth {
 		return fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
 	}
+
 	switch o.Type {
 	case "FeatureCollection", "GeometryCollection":
 		for _, member := range append(o.Features, o.Geometries...) {

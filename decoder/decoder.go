@@ -62,6 +62,7 @@ func (d *Decoder) Decode(data []byte, m *Message) error {
 	default:
 		c.fail("not a message of protocol version 1")
 	}
+
 	c.end()
 	if c.fault != "" {
 		return fmt.Errorf("decode %v: %s at byte %d of %d: %w", m.Kind, c.fault, c.off, len(data), ErrMalformed)

@@ -193,6 +193,7 @@ func (s *jsonScanner) skip() bool {
 		} else if !s.scalar() {
 			return false
 		}
+
 		// After a complete value, brackets close until a comma announces the next item.
 		for complete {
 			if len(ends) == 0 {
@@ -207,6 +208,7 @@ func (s *jsonScanner) skip() bool {
 			}
 			ends = ends[:len(ends)-1]
 		}
+
 		if _, ok := s.name(ends[len(ends)-1]); !ok {
 			return false
 		}

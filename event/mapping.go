@@ -144,6 +144,8 @@ func (b *Binding) addReader(r reader, refuses func(uint32) string) error {
 	return err
 }
 
+// bindReader checks r, and registers the columns and the JSON path that it reads. The caller must append r to b.readers next.
+// refuses may be nil. It returns why a column of a type, given by its OID, cannot be used, or "".
 func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	if err := r.Validate(); err != nil {
 		return &SchemaError{Table: b.table.Name, Reason: r.key + " " + err.Error()}
@@ -154,6 +156,7 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	if r.Decode != "" && r.part != partPayload {
 		return &SchemaError{Table: b.table.Name, Reason: r.key + " has decode, which only columns.payload can have"}
 	}
+
 	names := r.Columns
 	if r.Column != "" {
 		names = []string{r.Column}
@@ -166,6 +169,7 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	if r.Path != "" {
 		refuses = notJSONText
 	}
+
 	for _, name := range names {
 		n, err := b.addInput(name, r.key)
 		if err != nil {
@@ -176,6 +180,7 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 		}
 		r.inputs = append(r.inputs, n)
 	}
+
 	if r.Path != "" {
 		in := &b.inputs[r.inputs[0]]
 		path, _ := jsonpath.Parse(r.Path) // it was validated

@@ -63,6 +63,7 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 	if b.isPlain() {
 		return nil
 	}
+
 	ev.aggregate = ev.AggregateID
 	ev.values = slices.Grow(ev.values, len(b.readers))[:len(b.readers)]
 	for i := range b.inputs {
@@ -73,6 +74,7 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 			first = b.poison(ev, in.Name, v.unread)
 		}
 	}
+
 	for i := range b.readers {
 		r := &b.readers[i]
 		value, why := b.read(ev, r, ev.values[i])
@@ -87,6 +89,7 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 			ev.PayloadNull = value == nil && why == ""
 		}
 	}
+
 	if i := b.at[partAggregateID]; b.shares && i >= 0 && row[i].Kind == decoder.ValueNull {
 		ev.AggregateID = ev.keep([]byte(sharedAggregate))
 	}
@@ -133,6 +136,7 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 	case r.Column == "":
 		return r.fallback, ""
 	}
+
 	in := &ev.inputs[r.inputs[0]]
 	if in.unread != "" {
 		return nil, in.unread
@@ -147,6 +151,7 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 			return nil, why
 		}
 	}
+
 	switch {
 	case in.data == nil && b.nullIsShared(r):
 		return ev.keep([]byte(sharedAggregate)), ""

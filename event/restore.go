@@ -25,11 +25,13 @@ func (ev *Event) Row() ([]Column, decoder.Tuple) {
 		columns = append(columns, Column{Name: name, TypeOID: oid})
 		values = append(values, value)
 	}
+
 	b := ev.from
 	for n, v := range ev.inputs {
 		in := b.inputs[n]
 		add(in.Name, in.TypeOID, textOf(in.TypeOID, v.data))
 	}
+
 	for p, i := range b.at {
 		storesPreviousKey := part(p) == partPreviousKey && ev.PreviousKey != nil && b.name[p] != ""
 		if i < 0 && !storesPreviousKey {

@@ -142,9 +142,11 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	for p := range b.at {
 		b.at[p] = -1
 	}
+
 	// Every step runs even after an error, so that the binding reads as much as the table has.
 	extrasErr := b.bindExtras()
 	onlyErr := b.bindOnly()
+
 	defaults := wanted(t.Kind, DefaultColumns(t.Kind))
 	wants := wanted(t.Kind, t.effective(cols))
 	if t.Changes {
@@ -165,6 +167,7 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 		}
 		wrong = cmp.Or(wrong, err)
 	}
+
 	b.shares = t.Kind == KindEvent && b.name[partAggregateType] == ""
 	if b.shares {
 		b.notNull[partAggregateID] = false

@@ -20,6 +20,7 @@ func parseTimestamp(text []byte) (t time.Time, zoned, ok bool) {
 	micro := s.fraction()
 	zoned = len(s.text) > 0
 	offset := s.offset()
+
 	if !s.ok || len(s.text) > 0 {
 		return time.Time{}, false, false
 	}
@@ -29,6 +30,7 @@ func parseTimestamp(text []byte) (t time.Time, zoned, ok bool) {
 	if year == 0 || month < 1 || month > 12 {
 		return time.Time{}, false, false
 	}
+
 	if bc {
 		year = 1 - year
 	}

@@ -34,6 +34,7 @@ func jumps(line []float64, stride int) bool {
 			first++
 		}
 	}
+
 	odd := false // whether the number of jumps since the last position off the seam is odd
 	px := line[first*stride]
 	for i := 1; i <= steps; i++ {
@@ -75,8 +76,8 @@ func placeOf(position []float64) place {
 	return p
 }
 
-// knife cuts a line at the antimeridian into stretches that each lie within -180 to 180.
-type knife struct {
+// lineCutter cuts a line at the antimeridian into stretches that each lie within -180 to 180.
+type lineCutter struct {
 	stride    int
 	ring      bool
 	stretches [][]float64
@@ -85,10 +86,10 @@ type knife struct {
 	open      bool // whether the last stretch continues
 }
 
-// stretch cuts a line at the antimeridian. Edges of a ring that lie on the antimeridian are omitted, and restored when the
+// cutLine cuts a line at the antimeridian. Edges of a ring that lie on the antimeridian are omitted, and restored when the
 // stretches are joined. around is the number of turns that a ring makes around a pole.
-func stretch(line []float64, stride int, ring bool) (stretches [][]float64, around int) {
-	k := knife{stride: stride, ring: ring}
+func cutLine(line []float64, stride int, ring bool) (stretches [][]float64, around int) {
+	k := lineCutter{stride: stride, ring: ring}
 	short := jumps(line, stride)
 	first := placeOf(line[:stride])
 	a, fromFirst := first, false
@@ -104,11 +105,13 @@ func stretch(line []float64, stride int, ring bool) (stretches [][]float64, arou
 		a = b
 	}
 	if len(k.stretches) == 0 { // the whole ring lies on the antimeridian
-		return stretch(line, stride, false)
+		return cutLine(line, stride, false)
 	}
+
 	around = a.turns - first.turns
 	last := len(k.stretches) - 1
-	if ring && last > 0 && fromFirst && k.open && k.turns-around == k.began { // the first stretch continues the last one
+	endsMeet := fromFirst && k.open && k.turns-around == k.began
+	if ring && last > 0 && endsMeet { // the first stretch continues the last one
 		k.stretches[last] = append(k.stretches[last], k.stretches[0][stride:]...)
 		k.stretches = k.stretches[1:]
 	}
@@ -116,8 +119,10 @@ func stretch(line []float64, stride int, ring bool) (stretches [][]float64, arou
 }
 
 // edge adds the edge from a to b, cut where it crosses the antimeridian.
-func (k *knife) edge(a, b place) {
+func (k *lineCutter) edge(a, b place) {
 	way := cmp.Compare(b.unrolled(), a.unrolled()) // 1 is east
+	// from and to are the turns of the stretches in which the edge begins and ends. An end on the antimeridian belongs to the side
+	// on which the edge runs: the edge from 180 east to 190 lies wholly in turn 1, as -180 to -170.
 	from, to := a.turns, b.turns
 	switch {
 	case way != 0:
@@ -135,6 +140,7 @@ func (k *knife) edge(a, b place) {
 	default:
 		to = from
 	}
+
 	if !k.open || k.turns != from {
 		k.begin(a, from)
 	}
@@ -148,7 +154,8 @@ func (k *knife) edge(a, b place) {
 	k.add(b)
 }
 
-func (k *knife) begin(p place, turns int) {
+// begin starts a new stretch at p.
+func (k *lineCutter) begin(p place, turns int) {
 	if len(k.stretches) == 0 {
 		k.began = turns
 	}
@@ -158,7 +165,7 @@ func (k *knife) begin(p place, turns int) {
 }
 
 // add appends p to the last stretch, with the longitude that it has from there.
-func (k *knife) add(p place) {
+func (k *lineCutter) add(p place) {
 	last := &k.stretches[len(k.stretches)-1]
 	position := [3]float64{p.lon + 360*float64(p.turns-k.turns), p.lat, p.z}
 	*last = append(*last, position[:k.stride]...)

@@ -18,7 +18,7 @@ func (s *shape) cut() {
 		case kind == typePolygon:
 			s.addCut(rings)
 		default:
-			stretches, _ := stretch(rings[0], s.stride, false)
+			stretches, _ := cutLine(rings[0], s.stride, false)
 			for _, line := range stretches {
 				s.add(line)
 			}
@@ -41,11 +41,12 @@ func (s *shape) add(lines ...[]float64) {
 
 // addCut adds the polygons into which a polygon is cut: one for each piece of its exterior, with the holes that lie in it.
 func (s *shape) addCut(rings [][]float64) {
+	// whole holds the rings that need no cut, stretches the pieces of the others, and polar the rings that go around a pole.
 	var whole, stretches, polar [][]float64
 	cut := false // whether the exterior was cut
 	for i, ring := range rings {
 		ring = alongPole(ring, s.stride)
-		pieces, around := stretch(ring, s.stride, true)
+		pieces, around := cutLine(ring, s.stride, true)
 		if around%2 != 0 {
 			polar = append(polar, ring)
 		}
@@ -56,6 +57,7 @@ func (s *shape) addCut(rings [][]float64) {
 			cut = cut || i == 0
 		}
 	}
+
 	if len(polar)%2 != 0 { // the ring encloses a pole, and no other ring bounds the polygon or hole there
 		stretches = append(stretches, pole(polar[0], s.stride))
 	}
@@ -64,13 +66,14 @@ func (s *shape) addCut(rings [][]float64) {
 		s.add(append(whole, joined...)...)
 		return
 	}
+
 	pieces := make([]piece, len(joined))
 	for i, ring := range joined {
 		pieces[i].rings = [][]float64{ring}
 		pieces[i].west, pieces[i].south, pieces[i].east, pieces[i].north = extent(ring, s.stride)
 	}
 	for _, hole := range whole {
-		p := home(pieces, hole, s.stride)
+		p := pieceContaining(pieces, hole, s.stride)
 		p.rings = append(p.rings, hole)
 	}
 	for _, p := range pieces {
@@ -84,9 +87,9 @@ type piece struct {
 	west, south, east, north float64
 }
 
-// home returns the piece that contains a hole. It tests the middle of an edge of the hole: a hole may touch the exterior, but
+// pieceContaining returns the piece that contains a hole. It tests the middle of an edge of the hole: a hole may touch the exterior, but
 // hardly there. Rings are only compared if the bounding boxes of several pieces match, because an ocean has many islands.
-func home(pieces []piece, hole []float64, stride int) *piece {
+func pieceContaining(pieces []piece, hole []float64, stride int) *piece {
 	x, y := (hole[0]+hole[stride])/2, (hole[1]+hole[stride+1])/2
 	var near []*piece
 	for i := range pieces {

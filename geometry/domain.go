@@ -17,7 +17,8 @@ func (s *shape) settle() (box [4]float64, ok bool) {
 	for i := range s.parts {
 		part := s.partCoords(i)
 		west, south, east, north := extent(part, s.stride)
-		if !(west >= -maxLon && south >= -90-slack && east <= maxLon && north <= 90+slack) || !finiteZ(part, s.stride) {
+		inRange := west >= -maxLon && south >= -90-slack && east <= maxLon && north <= 90+slack
+		if !inRange || !finiteZ(part, s.stride) {
 			return box, false
 		}
 		if west < -180 || south < -90 || east > 180 || north > 90 {

@@ -23,6 +23,7 @@ func AppendNumber(dst []byte, v float64) []byte {
 	if a >= maxFixed {
 		return appendSlow(dst, v)
 	}
+
 	scaled := float64(a * scale)
 	// Adding 2^52 rounds to an integer, and leaves it in the lowest bits.
 	rounded := float64(scaled + 1<<52)
@@ -34,6 +35,7 @@ func AppendNumber(dst []byte, v float64) []byte {
 	if v < 0 && n > 0 {
 		dst = append(dst, '-')
 	}
+
 	whole, tenths, thousands := n/scale, n/1e6, n/1000
 	switch { // degrees have up to three digits
 	case whole < 10:
@@ -45,6 +47,7 @@ func AppendNumber(dst []byte, v float64) []byte {
 	default:
 		dst = strconv.AppendUint(dst, whole, 10)
 	}
+
 	// The point and the seven decimals are one word, the first in its lowest byte. Its highest bytes that are 0 are trailing zeros.
 	digits := (tenths-10*whole)<<8 | uint64(threeDigits[thousands-1000*tenths])<<16 | uint64(threeDigits[n-1000*thousands])<<40
 	dst = binary.LittleEndian.AppendUint64(dst, digits|0x30303030_30303000|'.')

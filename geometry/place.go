@@ -29,14 +29,19 @@ func ParsePlace(text []byte) (p Place, ok bool) {
 		n[i], inner = v, rest
 	}
 	p = Place{SRID: int(n[0]), X: n[1], Y: n[2], Box: [4]float64(n[3:])}
-	return p, begins && ends && n[0] == float64(p.SRID) && p.SRID >= 0 && p.Box[0] <= p.Box[2] && p.Box[1] <= p.Box[3]
+	enclosed := begins && ends
+	validSRID := n[0] == float64(p.SRID) && p.SRID >= 0
+	validBox := p.Box[0] <= p.Box[2] && p.Box[1] <= p.Box[3]
+	return p, enclosed && validSRID && validBox
 }
 
 // Locate sets f to a feature of which only the place is known. It reports false if the place is not on Earth. p must be in degrees.
 func (f *Feature) Locate(p Place) bool {
 	f.Reset()
 	box := p.Box
-	if !(math.Abs(p.X) <= maxLon && math.Abs(p.Y) <= 90 && box[0] >= -maxLon && box[1] >= -90-slack && box[2] <= maxLon && box[3] <= 90+slack) {
+	pointInRange := math.Abs(p.X) <= maxLon && math.Abs(p.Y) <= 90
+	boxInRange := box[0] >= -maxLon && box[1] >= -90-slack && box[2] <= maxLon && box[3] <= 90+slack
+	if !pointInRange || !boxInRange {
 		return false
 	}
 	clamp(box[:], 2)

@@ -78,7 +78,10 @@ func anyHolds(blocks []block, x, y int) bool {
 
 // appendBlocks appends the tiles of a box, as two blocks if it crosses the antimeridian. margin is in tiles.
 func appendBlocks(dst []block, z int, margin float64, box [4]float64) []block {
-	b := block{left: pick(column(box[0]), z, -margin), top: pick(row(box[3]), z, -margin), right: pick(column(box[2]), z, margin), bottom: pick(row(box[1]), z, margin)}
+	b := block{
+		left: tileIndex(column(box[0]), z, -margin), top: tileIndex(row(box[3]), z, -margin),
+		right: tileIndex(column(box[2]), z, margin), bottom: tileIndex(row(box[1]), z, margin),
+	}
 	if box[0] <= box[2] {
 		return append(dst, b)
 	}
@@ -98,8 +101,8 @@ func row(lat float64) float64 {
 // asWritten returns an ordinate as AppendNumber writes it, so that a consumer computes the same tiles from the message.
 func asWritten(v float64) float64 { return math.RoundToEven(v*scale) / scale }
 
-// pick returns the tile at a share of the map's width or height, moved by shift tiles. Positions beyond the map get the outermost tile.
-func pick(share float64, z int, shift float64) int {
+// tileIndex returns the tile at a share of the map's width or height, moved by shift tiles. Positions beyond the map get the outermost tile.
+func tileIndex(share float64, z int, shift float64) int {
 	n := float64(int(1) << z)
 	return int(min(max(math.Floor(share*n+shift), 0), n-1))
 }

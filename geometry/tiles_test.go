@@ -171,7 +171,9 @@ func FuzzTiles(f *testing.F) {
 			t.Fatalf("%d tiles of %d", len(tiles), limit)
 		}
 		z := tiles[0].Z
-		for _, corner := range []Tile{{z, pick(column(west), z, 0), pick(row(box[3]), z, 0)}, {z, pick(column(east), z, 0), pick(row(box[1]), z, 0)}} {
+		northWest := Tile{z, tileIndex(column(west), z, 0), tileIndex(row(box[3]), z, 0)}
+		southEast := Tile{z, tileIndex(column(east), z, 0), tileIndex(row(box[1]), z, 0)}
+		for _, corner := range []Tile{northWest, southEast} {
 			if !slices.Contains(tiles, corner) {
 				t.Errorf("%v of %v is not in %v", corner, box, tiles)
 			}

@@ -100,7 +100,12 @@ func encodedSize(s, special string) int {
 
 func isUUID(s string) bool {
 	for i, r := range s {
-		if hyphen := i == 8 || i == 13 || i == 18 || i == 23; hyphen != (r == '-') || !hyphen && !strings.ContainsRune("0123456789abcdefABCDEF", r) {
+		allowed := "0123456789abcdefABCDEF"
+		switch i {
+		case 8, 13, 18, 23:
+			allowed = "-"
+		}
+		if !strings.ContainsRune(allowed, r) {
 			return false
 		}
 	}

@@ -48,7 +48,7 @@ func WriteFeature(ctx context.Context, tx any, f *Feature, change func() error) 
 	return Features{}.Write(ctx, tx, f, change)
 }
 
-// Write does the same as the function WriteFeature, with the tables that o names.
+// Write runs change and writes the feature's event in tx, with the tables that o names. [WriteFeature] describes locks, versions and privileges.
 func (o Features) Write(ctx context.Context, tx any, f *Feature, change func() error) error {
 	o = Features{
 		Table: qualified(o.Table, "public.features"), Outbox: qualified(o.Outbox, "public.feature_outbox"),

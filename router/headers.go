@@ -42,6 +42,7 @@ func (r *Route) ownHeaders(ev *event.Event) {
 		r.text = event.AppendMsgID(r.text, r.config.Source, r.config.Table.Name, ev.Key, ev.Run)
 	}
 	r.add(event.HeaderMsgID, start)
+
 	r.addValue(event.HeaderID, ev.ID)
 	r.addValue(event.HeaderEventType, ev.EventType)
 	r.addValue(event.HeaderAggregateType, ev.AggregateType)
@@ -49,6 +50,7 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	if ev.Version != nil {
 		r.addValue(event.HeaderVersion, ev.Version)
 	}
+
 	if !ev.CommittedAt.IsZero() {
 		start = len(r.text)
 		r.text = r.committed.append(r.text, ev.CommittedAt)
@@ -60,6 +62,7 @@ func (r *Route) ownHeaders(ev *event.Event) {
 		r.text = ev.Position.AppendText(r.text)
 		r.add(event.HeaderPosition, start)
 	}
+
 	r.addConstant(event.HeaderLate, ev.Late)
 	//nolint:staticcheck // for callers of the deprecated Binding.FillUnannounced
 	if ev.Position.IsUnannounced() {
@@ -70,12 +73,14 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	} else if ev.PayloadNull {
 		r.addConstant(event.HeaderNull, "1")
 	}
+
 	if ev.Traceparent != nil {
 		r.addValue(event.HeaderTraceparent, ev.Traceparent)
 	}
 	if ev.Tracestate != nil {
 		r.addValue(headerTracestate, ev.Tracestate)
 	}
+
 	if r.config.Table.Kind == event.KindFeature || r.config.Table.Changes {
 		r.addConstant(event.HeaderContentType, "application/json")
 	} else {

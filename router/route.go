@@ -98,6 +98,7 @@ func New(c Config) (*Route, error) {
 	case c.H3Resolution < 0 || c.H3Resolution > geometry.MaxResolution:
 		return nil, fmt.Errorf("route outbox %s: h3_resolution %d: want 0 to %d", c.Table.Name, c.H3Resolution, geometry.MaxResolution)
 	}
+
 	if c.MaxSubject <= 0 {
 		c.MaxSubject = DefaultMaxSubject
 	}
@@ -105,6 +106,7 @@ func New(c Config) (*Route, error) {
 	if err != nil {
 		return nil, fmt.Errorf("route outbox %s: subject %q: %w", c.Table.Name, c.Subject, err)
 	}
+
 	r := &Route{config: c, subject: subject, filter: filter(subject, c.H3Resolution)}
 	r.source = strings.TrimSuffix(string(event.AppendMsgID(nil, c.Source, "", nil, "")), "/")
 	r.table = string(event.AppendMsgID(nil, c.Source, c.Table.Name, nil, ""))
@@ -113,11 +115,13 @@ func New(c Config) (*Route, error) {
 		r.open = r.open || e.dots || e.token == column
 	}
 	r.openPrefix = r.open && (r.filter[0] == '*' || r.filter[0] == '>')
+
 	for _, h := range c.Table.Headers {
 		if err := r.checkName([]byte(h.Name)); err != nil {
 			return nil, fmt.Errorf("route outbox %s: headers: %w", c.Table.Name, err)
 		}
 	}
+
 	switch c.Format {
 	case "", "tidegate":
 	case "cloudevents":
@@ -173,12 +177,14 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if r.config.Table.Kind == event.KindFeature && !hasH3 {
 		return r.poison(ev, "", "a feature needs H3, which is written in C, and this program was built without cgo")
 	}
+
 	r.locate(ev, g)
 	if r.config.Table.Changes {
 		if err := r.readKeyColumns(ev); err != nil {
 			return err
 		}
 	}
+
 	r.text = r.appendSubject(r.text[:0], ev)
 	r.fields = r.fields[:0]
 	subject := len(r.text)
@@ -188,6 +194,7 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if err := r.checkPrefix(ev); err != nil {
 		return err
 	}
+
 	// The order matters: the row's headers override the bridge's, the configured ones override both, and CloudEvents copies the result.
 	r.ownHeaders(ev)
 	if err := r.rowHeaders(ev); err != nil {
@@ -197,6 +204,7 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if r.cloud != nil {
 		r.cloudHeaders(ev)
 	}
+
 	// The subject and all headers share this one allocation.
 	text := string(r.text)
 	m.Subject = text[:subject]
@@ -205,6 +213,7 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 		m.Headers = append(m.Headers, r.fields[i].header(text))
 	}
 	m.ID = m.Headers[0].Value
+
 	switch {
 	case r.config.Table.Kind == event.KindFeature && !r.marker:
 		m.Body = r.appendFeature(m.Body, ev, ev.EventType, g)

@@ -23,7 +23,7 @@ const cloudPrefix = "ce-"
 // rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text, and null is left
 // out. A row may override traceparent, tracestate and Content-Type.
 func (r *Route) rowHeaders(ev *event.Event) error {
-	rest := space(ev.Headers)
+	rest := skipSpace(ev.Headers)
 	if len(rest) == 0 || string(bytes.TrimRight(rest, " \t\r\n")) == "null" {
 		return nil
 	}
@@ -31,20 +31,21 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 		return r.badHeaders(ev, "longer than %d bytes", maxRowHeaders)
 	}
 	// PHP encodes an empty map as an empty array.
-	if rest[0] == '[' && event.IsJSON(rest) && space(rest[1:])[0] == ']' {
+	if rest[0] == '[' && event.IsJSON(rest) && skipSpace(rest[1:])[0] == ']' {
 		return nil
 	}
 	if rest[0] != '{' || !event.IsJSON(rest) {
 		return r.badHeaders(ev, "not a JSON object")
 	}
+
 	own := len(r.fields)
-	for rest = space(rest[1:]); rest[0] != '}'; rest = space(rest) {
+	for rest = skipSpace(rest[1:]); rest[0] != '}'; rest = skipSpace(rest) {
 		if rest[0] == ',' {
-			rest = space(rest[1:])
+			rest = skipSpace(rest[1:])
 		}
 		var name, value []byte
 		name, rest = quoted(rest)
-		rest = space(space(rest)[1:]) // skips the colon
+		rest = skipSpace(skipSpace(rest)[1:]) // skips the colon
 		if rest[0] == '"' {
 			value, rest = quoted(rest)
 		} else {
@@ -137,8 +138,8 @@ func isToken(name []byte) bool {
 	return len(name) > 0
 }
 
-// space returns b without leading white space.
-func space(b []byte) []byte {
+// skipSpace returns b without leading white space.
+func skipSpace(b []byte) []byte {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t' || b[0] == '\r' || b[0] == '\n') {
 		b = b[1:]
 	}

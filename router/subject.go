@@ -63,6 +63,7 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 			dst = r.appendAll(dst, e.token)
 			continue
 		}
+
 		switch e.token {
 		case literal:
 			dst = append(dst, e.text...)

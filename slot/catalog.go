@@ -105,6 +105,7 @@ func (c *Catalog) Compare(now *Catalog) error {
 		}
 		return &DriftError{Object: object, Seen: seen, Fix: "leave the publication as it is now", Tables: c.namesOr(table)}
 	}
+
 	switch {
 	case now.name != c.name:
 		return drift("", "it replaces publication "+c.name+"; whether it published every row before that is unknown")
@@ -113,6 +114,7 @@ func (c *Catalog) Compare(now *Catalog) error {
 	case now.publication != c.publication:
 		return drift("", "it was altered; it publishes every row now, but may have omitted rows before (a mere change of its owner looks the same)")
 	}
+
 	for _, name := range c.Names() {
 		was, is := c.tables[name], now.tables[name]
 		switch {
@@ -260,6 +262,7 @@ func (c *Catalog) take(rows pgx.Rows) error {
 			t = &catalogTable{covers: map[uint32]catalogRow{}}
 			c.tables[name] = t
 		}
+
 		switch kind {
 		case "publication":
 			c.publication = catalogRow{oid, xmin}
@@ -277,6 +280,7 @@ func (c *Catalog) take(rows pgx.Rows) error {
 		case "cover":
 			t.covers[oid] = catalogRow{oid, xmin}
 		}
+
 		switch status {
 		case "in progress":
 			c.open = true

@@ -26,10 +26,12 @@ func (s *Stream) decode(data []byte) error {
 	if err := s.dec.Decode(data, m); err != nil || s.charset == nil {
 		return err
 	}
+
 	s.text = s.text[:0]
 	if cap(s.text) > keptText {
 		s.text = nil
 	}
+
 	switch m.Kind {
 	case decoder.KindInsert, decoder.KindUpdate, decoder.KindDelete:
 		s.convert(&s.text, m.New)

@@ -46,6 +46,7 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	if majorVersion(conn.PgConn()) < 18 {
 		return false, nil
 	}
+
 	query := `WITH parts AS (SELECT t.id FROM unnest($3::text[]) name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t
 	), own AS (SELECT coalesce((SELECT ` + pgcatalog.Generated("p") + ` FROM pg_publication p WHERE pubname = $1), ` +
 		pgcatalog.FeaturesGenerated("$2", "TABLE parts") + `) AS generated
@@ -62,6 +63,7 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	if err := conn.QueryRow(ctx, query, c.Features, c.Publication, quoteTables(c.FeatureTables)).Scan(&stored, &table, &unsent, &virtual, &shared); err != nil || table == "" {
 		return stored, err
 	}
+
 	const fails = " is part of its replica identity, and publication %s does not send it: the application's UPDATE and DELETE fail"
 	e := &RefusedError{Check: "table " + table, Fix: "set geometry: lookup for its outbox, and drop the table from publication " + c.Features}
 	switch {

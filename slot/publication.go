@@ -174,6 +174,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	drift := func(seen, fix string, err error) error {
 		return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Err: err}
 	}
+
 	// wider keeps the operations that the publication sends now, because another reader may need them.
 	const query = `SELECT pubinsert AND (pubupdate AND pubdelete OR $2), pubviaroot, concat_ws(', ', 'insert',
 		CASE WHEN pubupdate OR NOT $2 THEN 'update' END, CASE WHEN pubdelete OR NOT $2 THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END)
@@ -196,6 +197,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	case !sends:
 		return errkind.FixIsSQL.Mark(drift("it does not publish inserts, updates and deletes", widen, nil))
 	}
+
 	published, err := publishedTables(ctx, conn, name, tables)
 	if err != nil {
 		return err
@@ -247,6 +249,7 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	if err := conn.QueryRow(ctx, query, name, pgquote.Table(table)).Scan(&partitioned, &held, &parents); err != nil {
 		return err
 	}
+
 	var fixes []string
 	if !held {
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", pgquote.Ident(name), pgquote.Table(table)))
@@ -260,6 +263,7 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	if len(fixes) == 0 { // its parent is published with a whole schema
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", pgquote.Ident(name)))
 	}
+
 	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; ")}
 	addingSuffices := !held && len(fixes) == 1
 	if !addingSuffices {

@@ -185,13 +185,15 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 			_ = s.Close()
 		}
 	}()
+
 	if err := s.readUnconverted(ctx); err != nil {
 		return 0, fmt.Errorf("start slot: %w", classify(err, s.cfg))
 	}
 	if err := s.hijack(ctx); err != nil {
 		return 0, fmt.Errorf("start slot: %w", err)
 	}
-	stop := context.AfterFunc(ctx, func() { _ = s.conn.SetDeadline(past) })
+
+	stop := context.AfterFunc(ctx, func() { _ = s.conn.SetDeadline(expiredDeadline) })
 	err = s.startReplication()
 	if !stop() {
 		return 0, fmt.Errorf("start slot: %w", context.Cause(ctx))
@@ -199,6 +201,7 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("start slot: %w", classify(err, s.cfg))
 	}
+
 	held, err := readHeld(ctx, s.cfg, s.PID())
 	if err != nil {
 		if shown := s.pendingError(); shown != nil { // the server has ended the stream and released the slot
@@ -249,6 +252,7 @@ func (s *Stream) startReplication() error {
 	if _, err := s.conn.Write(query); err != nil {
 		return err
 	}
+
 	for {
 		m, ok, err := s.frames.Next()
 		if err != nil {

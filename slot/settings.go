@@ -62,6 +62,7 @@ func SetUp(pc *pgconn.Config, application string) {
 
 func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) error {
 	replication := pc.RuntimeParams["replication"] != ""
+	// A command's limits are in the context, so that they reach all of its connections without becoming public API.
 	limits, limited := waitlimit.Of(ctx)
 	if limited && !replication {
 		pgsession.Watch(ctx, pg, pc, limits.Answer)

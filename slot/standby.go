@@ -41,6 +41,7 @@ func WaitFree(ctx context.Context, c Config, onHolder func(Holder)) error {
 			closeSQL(conn)
 		}
 	}()
+
 	for {
 		holder, fresh, err := askHolder(ctx, c, conn)
 		conn = fresh

@@ -51,6 +51,7 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 	defer s.interruptWhenDone(ctx)()
 	s.clock.start(time.Now(), s.timeout)
 	defer s.gather.end() // Finish must not wait for gatherBytes
+
 	for {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -64,6 +65,7 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 		if err != nil {
 			return err
 		}
+
 		if s.needsFlush {
 			s.needsFlush = false
 			h.Flush()
@@ -204,6 +206,7 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 	if s.tables[oid] == nil {
 		return fmt.Errorf("%w: row of unknown relation %d", wire.ErrMalformed, oid)
 	}
+
 	tooLarge := &TooLargeError{
 		Relation: s.tables[oid], LSN: walStart, Commit: s.begin.FinalLSN, XID: s.begin.XID,
 		Size: size, Max: s.cfg.maxRow(), Prefix: row,
@@ -213,6 +216,7 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 		// The leading columns are those of the old row, and must not be taken for the new one.
 		tooLarge.Prefix = nil
 	}
+
 	if s.startSieve(h, tooLarge, data) {
 		return nil
 	}

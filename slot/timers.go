@@ -18,8 +18,8 @@ const (
 	silenceLimit  = 15 * time.Second
 )
 
-// past is a deadline that interrupts a read or write at once.
-var past = time.Unix(1, 0)
+// expiredDeadline is a deadline that interrupts a read or write at once.
+var expiredDeadline = time.Unix(1, 0)
 
 // timers determines when Run must act although nothing arrives.
 type timers struct {
@@ -56,8 +56,8 @@ func (t *timers) heard(now time.Time) {
 	t.samples = 0
 }
 
-// watch returns when the server's silence must be checked next.
-func (t *timers) watch() time.Time {
+// nextSilenceCheck returns when the server's silence must be checked next.
+func (t *timers) nextSilenceCheck() time.Time {
 	if t.asked.IsZero() {
 		return t.last.Add(t.limit / 2)
 	}
@@ -75,8 +75,8 @@ type signals struct {
 	dirty atomic.Bool
 	// ping is set if a keepalive is to be requested.
 	ping atomic.Bool
-	// kicked is set if the current or the next read must be interrupted.
-	kicked atomic.Bool
+	// interrupted is set if the current or the next read must be interrupted.
+	interrupted atomic.Bool
 	// wake ends a pause.
 	wake chan struct{}
 	// armed is the read deadline in force, or zero if that is unknown. Only Run uses it.
@@ -118,8 +118,8 @@ func (s *Stream) Wake() {
 // checks the flag after setting its own deadline. So a read is either not started or interrupted.
 func (s *Stream) interrupt() {
 	s.Wake()
-	s.kicked.Store(true)
-	_ = s.conn.SetReadDeadline(past)
+	s.interrupted.Store(true)
+	_ = s.conn.SetReadDeadline(expiredDeadline)
 }
 
 // interruptWhenDone interrupts Run when ctx is done. The returned function cancels that, or waits
@@ -139,7 +139,7 @@ func (s *Stream) interruptWhenDone(ctx context.Context) (release func()) {
 
 // arm sets the deadline of the next read, and returns false if the read must not start because of an interrupt.
 func (g *signals) arm(conn net.Conn, due time.Time) bool {
-	if g.kicked.Swap(false) {
+	if g.interrupted.Swap(false) {
 		g.disarm()
 		return false
 	}
@@ -148,7 +148,7 @@ func (g *signals) arm(conn net.Conn, due time.Time) bool {
 	}
 	_ = conn.SetReadDeadline(due)
 	g.armed = due
-	return !g.kicked.Load()
+	return !g.interrupted.Load()
 }
 
 func (g *signals) disarm() { g.armed = time.Time{} }
@@ -163,7 +163,7 @@ func (s *Stream) due() time.Time {
 	if s.wantsEarlyStatus() {
 		t = s.clock.sent.Add(progressPause)
 	}
-	if w := s.clock.watch(); w.Before(t) {
+	if w := s.clock.nextSilenceCheck(); w.Before(t) {
 		return w
 	}
 	return t
@@ -191,7 +191,7 @@ func (s *Stream) tick(ctx context.Context, now time.Time) error {
 // tickSilence requests a reply from a silent server. It returns ErrSilent if none comes in time,
 // unless the walsender is busy decoding.
 func (s *Stream) tickSilence(ctx context.Context, now time.Time) error {
-	if now.Before(s.clock.watch()) {
+	if now.Before(s.clock.nextSilenceCheck()) {
 		return nil
 	}
 	if s.clock.asked.IsZero() {
