@@ -174,6 +174,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	if id == nil {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 	}
+
 	row, err := outboxsql.One(ctx, conn, o.Spec().Within(b.res.Conn.MaxPayload()), id, p.Key)
 	if err != nil && slot.Transient(err) {
 		return nil, nil, err
@@ -181,6 +182,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	if err != nil {
 		return nil, nil, &UnpublishableError{err.Error()}
 	}
+
 	binding, values := row.Binding, row.Values
 	var found event.Event
 	if values != nil {

@@ -45,6 +45,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 			}
 		}
 	}
+
 	if err := recordForgotten(ctx, b, youngest); err != nil {
 		return err
 	}
@@ -54,6 +55,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 			return err
 		}
 	}
+
 	for _, i := range left {
 		refused[i] = "the bucket is too full or too busy to record its removal; try again"
 	}

@@ -35,6 +35,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	old, err := s.findOld(ctx)
 	if err != nil {
 		return err
@@ -43,6 +44,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 		// Nothing was ever removed, so nothing can be revived, and no record is needed.
 		return nil
 	}
+
 	// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
 	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= s.saved.Parked.Upto })
 	slices.Reverse(old) // a request before its answer: without the answer an older bridge would carry it out again
@@ -52,6 +54,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 		}
 		return err
 	}
+
 	for _, e := range old {
 		if !s.settled.Covers(e.Seq) {
 			continue

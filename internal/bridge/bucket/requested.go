@@ -77,6 +77,7 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var found event.Event
 	largest, full := 1, false
 	err = outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
@@ -87,6 +88,7 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 			for _, key := range r.keys[first:min(first+most, len(r.keys))] {
 				ids = append(ids, event.KeyID(key))
 			}
+
 			err = reader.Read(ctx, ids, func(i int, row outboxsql.Row) {
 				i += first
 				if full || r.rows[i] != nil {

@@ -45,6 +45,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err != nil {
 		return nil, err
 	}
+
 	if err := src.EnsurePublication(ctx, sql, src.Slot.Tables, false); err != nil {
 		return nil, err
 	}
@@ -57,6 +58,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := earlier.In(src, conn).CheckIDs(ctx, sql); err != nil {
 		return nil, err
 	}
+
 	outboxes, err := checkOutboxes(ctx, src, sql, conn, cp)
 	if err != nil {
 		return nil, err
@@ -66,6 +68,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 		return nil, err
 	}
 	shared = append(outboxes, tables...)
+
 	if err := c.checkStreams(ctx, src, conn, cp); err != nil {
 		return shared, errorpolicy.FromNATS(err)
 	}

@@ -32,11 +32,13 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 		account.Info, err = conn.JetStream().AccountInfo(ctx)
 		return err
 	})
+
 	for _, sc := range c.config.Streams {
 		subjects := src.Subjects(sc.Name)
 		if len(subjects) == 0 {
 			continue
 		}
+
 		var review *publish.Review
 		err := c.link.Ask(ctx, func(ctx context.Context) (err error) {
 			review, err = conn.ReviewStream(ctx, source.StreamConfig(sc), subjects, cp.Records(sc.Name))

@@ -46,6 +46,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 			return err
 		}
 	}
+
 	for i, r := range rows {
 		prefetchBuffers(rows[i:])
 		if r.Unpublishable == nil && r.needsGeo() {

@@ -47,6 +47,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 		Table: r.Outbox.Places, ID: r.Event.AggregateID, Version: r.Event.Version,
 		XID: r.Event.XID, Commit: r.Event.Position.Commit, Feature: &r.geo.feature,
 	}
+
 	if r.isChange() {
 		return r.addChangeLookups(batch)
 	}
@@ -58,6 +59,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 	if r.Outbox.Features != nil {
 		batch = append(batch, &r.geo.lookup)
 	}
+
 	switch {
 	case r.Previous != nil:
 		return append(batch, r.lookUpGiven(r.geo.next(), r.Previous.Geometry))

@@ -55,6 +55,7 @@ func (p *Pool) Row(rec Record) *Row {
 		rec.Binding = rec.Outbox.Binding
 		rec.Values, rec.Unreadable = e.EncodeWithin(rec.Outbox.Shape, rec.change, rec.Origin.Position, p.ChangeLimits())
 	}
+
 	r := p.Get()
 	ev, from := &r.Event, &rec.Origin
 	r.Outbox = rec.Outbox
@@ -62,6 +63,7 @@ func (p *Pool) Row(rec Record) *Row {
 	// fill needs the position and the commit time for the key of a change.
 	ev.Position = from.Position
 	ev.CommittedAt = from.CommittedAt
+
 	fillErr := fill(ev, rec.Binding, rec.Values) // even an unreadable row is identified by its values
 	r.Unpublishable = cmp.Or(rec.Unreadable, rec.Omitted.Err, fillErr)
 	r.partial = rec.Omitted.Mapped
@@ -72,6 +74,7 @@ func (p *Pool) Row(rec Record) *Row {
 	default:
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
+
 	ev.XID = from.XID
 	ev.Late = from.Late
 	ev.Run = from.Run

@@ -163,6 +163,7 @@ func (p *Pool) Put(r *Row) {
 	if r.Pub.Size > maxKeptBody {
 		return
 	}
+
 	r.unshare()
 	r.Pub.Reset()
 	for g := r.geo; g != nil; g = g.before {
@@ -184,6 +185,7 @@ func (p *Pool) Put(r *Row) {
 	r.Owner = nil
 	r.Parked = false
 	r.Stored = nil
+
 	r.kept = r.Memory()
 	p.mu.Lock()
 	defer p.mu.Unlock()

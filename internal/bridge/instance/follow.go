@@ -37,6 +37,7 @@ func (r *Resources) FollowStreams(ctx context.Context) error {
 // CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer, and a contest.
 func (r *Resources) CheckSettings(ctx context.Context, isOutdated func(*publish.Stream) bool) error {
 	r.showContest(ctx)
+
 	var (
 		seen    []*publish.Stream
 		problem string
@@ -57,6 +58,7 @@ func (r *Resources) CheckSettings(ctx context.Context, isOutdated func(*publish.
 			problem = fmt.Sprintf("stream %s has retention interest and no consumer for %q, so it would drop these events: add a consumer", st.Name, in.Missed)
 		}
 	}
+
 	if problem == "" {
 		r.Health.Clear(health.ProblemConsumers)
 	} else if ctx.Err() == nil {

@@ -47,6 +47,7 @@ func (p *Preparer) skipOverlapping(ctx context.Context, r *inflight.Row, built b
 	case r.Outbox.Changes != nil || ev.ID == nil || mayRecur(ev.Key) != built:
 		return nil
 	}
+
 	stored, err := o.of(ctx, r.Pub.Stream, p.source)
 	if err != nil {
 		return errorpolicy.FromNATS(err)

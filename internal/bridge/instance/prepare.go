@@ -96,6 +96,7 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
+
 	for i, it := range items {
 		inflight.PrefetchEvents(items[i:])
 		r := it.Row
@@ -116,6 +117,7 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 		}
 		p.batch = append(p.batch, r)
 	}
+
 	err := p.Builder.Build(ctx, p.batch)
 	for _, r := range p.batch {
 		p.budget.Grow(r)

@@ -60,12 +60,14 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
+
 	levels := map[consumers.Level]float64{}
 	for i, one := range r.Consumers {
 		levels[one.Level]++
 		if i >= maxConsumers {
 			continue
 		}
+
 		labels := []string{nameLabel(one.Stream), nameLabel(one.Name), one.Kind}
 		gauge(consumerFailing, float64(one.Failing), labels...)
 		gauge(consumerMaxAge, one.MaxAge.Seconds(), labels...)
@@ -94,6 +96,7 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 			gauge(consumerOldest, float64(one.Oldest.UnixMilli())/1000, labels...)
 		}
 	}
+
 	for _, level := range consumers.Levels() {
 		gauge(consumerLevels, levels[level], string(level))
 	}

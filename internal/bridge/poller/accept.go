@@ -76,11 +76,13 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 			}
 		}
 	}
+
 	for _, s := range src.Config.Streams {
 		if err := found.checkStreamRecord(ctx, src, conn, s.Name); err != nil {
 			return nil, err
 		}
 	}
+
 	rows, err := parking.List(ctx, conn, src.Config.Source.Name)
 	found.parked = slices.DeleteFunc(rows, func(r *parking.Row) bool {
 		o := src.Outbox(r.Table)

@@ -283,6 +283,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	}
 	b.rows = make([]*row, 0, b.lastRows)
 	b.items = make([]inflight.Item, 0, b.lastRows)
+
 	released := map[int64]uint64{} // by aggregate
 	take := func(r *row) bool {
 		if entry := p.parked.find(r); entry != nil {
@@ -306,6 +307,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		read.add(r)
 		return !p.budget.Full()
 	}
+
 	if b.sql.Paged {
 		b.more, err = p.readPaged(ctx, b.table, blocked, take)
 	} else {
@@ -314,6 +316,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	if err != nil {
 		return err
 	}
+
 	b.lastRows = len(b.rows)
 	memoryFull := p.budget.Full()
 	b.noteUnread(len(parts), memoryFull)
@@ -430,6 +433,7 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	if ctx.Err() != nil {
 		return errorpolicy.FromNATS(context.Cause(ctx))
 	}
+
 	now := time.Now()
 	for _, r := range b.rows[from:to] {
 		r.parked = p.parked.find(r)

@@ -90,6 +90,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 	if n.Whole && !interrupted {
 		next.Interrupted, next.Seen = nil, nil
 	}
+
 	switch {
 	case n.At.IsZero():
 		next.Former = end
@@ -98,6 +99,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 		next.Former = n.Recent
 		next.Recent, next.At = end, now
 	}
+
 	if interrupted {
 		all := n.span
 		if next.First < all.First { // these rows may have been published by earlier batches, whose commits were lost
@@ -114,6 +116,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 			}
 		}
 	}
+
 	switch i := next.Interrupted; {
 	case i == nil || next.Last < i.First:
 		return next, noneSent
@@ -401,6 +404,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 				interrupted = rows.earliest(known.Revision) <= before.Last
 			}
 		}
+
 		next, after := before.follow(rows, end, interrupted, time.Now())
 		version, err := p.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
@@ -409,6 +413,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)
 		}
+
 		other, err := p.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err

@@ -23,6 +23,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	if err != nil {
 		return 0, err
 	}
+
 	due := make(map[int64]int64, len(b.rows))
 	for _, r := range b.rows {
 		due[r.id] = r.orderValue
@@ -41,6 +42,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	if err := p.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
 		return 0, err
 	}
+
 	after = noneSent
 	for part, n := range records {
 		fresh := p.batchRecords[p.recordKey(b.table, part)].Revision == 0
@@ -48,6 +50,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord}
 		after = min(after, from)
 	}
+
 	if err := p.putRecords(ctx, b.table, records); err != nil {
 		return 0, err
 	}
@@ -71,6 +74,7 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 		}
 		return ids
 	}
+
 	before := n.batchRecord
 	open := stillDue(n.Rows, &before.span)
 	interrupted := len(open) > 0 || (fresh && n.suggestsLostCommits(rows))
@@ -82,9 +86,11 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 			before.Interrupted, before.Seen = nil, nil
 		}
 	}
+
 	if interrupted && !slices.Contains(open, rows.ids[0]) { // an earlier batch may have published it, whose commit was lost
 		before.After = n.Former
 	}
+
 	next, after = before.follow(rows, end, interrupted, time.Now())
 	slices.Sort(open)
 	next.Rows, next.Open = pack(rows.ids), pack(slices.Compact(open))

@@ -68,6 +68,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	if err != nil {
 		return nil, a, nil, err
 	}
+
 	var altered *Problem  // the last one that adds a column. The index is created after it.
 	order, _ := t.Order() // without one, the table is not Pollable
 	if !t.Pollable() {
@@ -88,6 +89,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		}
 		found = append(found, altered)
 	}
+
 	if a, err = t.Access(ctx, sql, order.Columns...); err != nil {
 		return nil, a, nil, err
 	}
@@ -100,6 +102,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	if a.RowSecurity {
 		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}, denied: true})
 	}
+
 	switch {
 	case a.Indexed:
 	case altered != nil:

@@ -24,6 +24,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
 		}
 	}
+
 	reused := map[string]bool{}
 	for t, discarded := range entries {
 		if finished, err := p.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
@@ -35,6 +36,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 			answer.Refused[i] = "an unpublished row has its id; try again when that is published"
 		}
 	}
+
 	if err := bucket.Forget(ctx, p.res, bucket.Polled(), r.Rows, answer.Refused, p.res.Health.Beat); err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
@@ -59,6 +61,7 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	if _, err := p.getMapping(ctx, t); err != nil {
 		return false, err
 	}
+
 	found, err := p.locate(ctx, t, entries)
 	if err != nil {
 		return false, err
@@ -73,6 +76,7 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 			rows = append(rows, r)
 		}
 	}
+
 	if len(rows) > 0 && len(parts) == partitions && t.agreed {
 		safe, err := p.checkForeignRows(ctx, t, rows)
 		if !safe {

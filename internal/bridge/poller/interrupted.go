@@ -92,6 +92,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			b.newest[r.aggregateName()] = nil
 		}
 	}
+
 	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
 	for {
 		known, found := tail.Count, claims{}
@@ -115,6 +116,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 				b.newest[aggregateName{typ, id}] = m
 			}
 		}
+
 		if err := p.prove(ctx, b.table, b.rows, found); err != nil {
 			return nil, err
 		}
@@ -125,6 +127,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 				}
 			}
 		}
+
 		if tail.Count > known || b.quietSince.IsZero() {
 			b.quietSince = b.lookedUp
 		}

@@ -48,10 +48,12 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 	if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	done := make(chan struct{})
 	lockErr := make(chan error, 1)
+
 	// This watchdog stops the sending as soon as the locks cannot be confirmed.
 	go func() {
 		defer close(lockErr)
@@ -71,11 +73,13 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 			confirmed = asked
 		}
 	}()
+
 	err := send(ctx)
 	if err != nil {
 		err = p.drain(ctx, err)
 	}
 	close(done)
+
 	// The acknowledgements before an error still count, unless the stream has lost messages.
 	if !publish.IsLoss(err) {
 		p.streams.byName[s.Name].acknowledged(p.publisher.Highest(s))
@@ -84,6 +88,7 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 	if err != nil {
 		p.resetPublisher()
 	}
+
 	// Doubtful locks explain any error of send, except lost messages.
 	doubt := <-lockErr
 	if doubt != nil && !publish.IsLoss(err) {

@@ -79,6 +79,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+
 	othersHaveAnswered := t.asked != 0 && t.asked != r.Revision && r.Mapping != ""
 	newlyRefused := othersHaveAnswered && !t.agreed && !t.refused
 	if p.first && newlyRefused {
@@ -86,6 +87,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		p.res.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
 			"hint", "stop the other instances, or give this one their configuration")
 	}
+
 	switch {
 	case t.agreed && !r.Asked:
 		// Nobody wants another mapping.
@@ -103,6 +105,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		}
 		t.asked, t.askedAt = r.Revision, time.Now()
 	}
+
 	why := ""
 	if t.agreed {
 		t.asked, t.refused = 0, false
@@ -140,6 +143,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 			err = failed
 		}
 	}()
+
 	if parts, err := p.lockAll(ctx, t); err != nil || len(parts) < partitions {
 		return err
 	}
@@ -153,6 +157,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	if err := p.remapRecords(ctx, t); err != nil {
 		return fmt.Errorf("adapt notes: %w", err)
 	}
+
 	r.Mapping = t.mapping
 	if over.Revision != 0 {
 		p.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
@@ -172,6 +177,7 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range entries {
 		r := found[entry.Name]
 		if r == nil {
@@ -201,6 +207,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+
 	sentAfter := map[int64]uint64{}
 	for _, n := range records {
 		after := n.After
@@ -213,6 +220,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 			}
 		}
 	}
+
 	var due []*row
 	err = p.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
 		r.Row = nil // Its values are not needed, and may be large.
@@ -222,6 +230,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+
 	var moved [partitions]batchRecord
 	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see judgeOvertaken
 		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
@@ -233,6 +242,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		n.Seen = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id))
 		n.Open = append(n.Open, pack([]int64{r.id})...)
 	}
+
 	// The new batch records list the rows before the old ones forget them.
 	for part, n := range records {
 		if m := moved[part]; m.Interrupted != nil {
@@ -252,6 +262,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	if err := p.putRecords(ctx, t, records); err != nil {
 		return err
 	}
+
 	for part, n := range records {
 		m := moved[part]
 		m.Stream = n.Stream

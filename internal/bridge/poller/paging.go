@@ -40,6 +40,7 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 	if k.aggregates == nil {
 		k.aggregates = map[int64]bool{}
 	}
+
 	var (
 		known = len(k.sums)
 		limit = known*pageRows + k.ahead + t.limit
@@ -75,10 +76,12 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		}
 		return !more
 	})
+
 	if same < known {
 		k.sums = slices.Clip(k.sums[:same])
 		return true, err
 	}
+
 	switch {
 	case more || at < limit:
 		k.ahead = min(left, 4*t.limit+pageRows)

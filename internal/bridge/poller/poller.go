@@ -168,6 +168,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		p.res.Log.Info("polling", "outboxes", len(p.tables), "source", p.res.Config.Source.Name,
 			"hint", "to see an event: tidegate explain ID, or tidegate console")
 	}
+
 	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay
 	// The session counts as working only after each poller has completed a pass. So a failure that every session repeats keeps its
 	// age.
@@ -176,6 +177,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			p.res.Health.Prove()
 		}
 	})
+
 	for delay := least; ; {
 		if err := p.showPresence(ctx); err != nil {
 			return err
@@ -186,6 +188,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		if err := p.checkMappings(ctx); err != nil {
 			return err
 		}
+
 		var published, more bool
 		if p.first {
 			var err error
@@ -196,6 +199,7 @@ func (p *Poller) loop(ctx context.Context) error {
 				return err
 			}
 		}
+
 		tables := p.tables
 		if p.isFull() && !p.parked.retries() {
 			tables = nil
@@ -217,6 +221,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		if !p.full.any() {
 			prove()
 		}
+
 		if p.first {
 			p.res.Health.Beat()
 			p.showParked()
@@ -227,6 +232,7 @@ func (p *Poller) loop(ctx context.Context) error {
 				return fmt.Errorf("count unpublished rows: %w", err)
 			}
 		}
+
 		switch {
 		case more:
 			delay = least
@@ -330,11 +336,13 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	if err := p.openTables(ctx); err != nil {
 		return err
 	}
+
 	if p.first {
 		if err := p.prepareBucket(ctx); err != nil {
 			return err
 		}
 	}
+
 	if p.lookup, err = p.res.Source.NewLookup(p.res.Conn.MaxPayload()); err != nil {
 		return err
 	}
@@ -345,6 +353,7 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		return errorpolicy.FromNATS(err)
 	}
 	p.resetPublisher()
+
 	if err := p.checkStreams(ctx); err != nil {
 		return err
 	}

@@ -132,6 +132,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if !b.more || len(found) == 0 {
 		return nil, nil
 	}
+
 	room := p.res.Config.Publish.MaxInFlightBytes / pollers
 	keep := func(r *row) bool {
 		if len(found.of(b.table, r)) > 0 {
@@ -171,6 +172,7 @@ func (p *Poller) judgeOvertaken(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
+
 	removes := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy
 	lost := p.streams.byName[b.StreamName].lostUpTo()
 	reached := map[int64]int{} // by aggregate: the highest rank of a later row that is stored

@@ -69,6 +69,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			n, _ := strconv.ParseInt(string(all[i].Data), 10, 64)
 			return n
 		}
+
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
@@ -87,6 +88,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			sum:              number(end + 1),
 		}
 		r.Owner = r
+
 		if r.Event.ID == nil {
 			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // no key begins like this
 		}

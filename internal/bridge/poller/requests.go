@@ -50,6 +50,7 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 	if _, err := p.readParked(ctx); err != nil {
 		return false, err
 	}
+
 	p.requests.open = slices.DeleteFunc(p.requests.open, func(r *request) bool {
 		var did, done bool
 		switch {
@@ -67,6 +68,7 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		changed = changed || did
 		return done && err == nil
 	})
+
 	if changed {
 		p.readAt = time.Time{}
 	}
@@ -138,6 +140,7 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			answer.Refused[i] = parking.RefusedChanged
 		}
 	}
+
 	if !answer.Done {
 		return changed, false, nil
 	}
@@ -228,6 +231,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	if err != nil || answer.Done {
 		return false, answer.Done, errorpolicy.FromNATS(err)
 	}
+
 	keys := r.Keys[min(answer.Finished, len(r.Keys)):]
 	keys = keys[:min(len(keys), bucket.RequestedRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
@@ -238,6 +242,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	if err != nil {
 		return false, false, err
 	}
+
 	var items []inflight.Item
 	for _, in := range rows {
 		if in != nil {
@@ -266,6 +271,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 			return false, false, err
 		}
 	}
+
 	before := answer.Finished
 	if answer.Refused == nil {
 		answer.Refused = map[int]string{}
@@ -281,6 +287,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		}
 		answer.Finished++
 	}
+
 	answer.From = 0
 	answer.Done = answer.Finished >= len(r.Keys)
 	return true, answer.Done, p.answer(ctx, r, &answer, revision)

@@ -34,6 +34,7 @@ func (p *Poller) send(ctx context.Context) error {
 	bytes := p.budget.Used()
 	p.res.AddInFlight(rows, bytes)
 	defer p.res.AddInFlight(-rows, -bytes)
+
 	checked, begun := time.Now(), make(chan struct{}, 1)
 	begun <- struct{}{} // rows that the publisher has gathered wait for a Tick
 	for !p.publisher.Idle() {
@@ -51,6 +52,7 @@ func (p *Poller) send(ctx context.Context) error {
 		case <-ticker.C:
 			p.res.Health.Beat()
 		}
+
 		now := time.Now()
 		if err == nil {
 			err = p.publisher.Tick(now)
@@ -61,6 +63,7 @@ func (p *Poller) send(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		link := p.res.Link.State()
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
@@ -74,6 +77,7 @@ func (p *Poller) send(ctx context.Context) error {
 		if outcomeUnknown || link.Drops != p.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
 		}
+
 		timeIsUp := !p.sendUntil.IsZero() && now.After(p.sendUntil)
 		switch why, _, refused := p.publisher.Probing(); {
 		case refused && why == publish.ReasonStreamFull:
@@ -106,6 +110,7 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
+
 	fail := func(err error) {
 		if err != nil && (endsEarly(cause) || publish.IsLoss(err)) {
 			cause = err
@@ -123,6 +128,7 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 			}
 		}
 	}
+
 	if p.sender.refused > 0 {
 		p.res.Metrics.AddRetries(publish.ReasonBatch, uint64(p.sender.refused))
 		fail(errAtomicRefused)

@@ -33,12 +33,14 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 			pause = time.Second
 			continue
 		}
+
 		reader.Records = b.isPublishing() // otherwise NATS may be damaged, or belong to another bridge
 		began := time.Now()
 		round, cancel := context.WithTimeout(ctx, time.Minute)
 		report := reader.Read(round, conn)
 		cancel()
 		b.metrics.Consumers.Set(report)
+
 		if recorded && report.Unrecorded != nil && ctx.Err() == nil {
 			b.log.Warn("cannot record the state of consumers in NATS: meanwhile, only the metrics of this instance show new losses", "error", report.Unrecorded)
 		}
@@ -49,6 +51,7 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 				b.log.Info("some consumers have no metrics", "reason", u.What, "hint", "tidegate consumers shows what to do")
 			}
 		}
+
 		pause = max(cmp.Or(report.MaxAge/consumersShare, consumersInterval), time.Since(began)*consumersShare, time.Second)
 		pause = min(pause, consumersInterval)
 	}

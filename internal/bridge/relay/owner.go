@@ -40,6 +40,7 @@ func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
 	if b.isCommand() {
 		return rival.Exit()
 	}
+
 	if err := b.guard.Contest(ctx, b.conn(), rival); err != nil {
 		b.log.Warn("cannot tell the owner of the source about this bridge", "error", err)
 	}
@@ -53,6 +54,7 @@ func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
 	if history.Relate(cp, history.Named(srv, b.slotName())).Foreign() {
 		return rival.Exit()
 	}
+
 	if b.refused.At.IsZero() {
 		b.log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
 	}

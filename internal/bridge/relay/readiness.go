@@ -85,6 +85,7 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		r.Link.Unreached(err)
 		return err
 	}
+
 	cp, err := owner.ReadCheckpoint(ctx, r.Conn, r.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(cmp.Or(r.Link.State().Fatal, err))
@@ -96,6 +97,7 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		return history.OfAnother(cp, b.identity(c.server))
 	}
 	r.Copying.Store(cp.Phase != "")
+
 	sql, err := c.sql.Conn(ctx)
 	if err != nil {
 		return err
@@ -103,6 +105,7 @@ func (c *standbyCheck) run(ctx context.Context) error {
 	if err := c.watchActive(ctx, sql, cp); err != nil {
 		return err
 	}
+
 	if began := time.Now(); began.After(c.due) {
 		shared, err := b.fitness.Standby(ctx, sql, r.Conn, cp)
 		r.Health.Degrade(health.ProblemShared, strings.Join(shared, "; "))

@@ -102,12 +102,14 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if b.source.Polls() { // there is no slot to replace
 		return false, nil
 	}
+
 	sql, srv, err := b.inspect(ctx)
 	lost := source.LostSlot(err)
 	if err != nil && lost == nil {
 		return false, err
 	}
 	source.CloseSQL(ctx, sql)
+
 	if err := b.dialNATS(ctx); err != nil {
 		return false, err
 	}

@@ -27,6 +27,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 	if err := b.checkHistory(ctx, srv, cp, streams); err != nil {
 		return err
 	}
+
 	var exists bool
 	if err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", b.source.Slot.Publication).Scan(&exists); err != nil {
 		return err
@@ -36,6 +37,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 			return err
 		}
 	}
+
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return err
@@ -62,6 +64,7 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 			names = append(names, sc.Name)
 		}
 	}
+
 	for _, name := range names {
 		var st *publish.Stream
 		if name == publish.ParkedStream {
@@ -75,6 +78,7 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 			}
 			history.SetLostRange(lost, cp.Fingerprints[name], cp.Newest(name))
 		}
+
 		if err != nil {
 			return nil, err
 		}

@@ -29,6 +29,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return stopped(err)
 		}
+
 		b.postgresFault.Store(errorpolicy.PostgresFault(err))
 		wasRunning := b.began.Swap(false)
 		if wasRunning && !b.isCommand() { // a command reports its errors at once
@@ -37,6 +38,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if b.health.WasReady() {
 			judge.Ready()
 		}
+
 		if errors.Is(err, pipeline.ErrReplayed) {
 			if b.replay.Missing == 0 {
 				return nil
@@ -47,6 +49,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			delay = backoff.First
 			continue
 		}
+
 		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
 		refused := b.link.State().Fatal
 		disconnected := b.disconnectedSince(drops)
@@ -60,6 +63,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if fatal := judge.Fatal(err); fatal != nil && !retryable {
 			return fatal
 		}
+
 		side, reason := errorpolicy.Reason(err)
 		counted := side == string(errorpolicy.SideNATS) && disconnected // by dialNATS
 		if wasRunning && !counted {
@@ -68,6 +72,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if side == string(errorpolicy.SideNATS) && b.conn() == nil {
 			b.link.Unreached(err)
 		}
+
 		if time.Since(began) > retryReset {
 			delay = backoff.First
 		}

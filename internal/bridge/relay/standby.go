@@ -26,6 +26,7 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 	b.metrics.Active.Set(0)
 	b.metrics.Checkpoint.Store(0) // another instance writes it now
 	b.began.Store(true)
+
 	last := 0
 	var checking sync.WaitGroup
 	checks, stopChecks := context.WithCancel(ctx)
@@ -45,6 +46,7 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 				"slot", b.slotName(), "pid", h.PID, "application", h.Application)
 		}
 	})
+
 	stopChecks()
 	checking.Wait()
 	b.closeRefused()

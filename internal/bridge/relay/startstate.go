@@ -67,6 +67,7 @@ func (s startState) choose() (pipeline.StartMode, error) {
 		}
 		return s.beginAnew()
 	}
+
 	hasSlot := s.slot != nil
 	wasStreaming := cp.Phase == ""
 	copyIsOwed := cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip"
@@ -120,6 +121,7 @@ func (s startState) first() (pipeline.StartMode, error) {
 	if s.snapshot == "skip" {
 		return begin, nil
 	}
+
 	total, perTable, err := s.rows()
 	wiped := ""
 	if s.slot != nil && s.checkpoint == nil { // PostgreSQL does not always show that a slot was used

@@ -104,6 +104,7 @@ func (b *Relay) own() slotmonitor.Bridge {
 	if b.source.Polls() {
 		g.Slot = ""
 	}
+
 	g.Problems = b.withLostNATS(r.Problems)
 	g.Degraded = r.Degraded
 	g.Budget = b.config.Publish.MaxInFlightBytes
@@ -113,6 +114,7 @@ func (b *Relay) own() slotmonitor.Bridge {
 	if b.health.Reported(health.ProblemSession) {
 		g.PostgresFault, _ = b.postgresFault.Load().(string)
 	}
+
 	parked := b.Resources.Parked.Load()
 	g.Parked = parked.Rows
 	g.Waiting = parked.Rows - parked.Parked

@@ -75,6 +75,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		if err != nil {
 			return nil, errorpolicy.FromNATS(err)
 		}
+
 		s.AtomicBatches = s.AtomicBatches && sc.Batches
 		streams = append(streams, s)
 		for _, o := range b.source.All() {
@@ -83,6 +84,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 			}
 		}
 	}
+
 	var err error
 	b.Resources.Bucket, err = b.conn().EnsureParkedBucket(ctx, b.source.Replicas(), cp.Records(publish.ParkedStream), parking.Prefixes(b.sourceName())...)
 	if err != nil {

@@ -81,6 +81,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		p.Dropped = b.tablesAbsent
 		p.Skip = b.allAbsent
 	}
+
 	switch o.Mode {
 	case pipeline.ModeResume:
 		p.Saved = cp.Tables

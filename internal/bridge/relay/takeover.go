@@ -46,12 +46,14 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var gap *records.OpenGap
 	if first {
 		if gap, err = store.ReadGap(ctx); err != nil {
 			return err
 		}
 	}
+
 	for _, o := range b.source.Outboxes {
 		b.renewTakeover(ctx, o)
 		was, err := store.PolledWith(ctx, o.Table.Name)
@@ -61,6 +63,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		past := lives[o]
 		namesMark := o.Spec().Published.Column != ""
 		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole

@@ -71,6 +71,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	counter := unsent.Counter{Source: src, Timeout: unsentTimeout, MayRecord: true}
 	var found []slotmonitor.Unsent
 	var warned time.Time
+
 	for b.unsent.await(ctx, unsentInterval) {
 		before := found
 		if b.health.Readiness().Role != health.RoleActive || !counter.HasWork() {
@@ -92,6 +93,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			b.unsent.uncounted.Store(new(counter.Uncounted))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
+
 		b.metrics.Verified.Set(b.selfCheck.complete(counter.Verified))
 		b.showUnsent(ctx, before, found)
 		b.unsent.finish()

@@ -239,6 +239,7 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 	defer m.Disconnect()
 	ticker := time.NewTicker(watchEvery / 4)
 	defer ticker.Stop()
+
 	var last time.Time
 	failed := false
 	for {
@@ -255,6 +256,7 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 		if !isFirst && (time.Since(last) < watchEvery || !isDue) {
 			continue
 		}
+
 		last = time.Now()
 		err = m.Check(ctx)
 		switch {

@@ -42,6 +42,7 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 	default:
 		return err
 	}
+
 	end := now.String()
 	if now.LSN == 0 {
 		end = now.At.UTC().Format(time.RFC3339)

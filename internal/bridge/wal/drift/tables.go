@@ -82,6 +82,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 	if err != nil {
 		return s, err
 	}
+
 	room := maxListedParts
 	for i, o := range w.source.Tables {
 		name := o.Changes.Table
@@ -95,6 +96,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 			s.Tables[name] = cached.seen
 			continue
 		}
+
 		var seen changes.Seen
 		shape, err := shapeOf(o)
 		m.last = nil
@@ -115,6 +117,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		if err == nil && known.Tables != nil { // the shapes of a start are older than the versions
 			m.remember(versions.Tables[i], shape, seen)
 		}
+
 		var refused *slot.RefusedError
 		if errors.As(err, &refused) && !strict {
 			seen.OID = versions.OIDs[i]
@@ -124,6 +127,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		}
 		s.Tables[name] = seen
 	}
+
 	if known.Publication == "" { // a slot that reads the publication goes on until PostgreSQL objects
 		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 		defer cancel()
@@ -174,6 +178,7 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	read := func() (catalog.Membership, error) {
 		return catalog.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}
+
 	in, err := read()
 	dropped := m.added != 0 && in.Remedy == catalog.Create // a restore drops the publication, and then creates it itself
 	mayAdd := c.Create && m.added != shape.OID && !dropped
@@ -197,18 +202,21 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	if err != nil {
 		return seen, err
 	}
+
 	if in.Overwrites && in.Remedy == catalog.Alter {
 		in.Fix += "; -- only if no other program reads this publication"
 	}
 	if in.Seen != "" {
 		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 	}
+
 	unfit := shape.NeedsOldRow() && !shape.Full && len(shape.Parts) > 1
 	if unfit && !m.warned {
 		w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
 			"hint", "run the SQL of tidegate init --sql")
 	}
 	m.warned = unfit
+
 	m.added = shape.OID
 	err = m.settle(ctx, sql, in.Signature.Member)
 	seen = changes.Seen{OID: shape.OID, Signature: in.Signature, Settled: m.settled}

@@ -73,6 +73,7 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 	if err != nil {
 		return nil, err
 	}
+
 	checkpointSeq := state.Last
 	if s.Checkpoint != nil {
 		checkpointSeq = s.Checkpoint.Streams[st.Name].Seq
@@ -90,6 +91,7 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 			}
 		}
 	}
+
 	tail := publish.NewTail(st, s.Source.Config.Source.Name, checkpointSeq, state)
 	for m, err := range st.ReadWithRetry(ctx, max(after+1, state.First)-1, state.Last) {
 		if err != nil {

@@ -41,6 +41,7 @@ func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *s
 	if err != nil {
 		return err
 	}
+
 	if _, old := s.Checkpoint.Format1(); old {
 		if err := s.checkHistory(ctx, srv); err != nil {
 			return err
@@ -57,6 +58,7 @@ func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *s
 	if len(rows) == 0 {
 		return nil
 	}
+
 	s.Source.Log.Info("copying parked rows from table tidegate.parked to NATS", "rows", len(rows))
 	// No session begins before doneKey exists. After a crash, the next start adds the rows that are missing.
 	if err := s.copyRows(ctx, rows); err != nil {
@@ -94,6 +96,7 @@ func (s *State) pending(ctx context.Context) ([]*row, error) {
 	case err != nil:
 		return nil, fmt.Errorf("look for table tidegate.parked: %w", err)
 	}
+
 	done, err := s.NATS.Get(ctx, s.doneKey())
 	failed := err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) // Without a bucket, nothing was copied yet.
 	if done != nil || failed {
@@ -102,6 +105,7 @@ func (s *State) pending(ctx context.Context) ([]*row, error) {
 	if readable {
 		return s.readRows(ctx)
 	}
+
 	grant := fmt.Sprintf("GRANT USAGE ON SCHEMA tidegate TO %s; GRANT SELECT ON tidegate.parked TO %[1]s", role)
 	if upTo, _ := s.Checkpoint.Format1(); !upTo.IsZero() {
 		return nil, &exitcode.Error{

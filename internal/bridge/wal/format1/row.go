@@ -52,6 +52,7 @@ func (s *State) scan(from pgx.CollectableRow) (*row, error) {
 	)
 	err := from.Scan(&r.number, &position, &r.Table, &id, &r.aggregate, &aggregateType, &aggregateID, &eventType, &committed,
 		&state, &r.Reason, &r.from, &r.ParkedAt, &r.Late, &r.Run)
+
 	r.Source = s.Source.Config.Source.Name
 	r.ID = string(id)
 	r.EventType = string(eventType)
@@ -63,6 +64,7 @@ func (s *State) scan(from pgx.CollectableRow) (*row, error) {
 	if committed != nil {
 		r.Content.CommittedAt = *committed
 	}
+
 	switch state {
 	case "parked":
 		r.State = parking.Parked

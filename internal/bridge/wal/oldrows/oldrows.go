@@ -32,6 +32,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 			}
 			samples[o] = taken
 		}
+
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
@@ -51,6 +52,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 			if err != nil {
 				return err
 			}
+
 			if err := samples[o].recordLost(ctx, s, o); err != nil {
 				return err
 			}

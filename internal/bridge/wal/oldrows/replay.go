@@ -66,6 +66,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		return err
 	}
 	defer source.CloseSQL(ctx, now)
+
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
 		gap, open, err := records.Of(s.Resources.Source, s.Resources.Conn).WithOpenGap(ctx, records.LostSlotGap(&left, s.Horizon()))
 		if err != nil {
@@ -76,6 +77,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			return err
 		}
 		c.Tx, c.Now, c.Upto, c.Gap = tx, now, from.ConsistentPoint, gap
+
 		resumes := open == missing.NotCompared && r.Window.IsUnrestricted()
 		otherGap := open != "" && !resumes
 		found, err := r.compare(ctx, s, *c, otherGap)
@@ -87,6 +89,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			return errorpolicy.FromNATS(err)
 		}
 		defer func() { _ = found.Close() }()
+
 		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
 		r.NotExamined = found.NotExamined()
 		r.Gap, r.Streams = gap, found.Streams
@@ -98,6 +101,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if r.LeftOut > 0 {
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
+
 		leavesWantedRows := r.LeftOut > 0 && !r.Window.Bounded()
 		if r.OnlyGap {
 			gap.Why = missing.NotCompared
@@ -107,6 +111,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 				return err
 			}
 		}
+
 		s.Log.Info("rows missing from the streams", "rows", r.Missing, "not_examined", r.NotExamined)
 		for i := range found.Tables {
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "events of the gap are lost if their rows were already deleted; they cannot be counted",
@@ -199,6 +204,7 @@ func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, lef
 	if err != nil {
 		return nil, err
 	}
+
 	var sides []missing.TableAndStream
 	for _, out := range b.Source.Outboxes {
 		if err := out.Replayable(); err != nil {
@@ -216,6 +222,7 @@ func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, lef
 		}
 		sides = append(sides, side)
 	}
+
 	dismissed, err := records.Of(b.Source, b.Conn).DismissedAt(ctx)
 	if err != nil {
 		return nil, err

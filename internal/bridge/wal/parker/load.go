@@ -23,6 +23,7 @@ func (s *Parker) Load(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
+
 	for _, r := range rows {
 		if r.State == parking.Released && (s.mayHaveLost(r) || bucket.IsPassed(r, &saved)) {
 			continue
@@ -39,6 +40,7 @@ func (s *Parker) Load(ctx context.Context) error {
 			s.discarded(r)
 		}
 	}
+
 	s.room.Refresh(ctx, s.res, nil)
 	now := time.Now()
 	for _, kept := range s.rows {
@@ -54,6 +56,7 @@ func (s *Parker) Load(ctx context.Context) error {
 		}
 		s.advanceQueue(q, now)
 	}
+
 	if saved.Phase == "" {
 		s.session.Spawn(func(ctx context.Context) {
 			if err := bucket.RemoveOld(ctx, s.res, &saved, time.Now()); err != nil && ctx.Err() == nil {

@@ -187,6 +187,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		q.waiting = append(q.waiting, r)
 		return
 	}
+
 	if r.Unpublishable != nil {
 		s.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
 			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
@@ -197,6 +198,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	if q.ofUnreadableTable() { // a marker needs no common lane: its barrier lets it be parked alone
 		lane = r.Outbox.UnreadableAggregate
 	}
+
 	s.rows[name] = kept
 	s.count++
 	q.writing++
@@ -249,6 +251,7 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	case len(q.rows) == 0:
 		s.endQueue(q, now)
 	}
+
 	waiting := q.waiting
 	q.waiting = nil
 	q.releasing = false
@@ -260,6 +263,7 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 			s.retried(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
 		}
 	}
+
 	for _, r := range waiting {
 		next := s.queues[q.key] // q, or a queue that an earlier waiting row has begun
 		if next == nil && q.table {
@@ -304,11 +308,13 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
 		p.Late = r.Event.Late
 	}
+
 	// The first row of an unreadable table has the reason for all. A change behind a marker gets its reason when its turn comes.
 	behind := len(q.rows)+q.writing > 0 && (q.ofMarkers() || errorpolicy.IsSchema(r.Unpublishable))
 	if r.Unpublishable != nil && !behind {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
+
 	large := isOversize(r.Unpublishable)
 	isChange := r.Outbox.Changes != nil
 	if large && !isChange {

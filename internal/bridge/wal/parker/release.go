@@ -54,6 +54,7 @@ func (s *Parker) startRelease(now time.Time) {
 	if now.Before(s.fetchAfter) || !s.res.Link.State().Up {
 		return
 	}
+
 	var batch []*fetched
 	for q := range s.ready {
 		if len(batch) >= releaseRows {
@@ -85,6 +86,7 @@ func (s *Parker) startRelease(now time.Time) {
 	if len(batch) == 0 {
 		return
 	}
+
 	s.fetching = true
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
@@ -160,6 +162,7 @@ func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 				Stream: b.res.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
 			})
 		}
+
 		f.kept.Content, f.loaded = f.loaded.Content, nil
 		f.row, f.err = reader.Parked(ctx, f.kept.Row)
 		if f.err != nil && !bucket.IsUnpublishable(f.err) {
@@ -169,6 +172,7 @@ func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 		if f.kept.Parts > 0 { // a new state of the row keeps its parts
 			f.kept.Content = parking.Content{CommittedAt: f.kept.Content.CommittedAt}
 		}
+
 		if f.row != nil && (incomplete != "" || f.outgrown) {
 			size += changes.Memory(f.kept.Content.Values)
 			b.repair(ctx, &reader.SQL, f, incomplete)
@@ -205,6 +209,7 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 		s.session.Log.Warn("cannot read parked rows; retrying", "error", err)
 		s.fetchAfter = now.Add(time.Second)
 	}
+
 	sent := 0
 	for _, f := range batch {
 		unread := f.row == nil && f.err == nil
@@ -212,6 +217,7 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 			s.clearBusy(f.kept, now)
 			continue
 		}
+
 		f.kept.stateWrite = s.session.ReserveBucketWrite([]byte(f.kept.Name))
 		if errors.Is(f.err, bucket.ErrExcluded) {
 			s.session.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
@@ -224,6 +230,7 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 			s.cancelRelease(f.kept, f.err, now)
 			continue
 		}
+
 		sent++
 		r := f.row
 		r.Owner, r.Parked = f.kept, true
@@ -308,6 +315,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 		kept.Content.Columns, kept.Content.Values = r.Content()
 		kept.Late, kept.HasLeft = r.Event.Late, true
 	}
+
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
 		kept.outgrown = true

@@ -80,6 +80,7 @@ func (s *Parker) startRequest(now time.Time) {
 	if s.asking || now.Before(s.askAt) || !s.res.Link.State().Up {
 		return
 	}
+
 	s.asking = true
 	switch {
 	case now.Before(s.awaitsNext):
@@ -89,6 +90,7 @@ func (s *Parker) startRequest(now time.Time) {
 	default:
 		s.askAt = now.Add(idleRequestEvery)
 	}
+
 	after := s.after
 	s.session.Spawn(func(ctx context.Context) {
 		next, err := s.nextRequest(ctx, after)
@@ -190,6 +192,7 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 			s.resolve(kept, parking.Discarded, now)
 		}
 	}
+
 	for q := range retried {
 		q.extendRetry()
 		q.releasing = true // so that advanceQueue answers for rows that are not first
@@ -276,12 +279,14 @@ func (s *Parker) publishNext(now time.Time) {
 		a.busy, a.ahead = true, nil
 		s.publishRequested(a, next.rows, next.refused, now)
 	}
+
 	keys := a.Keys[min(a.Finished, len(a.Keys)):]
 	hasNextRows := a.reading || a.ahead != nil
 	publishesLastRows := a.busy && len(keys) == 0
 	if hasNextRows || publishesLastRows || now.Before(s.fetchAfter) {
 		return
 	}
+
 	a.reading = true
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)

@@ -76,6 +76,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	if same && !renamedBack {
 		return last
 	}
+
 	name := rel.Namespace + "." + rel.Name
 	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
 	for _, f := range s.featureTables {
@@ -89,6 +90,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	if renamedBack {
 		b.outbox = s.oids[rel.OID]
 	}
+
 	switch {
 	case b.outbox != nil:
 		b.binding, b.drift = b.outbox.Table.Bind(rel)
@@ -109,6 +111,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.role = roleCounted
 	}
 	s.warnUnmapped(last, b)
+
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
 		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
 	}

@@ -142,6 +142,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	for _, st := range s.o.Streams {
 		point.Subjects[st.Name] = st.StoredUnder()
 	}
+
 	if p.Position.Compare(point.Position) > 0 { // zero before the first row of the session
 		point.Position = p.Position
 	}
@@ -155,6 +156,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if s.copied() {
 		point.Phase = ""
 	}
+
 	point.Parked = s.parker.Checkpoint()
 	seen := s.o.Postgres.Drift.Verified()
 	if seen != nil {
@@ -164,6 +166,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 		point.Horizon = h.Encode()
 	}
 	passesEnds := s.passEnds(&point)
+
 	return pendingCheckpoint{
 		checkpoint:  point,
 		rows:        p.FinishedRows,
@@ -190,6 +193,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		s.health().ReportCause(health.ProblemCheckpoint, why, errorpolicy.Cause(err))
 		return nil
 	}
+
 	endsCopy := s.saved.Phase != "" && c.checkpoint.Phase == ""
 	s.saved = c.checkpoint
 	s.savedRows = c.rows
@@ -202,10 +206,12 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		s.seenEnds = seenEnds{ends: c.ends, at: now}
 	}
 	s.horizons.saved = history.HorizonOf(&s.saved)
+
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
 	s.health().Clear(health.ProblemCheckpoint)
 	s.Publisher.Covered(c.rows, now)
 	s.confirm()
+
 	if endsCopy {
 		s.Resources.Copying.Store(false)
 		s.Log.Info("initial copy complete; streaming")

@@ -25,6 +25,7 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	}
 	b := s.Resources
 	s.slot = b.Source.Slot
+
 	planned := s.o.Tables.ledger(math.MaxUint64)
 	s.slot.Changes = planned.Publication
 	s.slot.From = planned.Since
@@ -34,6 +35,7 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	if s.o.Tables.Skip {
 		s.slot.From = s.o.Tables.Reading.Began
 	}
+
 	s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom
 	if s.withoutFeatures {
 		s.slot.Features = ""

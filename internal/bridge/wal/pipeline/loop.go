@@ -41,22 +41,27 @@ func (s *Session) publishLoop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		s.notifySaved()
 		if c := s.receiver.copier; c != nil {
 			c.Step()
 		}
 		now := time.Now()
+
 		// 2. Send as many messages as the window allows, one at a time for each aggregate, and detect overdue acknowledgements.
 		if err := s.Publisher.Tick(now); err != nil {
 			if err := s.notSent(err, now); err != nil {
 				return err
 			}
 		}
+
 		// 3. Advance the tracker past finished rows, in WAL order, and pause or resume the receiver.
 		s.tracker.advance()
 		s.applyBackpressure()
+
 		// 4. Confirm an LSN to PostgreSQL, which may then discard the WAL before it.
 		s.confirm()
+
 		// 5. Start the background jobs that are due: save the checkpoint, find out whether messages with an unknown outcome were
 		// stored, park and release rows.
 		s.startCheckpoint(now)

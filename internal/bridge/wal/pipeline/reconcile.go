@@ -30,6 +30,7 @@ func (s *Session) startReconcile(now time.Time) {
 	if s.reading || now.Before(s.readAfter) || !s.link().State().Up {
 		return
 	}
+
 	type question struct {
 		stream         *publish.Stream
 		highest, after publish.Mark
@@ -40,6 +41,7 @@ func (s *Session) startReconcile(now time.Time) {
 		after, rows := s.Publisher.Unresolved(st)
 		questions = append(questions, question{st, s.Publisher.Highest(st), after, rows})
 	}
+
 	s.reading = true
 	drops := s.drops
 	passed := passedEndsOf(&s.saved)

@@ -28,6 +28,7 @@ func (s *Session) report(now time.Time) {
 	m.RowsInFlight.Set(float64(s.tracker.rows))
 	m.BytesInFlight.Set(float64(s.budget.Used()))
 	m.SetRetries(s.Publisher.Stats().Retries)
+
 	reason, _, probing := s.Publisher.Probing()
 	doubt, uncertain := s.Publisher.Uncertain()
 	switch {
@@ -41,6 +42,7 @@ func (s *Session) report(now time.Time) {
 		s.duplicateSince = time.Time{}
 		h.Clear(health.ProblemPublish)
 	}
+
 	s.reportRollback()
 	if l := s.transformer.Lookup; l != nil {
 		if why, waiting := l.Waiting(); waiting {

@@ -179,6 +179,7 @@ func NewSession(b *instance.Resources, o Options) *Session {
 	}
 	s.parker = o.Parker(s)
 	s.bucket = b.Bucket
+
 	s.receiver = &receiver{
 		outboxes:      map[string]*source.Outbox{},
 		bindings:      map[uint32]*tableBinding{},
@@ -197,6 +198,7 @@ func NewSession(b *instance.Resources, o Options) *Session {
 	for _, o := range b.Source.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o
 	}
+
 	s.transformer = newTransformer(b.NewPreparer(s.budget, nil, b.Conn.MaxPayload()), s.in, s.routed, s.budget)
 	s.drops = b.Link.State().Drops
 	return s
@@ -349,6 +351,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	s.showUnreadable()
+
 	if s.snapshot != nil {
 		left := s.saved // a copy, because the loop changes s.saved
 		start(func(ctx context.Context) error { return s.copySnapshot(ctx, left) })
@@ -365,10 +368,12 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 		defer stop()
 		s.Spawn(func(context.Context) { s.o.KeepRecords(holding) })
 	}
+
 	settled := make(chan struct{})
 	defer close(settled)
 	s.Spawn(func(context.Context) { s.dropLate(settled) })
 	err := whyEnded(ctx, s.publishLoop(ctx))
+
 	b.Health.Rest()
 	s.receiver.started.Store(false)
 	s.drain(err)

@@ -41,6 +41,7 @@ func (s *Session) drain(why error) {
 		if s.noAcksExpected() || s.unanswered || s.haltIfSlotLost() {
 			return
 		}
+
 		var err error
 		select {
 		case <-deadline:
@@ -52,6 +53,7 @@ func (s *Session) drain(why error) {
 			err = apply(time.Now())
 		case <-ticker.C:
 		}
+
 		now := time.Now()
 		if err == nil {
 			if err = s.Publisher.Tick(now); err != nil {
@@ -154,6 +156,7 @@ func (s *Session) finalCheckpoint(why error) error {
 	if !link.Up || link.Fatal != nil {
 		return nil
 	}
+
 	patience := checkpointTimeout
 	if errors.Is(why, errorpolicy.ErrShutdown) || s.unanswered {
 		patience = drainAtShutdown / 2
@@ -169,6 +172,7 @@ func (s *Session) finalCheckpoint(why error) error {
 			}
 		}
 	}
+
 	drifted := s.checkDriftLast(why)
 	now := time.Now()
 	c := s.nextCheckpoint(now)
@@ -178,6 +182,7 @@ func (s *Session) finalCheckpoint(why error) error {
 		here.Stopped = true
 		c.checkpoint.Server = here.Encode()
 	}
+
 	// A new catalog must not delay PostgreSQL's shutdown.
 	catalogIsDue := c.catalog.Changed(s.catalog) && !errors.Is(why, errorpolicy.ErrShutdown)
 	progressIsSaved := c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && s.TablesSaved()
@@ -185,6 +190,7 @@ func (s *Session) finalCheckpoint(why error) error {
 		s.confirm()
 		return drifted
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	err := s.save(ctx, &c)

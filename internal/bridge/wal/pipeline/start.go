@@ -66,12 +66,14 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 			return err
 		}
 	}
+
 	sys := s.replication.System()
 	end := s.replication.Progress().WALEnd
 	s.ledger = s.o.Tables.ledger(end)
 	if !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
 		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}
 	}
+
 	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.source().Slot.Slot}
 	var srv *history.Server // nil if there is no history to compare
 	if s.o.Mode.hasHistory() {
@@ -88,6 +90,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.saved = *cp
 	if !resume {
 		s.saved.Passed = nil
@@ -106,6 +109,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	}
 	s.saved.Identity = me // the database may have been renamed
 	s.saved.Server = s.Resources.Server.Encode()
+
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
 			return err

@@ -35,6 +35,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		if !ok {
 			return nil
 		}
+
 		ctx, cancel := context.WithTimeout(work, checkTimeout)
 		err := s.streamChecker.Check(ctx, known.newest, func(ctx context.Context) error {
 			if known.idle { // each renewal fails if the stored checkpoint has changed
@@ -49,6 +50,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		if err != nil {
 			continue
 		}
+
 		s.Resources.RefreshDamage(work)
 		s.Resources.RefreshGap(work)
 		if err := s.Resources.CheckSettings(work, s.streamChecker.Outdated); err != nil {

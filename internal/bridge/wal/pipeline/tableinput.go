@@ -159,12 +159,14 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	if t == nil {
 		return false
 	}
+
 	covered := s.isCovered(t)
 	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
 	s.at.Index++
 	if m.Kind == decoder.KindUpdate {
 		s.at.Index++
 	}
+
 	if t.outbox == nil || t.hasEnded(s.at.Commit) {
 		return true
 	}
@@ -175,6 +177,7 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	if t.reader == nil {
 		return true
 	}
+
 	t.reader.Partial = len(t.partial) > 0
 	all := t.reader.ReadPart(m, tooLarge)
 	if !covered {
@@ -183,6 +186,7 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		}
 		t.noteLabels(t.filterLabels, t.reader.Filtered())
 	}
+
 	for i := range all {
 		if !covered && !t.reader.Differs {
 			t.noteLabels(t.labels, all[i].New)

@@ -92,6 +92,7 @@ func (s *Session) openTables(ctx context.Context) error {
 			return errorpolicy.FromNATS(err)
 		}
 	}
+
 	inputs := map[uint32]*tableInput{}
 	for _, r := range s.ledger.Ranges {
 		t := cmp.Or(inputs[r.OID], &tableInput{})
@@ -116,6 +117,7 @@ func (s *Session) openTables(ctx context.Context) error {
 		}
 	}
 	s.receiver.tables = inputs
+
 	s.tableProblems = map[string]string{}
 	for name, was := range s.o.Tables.Ledger.Tables {
 		if is, kept := s.ledger.Tables[name]; !kept {
@@ -180,6 +182,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 	nextReadAt := time.Now().Add(time.Second)
 	// earlier is the LSN at which the previous reading began.
 	earlier := reading.Began
+
 	for {
 		var (
 			err error
@@ -196,6 +199,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 			nextReadAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
 		}
+
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
 			s.takeNotes()
@@ -218,6 +222,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 			due <- restart
 			return nil
 		})
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -48,12 +48,14 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 	if err := in.recall(ctx, run); err != nil {
 		return err
 	}
+
 	if run.Sending == "" || run.Sending == changes.SnapshotBegin {
 		if err := frame(ctx, in, w, run, changes.SnapshotBegin); err != nil {
 			return err
 		}
 		run.Sending = changes.Existing
 	}
+
 	// greatest is the table's last key at the first reading. Rows beyond it come from the stream, so a growing table is not chased.
 	var greatest []string
 	// flying has, for each chunk on its way, the run as it was before that chunk.
@@ -65,6 +67,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 		if inDoubt {
 			upto = run.Upto
 		}
+
 		chunk, err := in.read(ctx, run, upto)
 		if err != nil {
 			return err
@@ -79,6 +82,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 			}
 			continue
 		}
+
 		// Until an announcement saves this, a crash leaves the same range in doubt.
 		run.Rows += int64(len(chunk.Rows))
 		run.Estimate = chunk.Estimate
@@ -98,6 +102,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 			greatest = chunk.Greatest
 		}
 	}
+
 	if err := in.awaitStored(ctx); err != nil {
 		return err
 	}

@@ -71,6 +71,7 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.setHealthProblem("")
 	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
+
 	backoff := retry.Backoff{First: time.Second, Max: maxRetry}
 	for delay := backoff.First; ; delay = backoff.Next(delay) {
 		err := copyRows(ctx, j, &j.window, run)
@@ -90,6 +91,7 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 			return
 		}
 	}
+
 	// If the job is stopped before this is saved, the next session ends the run.
 	_ = j.edit(ctx, func(state *changes.CopyState, saved *changes.Run) {
 		if saved.Incomplete != "" {
@@ -247,6 +249,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 			return nil, err
 		}
 	}
+
 	// Rows outside a box are not published, but having passed many of them is progress that is worth saving.
 	passedManyRows := run.Box != nil && j.scanned > 8*chunkRows
 	if passedManyRows && run.Upto == nil && j.unstored() == 0 {
@@ -254,6 +257,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 			return nil, err
 		}
 	}
+
 	select {
 	case j.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -261,12 +265,14 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	j.endTurn = sync.OnceFunc(func() { <-j.turn })
 	time.AfterFunc(longestTurn, j.endTurn)
+
 	j.limit = min(j.limit, max(steadyRows, int(j.timelyRows.Load())))
 	bytes := int(max(smallChunkBytes, min(chunkBytes, j.session.Resources.Config.Publish.MaxInFlightBytes/16)))
 	if j.session.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
 		j.limit = min(j.limit, steadyRows)
 		bytes = smallChunkBytes
 	}
+
 	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		j.window.open()
 		chunk, err = catalog.ReadChunk(ctx, conn, catalog.ChunkQuery{
@@ -278,6 +284,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	if err != nil {
 		return nil, err
 	}
+
 	j.scanned += chunk.Scanned
 	switch {
 	case chunk.Scanned == j.limit:
@@ -297,6 +304,7 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 	j.waited = 0
 	j.scanned = 0
 	j.setHealthProblem("")
+
 	next := *run
 	lags := oldest != nil
 	if lags {
@@ -304,6 +312,7 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		next.From = oldest.From
 		next.Rows = oldest.Rows
 	}
+
 	if run.Upto != nil { // a chunk follows, so the round trips to both servers overlap
 		var asking sync.WaitGroup
 		defer asking.Wait()
@@ -313,6 +322,7 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 			}
 		})
 	}
+
 	var from uint64
 	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
 		from = j.session.Publisher.Highest(j.outbox.Stream).Seq
@@ -366,11 +376,13 @@ func (j *job) publish(ctx context.Context) (_ bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	j.mu.Lock()
 	if ctx.Err() == nil { // Step stops a job under the same lock
 		j.batches = append(j.batches, b)
 	}
 	j.mu.Unlock()
+
 	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: maxRetry}
 	for delay := backoff.First; ; delay = backoff.Next(delay) {
 		j.session.RequestKeepalive() // the stream may be there already, and idle
