@@ -24,6 +24,7 @@ func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkp
 	return s.run(ctx)
 }
 
+// run removes the old entries. It purges only those that parking.Settled covers, because a crash of NATS can revive purged entries.
 func (s *sweep) run(ctx context.Context) (err error) {
 	s.source = s.res.Config.Source.Name
 	s.unresolved = map[string]bool{}

@@ -82,6 +82,7 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 	largest, full := 1, false
 	err = outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
 		reader, err := outboxsql.NewIDReader(ctx, tx, r.outbox.Spec().Within(r.res.Conn.MaxPayload()))
+		// After the first statement, each asks for as many rows as fit into the rest of ReadBytes if all are like the largest so far.
 		for most := firstBatch; err == nil && !full && read < len(r.keys); most = max(1, (ReadBytes-r.size)/largest) {
 			first := read
 			var ids []string

@@ -250,8 +250,8 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	return result.finished, result.pollAgainAtOnce(), nil
 }
 
-// outlast returns a context that ends grace after ctx does, or grace from now if ctx has already ended.
-func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+// withGrace returns a context that ends grace after ctx does, or grace from now if ctx has already ended.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, func() { cancel(context.Cause(ctx)) }) })
 	return longer, func() {
@@ -262,7 +262,7 @@ func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // commit marks or deletes the finished rows, ends the transaction, and returns their number.
 func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
-	longer, cancel := outlast(ctx)
+	longer, cancel := withGrace(ctx)
 	defer cancel()
 	n, err := p.finish(longer, b)
 	if err == nil || errors.Is(err, errUpdated) {
@@ -390,7 +390,7 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 	if !slices.ContainsFunc(b.rows, isReleased) {
 		return nil
 	}
-	ctx, cancel := outlast(ctx)
+	ctx, cancel := withGrace(ctx)
 	defer cancel()
 	err := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
 	if err == nil {

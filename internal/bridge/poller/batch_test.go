@@ -79,8 +79,8 @@ func TestWhenARowCountsAsConsumed(t *testing.T) {
 		var interrupted batchRecord
 		interrupted.cover(0, b.read[0])
 		p.batchRecords = map[string]savedRecord{p.recordKey(b.table, 0): {batchRecord: batchRecord{Seen: interrupted.IDs}}}
-		p.streams = &Streams{byName: map[string]*watched{"S": {own: streamRecord{LostUpTo: c.lostUpTo}}}}
-		if err := p.judgeOvertaken(t.Context(), b); err != nil || b.rows[0].removed != c.want {
+		p.streams = &Streams{byName: map[string]*watchedStream{"S": {own: streamRecord{LostUpTo: c.lostUpTo}}}}
+		if err := p.classifyOvertaken(t.Context(), b); err != nil || b.rows[0].removed != c.want {
 			t.Errorf("%s: got %v, %v", name, b.rows[0].removed, err)
 		}
 	}

@@ -53,7 +53,7 @@ type batchRecord struct {
 	IDs []byte `json:"ids,omitempty"`
 	// Interrupted spans the rows of all interrupted batches. It is carried from record to record until a batch has got past those rows.
 	Interrupted *span `json:"interrupted,omitempty"`
-	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See judgeOvertaken.
+	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See classifyOvertaken.
 	Seen []byte `json:"seen,omitempty"`
 	// Rows and Open are used only if rows are recognized by id (outboxsql.Polling.ByID). They hold all eight bytes of the hash of each
 	// id: Rows for the rows of this batch, and Open for the rows of interrupted batches that were still due.
@@ -117,6 +117,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 		}
 	}
 
+	// The stream is read only if the new rows overlap the interrupted ones. If they lie beyond them, the interruption is forgotten.
 	switch i := next.Interrupted; {
 	case i == nil || next.Last < i.First:
 		return next, noneSent
@@ -155,7 +156,7 @@ func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	for id := range had {
 		ids = append(ids, int64(id))
 	}
-	err = p.ask(ctx, func() error {
+	err = p.withSQL(ctx, func() error {
 		return p.query(ctx, t, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
 	})
 	return found, err
@@ -366,14 +367,14 @@ func (u *unpublished) earliest(revision uint64) int64 {
 	return math.MaxInt64
 }
 
-// isUnpublished reports whether the first row of a partition's previous batch is unpublished.
-func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
+// isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished.
+func (p *Poller) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
 	i, found := slices.BinarySearch(rows.orderValues, before.First)
 	mayBeUnread := rows.full && i == len(rows.orderValues)
 	if !found && !mayBeUnread && !p.parked.isParked(t, before.First) {
 		return false, nil
 	}
-	err = p.ask(ctx, func() error {
+	err = p.withSQL(ctx, func() error {
 		return p.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
 	})
 	return is, err
@@ -393,7 +394,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
-			if interrupted, err = p.isUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
+			if interrupted, err = p.isFirstRowUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
 				interrupted, err = p.overlaps(ctx, t, part, rows, &before)
 			}
 			if err != nil {
@@ -414,6 +415,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 			return known, 0, errorpolicy.FromNATS(err)
 		}
 
+		// known is out of date. Read the current record, and decide again.
 		other, err := p.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err

@@ -14,7 +14,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// writeRecordsByID is writeRecords for a table whose rows are recognized by id. A batch was interrupted if a row that its record
+// writeRecordsByID writes the batch records of a table whose rows are recognized by id. It returns the stream sequence after which
+// the stream has to be read first, or noneSent. end is the stream's last sequence.
+//
+// A batch was interrupted if a row that its record
 // lists is still due. The rows that were just read usually show that. If a listed row may lie beyond them, one query for all
 // partitions finds it.
 func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
@@ -28,6 +31,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	for _, r := range b.rows {
 		due[r.id] = r.orderValue
 	}
+	// beyond holds the listed ids whose rows may be due although this batch has not read them.
 	var beyond []int64
 	for part, n := range records {
 		switch rows := b.read[part]; {
@@ -60,10 +64,14 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	return after, nil
 }
 
-// followByID is follow for a table whose rows are recognized by id. due maps the id hashes of due rows to their order values. fresh
+// followByID returns the record that replaces n if rows are recognized by id, and the stream sequence after which some of the rows
+// may already be stored, or noneSent. end is the stream's last sequence.
+//
+// due maps the id hashes of due rows to their order values. fresh
 // means that this session has not published the partition yet. The database may then have lost commits, including those that
 // inserted the rows which n lists.
 func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
+	// stillDue returns the ids of a packed list whose rows are due, and widens s to their order values.
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
 			if orderValue, is := due[id]; is { // the application may have changed the order value
@@ -125,6 +133,7 @@ func (n *batchRecord) areNew(rows *unpublished) bool {
 	return listed && slices.Min(rows.secondOrderValues) > n.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
+// pack encodes hashes of ids for batchRecord.Rows and Open, in eight bytes each. unpack decodes them.
 func pack(ids []int64) (list []byte) {
 	for _, id := range ids {
 		list = binary.BigEndian.AppendUint64(list, uint64(id))

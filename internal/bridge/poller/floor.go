@@ -52,6 +52,8 @@ func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 }
 
 // searched records a search. heads holds the first order value of each partition that it has locked, the lowest first.
+// applied says whether it has used the floor. A search without it decides how long the floor applies next: for example for 300 ms,
+// if it took 30 ms and found rows.
 func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,20 +61,20 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	if f.quickest == 0 || took < f.quickest {
 		f.quickest = took
 	}
-	pause := floorFactor * took
+	appliesFor := floorFactor * took
 	if len(heads) > 0 {
 		f.orderValue = heads[0]
 	} else if quiet >= quietAfter {
-		dead := min(took, f.lastFull) - 3*f.quickest // one slow search may only have waited for a core
+		deadEntriesCost := min(took, f.lastFull) - 3*f.quickest // one slow search may only have waited for a core
 		f.orderValue = f.newest
-		pause = max(pause, min(quietFactor*dead, quiet/2))
+		appliesFor = max(appliesFor, min(quietFactor*deadEntriesCost, quiet/2))
 	}
 	if applied {
 		return
 	}
 	f.lastFull = took
 	if !f.until.IsZero() { // else it was reset meanwhile
-		f.until = now.Add(min(pause, floorAtMost))
+		f.until = now.Add(min(appliesFor, floorAtMost))
 	}
 }
 

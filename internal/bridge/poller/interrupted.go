@@ -50,7 +50,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 			r.Pub.SetLookedUp(b.lookedUp)
 		}
 	}
-	return p.judgeOvertaken(ctx, b)
+	return p.classifyOvertaken(ctx, b)
 }
 
 // unrecordedFrom returns the stream sequence after which a batch may have stored rows whose record was lost with the bucket, or noneSent. end
@@ -117,7 +117,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			}
 		}
 
-		if err := p.prove(ctx, b.table, b.rows, found); err != nil {
+		if err := p.matchMessages(ctx, b.table, b.rows, found); err != nil {
 			return nil, err
 		}
 		for _, r := range b.rows {

@@ -18,11 +18,11 @@ const (
 	pingEvery = 200 * time.Millisecond
 )
 
-// ask calls use with exclusive access to the connection p.sql.
-func (p *Poller) ask(ctx context.Context, use func() error) error {
+// withSQL calls use with exclusive access to the connection p.sql.
+func (p *Poller) withSQL(ctx context.Context, use func() error) error {
 	select {
-	case p.asking <- struct{}{}:
-		defer func() { <-p.asking }()
+	case p.sqlLock <- struct{}{}:
+		defer func() { <-p.sqlLock }()
 		return use()
 	case <-ctx.Done():
 		return errorpolicy.FromNATS(errUnknownOutcome)
@@ -34,13 +34,13 @@ func (p *Poller) ask(ctx context.Context, use func() error) error {
 func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	if err := p.ask(ctx, func() error { return p.sql.Ping(ctx) }); err != nil {
+	if err := p.withSQL(ctx, func() error { return p.sql.Ping(ctx) }); err != nil {
 		return fmt.Errorf("confirm with PostgreSQL that the batch still has its locks: %w", err)
 	}
 	return nil
 }
 
-// whileLocked calls send, which publishes to a stream and may use p.sql only through ask. If the locks are in doubt, it drops what NATS has not
+// whileLocked calls send, which publishes to a stream and may use p.sql only through withSQL. If the locks are in doubt, it drops what NATS has not
 // received, and cancels send. When it returns, no message is in flight and the publisher is idle.
 func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(context.Context) error) error {
 	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)

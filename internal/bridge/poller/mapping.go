@@ -124,9 +124,9 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 // hasOriginalMapping reports whether the table is polled as by a release that wrote no mapping record. Such a release may be running.
 func (t *table) hasOriginalMapping() bool { return !t.sql.ByID && len(t.Table.Fields) == 0 }
 
-// isUnanswered reports whether Asked has stayed set for longer than patience. revision is that of the record at the last check.
-func (a *agreement) isUnanswered(revision uint64, patience time.Duration) bool {
-	return revision == a.asked && a.checkedAt.Sub(a.askedAt) > patience
+// isUnanswered reports whether Asked has stayed set for longer than timeout. revision is that of the record at the last check.
+func (a *agreement) isUnanswered(revision uint64, timeout time.Duration) bool {
+	return revision == a.asked && a.checkedAt.Sub(a.askedAt) > timeout
 }
 
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
@@ -208,6 +208,8 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		return err
 	}
 
+	// 1. Collect the rows that any record lists. sentAfter maps the four-byte hash of each id to the lowest stream sequence after which
+	// its message may be stored.
 	sentAfter := map[int64]uint64{}
 	for _, n := range records {
 		after := n.After
@@ -221,6 +223,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		}
 	}
 
+	// 2. Find those that are still due, and group them by their new partitions.
 	var due []*row
 	err = p.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
 		r.Row = nil // Its values are not needed, and may be large.
@@ -232,7 +235,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	}
 
 	var moved [partitions]batchRecord
-	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see judgeOvertaken
+	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see classifyOvertaken
 		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
 		if n.Interrupted == nil {
 			n.Interrupted = &span{After: after, Last: r.orderValue}
@@ -243,7 +246,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		n.Open = append(n.Open, pack([]int64{r.id})...)
 	}
 
-	// The new batch records list the rows before the old ones forget them.
+	// 3. Add them to the records of those partitions. The old records still list them, in case this is interrupted.
 	for part, n := range records {
 		if m := moved[part]; m.Interrupted != nil {
 			all := *m.Interrupted
@@ -263,6 +266,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		return err
 	}
 
+	// 4. Write the records again, each with only the rows that its partition has now.
 	for part, n := range records {
 		m := moved[part]
 		m.Stream = n.Stream

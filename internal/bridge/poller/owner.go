@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckAlone). They
+	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckNoOtherSource). They
 	// check between batches, and while they rest.
 	listenEvery = askFor / 2
 	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
 	askFor = 900 * time.Millisecond
 )
 
-// CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
-func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
+// CheckNoOtherSource returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
+func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
 	me, err := records.Of(src, conn).AsPoller(ctx)
 	if err != nil {
 		return err

@@ -8,13 +8,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// passed remembers the blocked rows at the beginning of a table whose aggregates SQL cannot compute (outboxsql.Polling.Paged). The
+// skippedPages remembers the blocked rows at the beginning of a table whose aggregates SQL cannot compute (outboxsql.Polling.Paged). The
 // poller has to skip these rows itself, and avoids fetching them again for each batch.
 //
 // It cannot simply continue after the last one: it would miss a row that commits late among them, and the next row of that aggregate
 // would overtake it. So PostgreSQL still scans them, but returns only a running checksum for each page of pageRows rows. The pages
 // from the first changed checksum on are fetched again.
-type passed struct {
+type skippedPages struct {
 	// sums holds the running checksum after each page.
 	sums []int64
 	// aggregates holds those of the skipped rows. If one of them is unblocked, all pages are fetched again.
@@ -31,44 +31,45 @@ const (
 
 // readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more.
 func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
-	k := &t.passed
-	for aggregate := range k.aggregates {
+	pages := &t.skippedPages
+	for aggregate := range pages.aggregates {
 		if _, still := blocked.from[aggregate]; !still {
-			*k = passed{}
+			*pages = skippedPages{}
 		}
 	}
-	if k.aggregates == nil {
-		k.aggregates = map[int64]bool{}
+	if pages.aggregates == nil {
+		pages.aggregates = map[int64]bool{}
 	}
 
 	var (
-		known = len(k.sums)
-		limit = known*pageRows + k.ahead + t.limit
-		// same counts the unchanged pages, taken the rows for the batch, and left the newly skipped rows. at is the rank of the last row
-		// that was received.
-		same, taken, left, at int
-		sum                   int64
-		began                 = time.Now()
+		known     = len(pages.sums)
+		limit     = known*pageRows + pages.ahead + t.limit
+		unchanged int   // known pages whose checksum is the same
+		taken     int   // rows for the batch
+		skipped   int   // blocked rows after the known pages
+		lastRank  int   // row.rank of the last row that was received
+		sum       int64 // running checksum of the blocked rows
+		began     = time.Now()
 	)
 	query, args := t.readStatement(everyPartition(), blocked, limit)
 	err = p.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
-		at = r.rank
+		lastRank = r.rank
 		switch {
-		case same < known:
+		case unchanged < known: // the row stands for a whole page
 			defer p.res.Pool.Put(r.Row)
-			if r.sum != k.sums[same] {
+			if r.sum != pages.sums[unchanged] {
 				return false
 			}
-			same++
+			unchanged++
 			sum = r.sum
 			began = time.Now()
 		case blocked.has(r):
 			defer p.res.Pool.Put(r.Row)
-			k.aggregates[r.aggregate] = true
-			left++
+			pages.aggregates[r.aggregate] = true
+			skipped++
 			sum += r.version
-			if left%pageRows == 0 {
-				k.sums = append(k.sums, sum) // the rows that are taken will be gone
+			if skipped%pageRows == 0 {
+				pages.sums = append(pages.sums, sum) // the rows that are taken will be gone
 			}
 		default:
 			taken++
@@ -77,18 +78,18 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		return !more
 	})
 
-	if same < known {
-		k.sums = slices.Clip(k.sums[:same])
+	if unchanged < known { // the next read fetches the rows from the changed page on
+		pages.sums = slices.Clip(pages.sums[:unchanged])
 		return true, err
 	}
 
 	switch {
-	case more || at < limit:
-		k.ahead = min(left, 4*t.limit+pageRows)
-	case time.Since(began) < quickRead:
-		k.ahead = 2*k.ahead + 4*pageRows
+	case more || lastRank < limit: // the read was long enough to fill the batch, or to reach the last row
+		pages.ahead = min(skipped, 4*t.limit+pageRows)
+	case time.Since(began) < quickRead: // blocked rows have used it up, so the next one goes further
+		pages.ahead = 2*pages.ahead + 4*pageRows
 	default:
-		k.ahead = max(k.ahead, pageRows)
+		pages.ahead = max(pages.ahead, pageRows)
 	}
-	return more || at == limit, err
+	return more || lastRank == limit, err
 }

@@ -41,8 +41,8 @@ type Poller struct {
 	counts *sync.Mutex
 	sql    *pgx.Conn
 	tables []*table
-	// asking is a lock on sql that a goroutine can stop waiting for: see ask.
-	asking chan struct{}
+	// sqlLock is a lock on sql that a goroutine can stop waiting for: see withSQL.
+	sqlLock chan struct{}
 	// batchRecords holds the last batch record that this poller knows of each partition, by its key.
 	batchRecords map[string]savedRecord
 	// shared holds the same for all pollers of the session: see shareRecords.
@@ -122,7 +122,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		p := &Poller{
 			res:          r,
 			first:        i == 0,
-			asking:       make(chan struct{}, 1),
+			sqlLock:      make(chan struct{}, 1),
 			batchRecords: map[string]savedRecord{},
 			waiting:      map[int64]bool{},
 
@@ -320,6 +320,7 @@ func (p *Poller) pauseIfDamaged(ctx context.Context, err error) error {
 	return err
 }
 
+// open connects to PostgreSQL, and prepares the tables, the publisher and the parked rows. The caller calls close, also after an error.
 func (p *Poller) open(ctx context.Context) (err error) {
 	if !p.first {
 		if p.res, err = p.res.Fork(); err != nil {

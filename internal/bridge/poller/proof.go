@@ -37,9 +37,9 @@ func (c claims) of(t *table, r *row) []*publish.Message {
 	})
 }
 
-// prove compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
+// matchMessages compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
 // content, and row.reused if one differs.
-func (p *Poller) prove(ctx context.Context, t *table, rows []*row, found claims) error {
+func (p *Poller) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
 		stillToSend := r.Row != nil && !r.finished && r.Unpublishable == nil
@@ -124,6 +124,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 			}
 		}
 	}
+	// Messages that rows of this batch may account for need no search.
 	for _, r := range b.rows {
 		if id := string(r.Event.ID); len(found.of(b.table, r)) == len(found[id]) {
 			delete(found, id)
@@ -153,16 +154,16 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if err != nil {
 		return nil, err
 	}
-	return later, p.prove(ctx, b.table, later, found)
+	return later, p.matchMessages(ctx, b.table, later, found)
 }
 
-// judgeOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
+// classifyOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
 //
 // A batch sends a row only after the earlier rows of its aggregate are stored. So if interrupted batches read this row before the
 // later one, it was stored too. If the stream removes messages by itself (by interest, as a work queue, or by a limit for each
 // subject), the row counts as published. Otherwise it was committed late, or its message was purged. It is then published with the
 // header Tidegate-Late, unless the stream has a limit for each subject: see skipStored.
-func (p *Poller) judgeOvertaken(ctx context.Context, b *batch) error {
+func (p *Poller) classifyOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
 		ranks[part] = ranksOf(p.batchRecords[p.recordKey(b.table, part)].Seen)

@@ -118,8 +118,8 @@ func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []
 	return p.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
 		// A row that was parked without an aggregate waits for its retry, even if it has been corrected and has one now.
 		entry := p.parked.find(r)
-		parkedAlone := entry != nil && entry.State == parking.Parked && entry.Aggregate == ""
-		if blocked.has(r) || parkedAlone {
+		parkedWithoutAggregate := entry != nil && entry.State == parking.Parked && entry.Aggregate == ""
+		if blocked.has(r) || parkedWithoutAggregate {
 			return true
 		}
 		return each(r)
@@ -157,8 +157,8 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	return row.NotBefore, err
 }
 
-// holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value.
-func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
+// hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value.
+func (p *Poller) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
 	if err := p.begin(ctx); err != nil {
 		return false, err
 	}

@@ -63,7 +63,7 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		case r.Action == parking.Forget:
 			done, err = p.forget(ctx, r)
 		default:
-			did, done, err = p.decide(ctx, r)
+			did, done, err = p.retryOrDiscard(ctx, r)
 		}
 		changed = changed || did
 		return done && err == nil
@@ -95,9 +95,9 @@ func (p *Poller) readRequests(ctx context.Context) error {
 	}
 }
 
-// decide carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
+// retryOrDiscard carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
 // instances may do this, also repeatedly.
-func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, err error) {
+func (p *Poller) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
 		entry := p.parked.rows[ref.Name]
@@ -118,7 +118,7 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			answer.Done = false
 			// A row that is being retried is not discarded.
 			discard := r.Action == parking.Discard && (entry.State == parking.Parked || p.tableOf(entry) == nil)
-			if err := p.act(ctx, entry, discard); err != nil {
+			if err := p.retryOrDiscardRow(ctx, entry, discard); err != nil {
 				return changed, false, err
 			}
 			changed = true
@@ -165,12 +165,12 @@ func everyPartition() (all []int32) {
 	return all
 }
 
-// act discards or retries an unresolved row, unless another instance has changed its state. If the row was marked or deleted in
+// retryOrDiscardRow discards or retries an unresolved row, unless another instance has changed its state. If the row was marked or deleted in
 // its table by hand, there is nothing to retry, and it counts as discarded.
-func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) error {
+func (p *Poller) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
 	state := parking.Discarded
 	if !discard {
-		unpublished, err := p.holds(ctx, p.tableOf(entry), entry)
+		unpublished, err := p.hasUnpublished(ctx, p.tableOf(entry), entry)
 		if err != nil {
 			return err
 		}
@@ -226,6 +226,8 @@ func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, don
 	return changed, done, err
 }
 
+// publishNext publishes up to bucket.RequestedRows further rows of a request, and saves their results in its answer. The caller holds
+// the advisory lock. changed reports progress, and done that every row of the request has a result.
 func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer, revision, err := parking.ReadAnswer(ctx, p.res.Conn, p.res.Config.Source.Name, r.revision)
 	if err != nil || answer.Done {
@@ -256,6 +258,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		if err != nil {
 			return false, false, errorpolicy.FromNATS(err)
 		}
+		// Save where the messages will begin before any is sent, so that the next attempt can find them after an interruption.
 		if answer.From == 0 || answer.From > state.Last+1 {
 			answer.From = state.Last + 1
 			if revision, err = p.putAnswer(ctx, r, &answer, revision); err != nil {
@@ -272,6 +275,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		}
 	}
 
+	// The answer counts rows from the first of the request, so it ends before the first row without a result.
 	before := answer.Finished
 	if answer.Refused == nil {
 		answer.Refused = map[int]string{}

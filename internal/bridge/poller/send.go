@@ -104,13 +104,14 @@ func (p *Poller) send(ctx context.Context) error {
 // the error of the batch. That ends the session unless every message was answered.
 func (p *Poller) drain(ctx context.Context, cause error) error {
 	p.publisher.Halt()
-	patience := grace
+	timeout := grace
 	if errors.Is(cause, errTimeIsUp) { // nothing has failed
-		patience = max(grace, p.res.Config.Publish.AckTimeout)
+		timeout = max(grace, p.res.Config.Publish.AckTimeout)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 
+	// A new error replaces a cause that would end only the batch. A loss replaces any cause.
 	fail := func(err error) {
 		if err != nil && (endsEarly(cause) || publish.IsLoss(err)) {
 			cause = err

@@ -61,7 +61,7 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 		check(err)
 		return publish.Mark{Seq: ack.Sequence, MsgID: id}
 	}
-	w := &watched{conn: conn, key: streamKey("app", "OUTBOX")}
+	w := &watchedStream{conn: conn, key: streamKey("app", "OUTBOX")}
 	check(w.check(ctx, stream, true))
 
 	store("of another writer")
@@ -76,7 +76,7 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	}
 
 	// An operator accepts a purge before this instance has noticed it.
-	w = &watched{conn: conn, key: streamKey("app", "ACCEPTED")}
+	w = &watchedStream{conn: conn, key: streamKey("app", "ACCEPTED")}
 	purged := store("purged")
 	stream.Acknowledged(purged, time.Now())
 	check(handle.Purge(ctx))
@@ -88,18 +88,18 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 
 	// A batch fails for another reason, after its message was purged.
 	check(handle.Purge(ctx))
-	p := &Poller{res: &instance.Resources{Link: liveness.NewLink()}, streams: &Streams{byName: map[string]*watched{"S": w}}}
+	p := &Poller{res: &instance.Resources{Link: liveness.NewLink()}, streams: &Streams{byName: map[string]*watchedStream{"S": w}}}
 	failed := &batch{table: &table{Outbox: &source.Outbox{Stream: stream, StreamName: "S"}}}
 	if err := p.lossOr(ctx, failed, errUnknownOutcome); !publish.IsLoss(err) {
 		t.Errorf("the batch ends with %v, want a loss", err)
 	}
 
 	// A killed poller saves nothing more, so each check has to.
-	w = &watched{conn: conn, key: streamKey("app", "OTHER")}
+	w = &watchedStream{conn: conn, key: streamKey("app", "OTHER")}
 	mark := store("third")
 	w.acknowledged(mark)
 	check(w.check(ctx, stream, false))
-	next := &watched{conn: conn, key: streamKey("app", "OTHER")}
+	next := &watchedStream{conn: conn, key: streamKey("app", "OTHER")}
 	if check(next.read(ctx)); next.stored.Mark != mark {
 		t.Errorf("the stream record has %+v, want %+v", next.stored.Mark, mark)
 	}
@@ -111,7 +111,7 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	cfg := &config.Config{Source: config.Source{Name: "app"}}
 	r := &instance.Resources{Config: cfg, Source: &source.Source{Config: cfg}, Conn: conn, Link: liveness.NewLink()}
 	r.Link.Back()
-	(&Streams{byName: map[string]*watched{"S": w}}).Save(ctx, r, &publish.LostError{Stream: "S"})
+	(&Streams{byName: map[string]*watchedStream{"S": w}}).Save(ctx, r, &publish.LostError{Stream: "S"})
 	if check(next.read(ctx)); next.stored.Mark != mark || !next.stored.Disputed {
 		t.Errorf("after a loss, the stream record is %+v", next.stored)
 	}

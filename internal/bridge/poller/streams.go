@@ -85,10 +85,10 @@ func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how 
 
 // Streams holds what the streams have acknowledged to this process. It outlives sessions, because NATS may lose the stream records
 // together with the messages. The zero value is ready for use.
-type Streams struct{ byName map[string]*watched }
+type Streams struct{ byName map[string]*watchedStream }
 
-// watched holds the stream records of one stream. Pollers share it.
-type watched struct {
+// watchedStream holds the stream records of one stream. Pollers share it.
+type watchedStream struct {
 	conn *publish.Conn
 	key  kvrecord.Record[streamRecord]
 
@@ -110,7 +110,7 @@ type watched struct {
 }
 
 // verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
-func (w *watched) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
+func (w *watchedStream) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
 	s.ForgetAcknowledged(w.own.LostUpTo)
 	isCurrent := w.verifier != nil && w.verifier.Stream() == s && w.verifier.Fingerprint() == w.own.Fingerprint
 	hasMoved := w.own.Fingerprint.Seq > 0 && w.own.Fingerprint.Seq != w.own.Mark.Seq
@@ -129,9 +129,9 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 		return nil, err
 	}
 	if s.byName == nil {
-		s.byName = map[string]*watched{}
+		s.byName = map[string]*watchedStream{}
 		for _, o := range r.Source.Outboxes {
-			s.byName[o.StreamName] = &watched{key: streamKey(r.Config.Source.Name, o.StreamName)}
+			s.byName[o.StreamName] = &watchedStream{key: streamKey(r.Config.Source.Name, o.StreamName)}
 		}
 	}
 	cp := &publish.Checkpoint{Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{}}
@@ -178,7 +178,7 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 }
 
 // read reads the stored stream record. If a loss was accepted since, it replaces what this process knows.
-func (w *watched) read(ctx context.Context) error {
+func (w *watchedStream) read(ctx context.Context) error {
 	stored, version, err := w.key.Read(ctx, w.conn)
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (w *watched) read(ctx context.Context) error {
 }
 
 // save writes the stream record of this process, unless the stored one is disputed, or says as much.
-func (w *watched) save(ctx context.Context) error {
+func (w *watchedStream) save(ctx context.Context) error {
 	for w.own.shouldReplace(&w.stored) {
 		version, err := w.key.Write(ctx, w.conn, w.own, w.version)
 		switch {
@@ -209,14 +209,14 @@ func (w *watched) save(ctx context.Context) error {
 }
 
 // lostUpTo returns the stream's last sequence when a loss was last accepted.
-func (w *watched) lostUpTo() uint64 {
+func (w *watchedStream) lostUpTo() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.own.LostUpTo
 }
 
 // endWithoutRecord returns where the stream ended when the session began, or 0 if there was a record of it. end is its last sequence now.
-func (w *watched) endWithoutRecord(end uint64) uint64 {
+func (w *watchedStream) endWithoutRecord(end uint64) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.lacksRecord {
@@ -229,7 +229,7 @@ func (w *watched) endWithoutRecord(end uint64) uint64 {
 }
 
 // acknowledged records that the stream has stored a message.
-func (w *watched) acknowledged(m publish.Mark) {
+func (w *watchedStream) acknowledged(m publish.Mark) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if m.Seq > w.own.Mark.Seq {
@@ -239,7 +239,7 @@ func (w *watched) acknowledged(m publish.Mark) {
 
 // check returns a *publish.LostError if the stream has lost what it has acknowledged to any instance. Otherwise it saves the
 // stream record. Between full checks it makes a quick one, or none if idle is set.
-func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
+func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.used = true
@@ -255,7 +255,7 @@ func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err 
 	return errorpolicy.FromNATS(err)
 }
 
-func (w *watched) checkFully(ctx context.Context, s *publish.Stream) error {
+func (w *watchedStream) checkFully(ctx context.Context, s *publish.Stream) error {
 	if err := w.read(ctx); err != nil {
 		return err
 	}

@@ -36,8 +36,8 @@ type table struct {
 	paused bool
 	agreement
 	*progress
-	// passed remembers the pages of blocked rows that a paged read can skip.
-	passed passed
+	// skippedPages remembers the pages of blocked rows that a paged read can skip.
+	skippedPages skippedPages
 	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
 	limit int
 	// seed is for the digests of rows.

@@ -52,6 +52,7 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 			}
 		}
 
+		// For example, a max_age of 100 s gives a pause of 5 s, or of 10 s if the reading took half a second.
 		pause = max(cmp.Or(report.MaxAge/consumersShare, consumersInterval), time.Since(began)*consumersShare, time.Second)
 		pause = min(pause, consumersInterval)
 	}

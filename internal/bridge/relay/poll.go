@@ -97,7 +97,7 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 		return err
 	}
 	// This is asked each time, because this instance does not answer other pollers between two sessions.
-	if err := poller.CheckAlone(ctx, b.source, sql, b.conn()); err != nil {
+	if err := poller.CheckNoOtherSource(ctx, b.source, sql, b.conn()); err != nil {
 		return err
 	}
 	if err := b.earlier().CheckIDs(ctx, sql); !kvrecord.StopsOneOutbox(err) { // the poller leaves such an outbox out

@@ -174,7 +174,7 @@ func (b *Relay) Publish(ctx context.Context) error {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
 	if b.verifies() {
-		watching.Go(func() { b.watchOwnWork(ctx) })
+		watching.Go(func() { b.verifyNewRows(ctx) })
 	}
 	if b.FinishReplay != nil && b.mayReplaceSlot() && !b.source.Polls() {
 		watching.Go(func() { b.finishReplays(ctx) })

@@ -78,7 +78,6 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 			}
 			history.SetLostRange(lost, cp.Fingerprints[name], cp.Newest(name))
 		}
-
 		if err != nil {
 			return nil, err
 		}

@@ -21,7 +21,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 	defer b.Resources.Close()
 	backoff := retry.Backoff{First: retryMin, Max: retryMax}
 	delay := backoff.First
-	var judge errorpolicy.Policy
+	var policy errorpolicy.Policy
 	for {
 		began := time.Now()
 		drops := b.link.State().Drops
@@ -33,10 +33,10 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		b.postgresFault.Store(errorpolicy.PostgresFault(err))
 		wasRunning := b.began.Swap(false)
 		if wasRunning && !b.isCommand() { // a command reports its errors at once
-			judge.Running()
+			policy.Running()
 		}
 		if b.health.WasReady() {
-			judge.Ready()
+			policy.Ready()
 		}
 
 		if errors.Is(err, pipeline.ErrReplayed) {
@@ -60,7 +60,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
 		slotJustLost := source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
 		retryable := b.awaitsPromotion(err) || slotJustLost
-		if fatal := judge.Fatal(err); fatal != nil && !retryable {
+		if fatal := policy.Fatal(err); fatal != nil && !retryable {
 			return fatal
 		}
 

@@ -55,8 +55,8 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 	round.Begin(ctx, cp)
 }
 
-// watchOwnWork compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
-func (b *Relay) watchOwnWork(ctx context.Context) {
+// verifyNewRows compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
+func (b *Relay) verifyNewRows(ctx context.Context) {
 	src, err := b.copySource()
 	if err != nil {
 		return

@@ -67,7 +67,7 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
-	s := Status{Bridge: b.own(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
+	s := Status{Bridge: b.bridgeStatus(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
 	s.Uptime = slotmonitor.Number(time.Since(processStarted).Seconds())
 	s.Verified = b.metrics.Verified.Get()
 	if report := b.metrics.Consumers.Get(); report != nil {
@@ -92,8 +92,8 @@ func (b *Relay) Status() Status {
 	return s
 }
 
-// own returns the bridge's part of the status.
-func (b *Relay) own() slotmonitor.Bridge {
+// bridgeStatus returns the bridge's part of the status.
+func (b *Relay) bridgeStatus() slotmonitor.Bridge {
 	g := b.Resources.Stats.Bridge()
 	r := b.health.Readiness()
 	g.Source = b.sourceName()
@@ -143,7 +143,7 @@ func (b *Relay) withLostNATS(problems []health.Problem) []health.Problem {
 func (b *Relay) watchSlot(ctx context.Context) {
 	o := MonitorOptions(b.config, b.log)
 	o.Bridge = func(context.Context) *slotmonitor.Bridge {
-		own := b.own()
+		own := b.bridgeStatus()
 		return &own
 	}
 	o.Stored = b.Resources.Stats.Finished

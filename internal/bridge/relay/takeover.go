@@ -30,7 +30,8 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 	return nil
 }
 
-// recordPolledTakeovers does the same for a polling source. If NATS has lost the records of an earlier life, it opens a gap.
+// recordPolledTakeovers records for each polled outbox whether its marked rows were published by another relay (a takeover) or by this
+// source. If the source has polled before, and NATS has lost the records of that, it opens a gap.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	store := b.records()
 	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
@@ -64,20 +65,20 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 			return err
 		}
 
-		past := lives[o]
+		before := lives[o]
 		namesMark := o.Spec().Published.Column != ""
 		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
-		ownEventsLost := streamLost && (!gap.Why.IsFromMarks() || !past.TakesOver)
+		ownEventsLost := streamLost && (!gap.Why.IsFromMarks() || !before.TakesOver)
 		switch {
 		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
 			if namesMark {
 				err = store.RecordNoTakeover(ctx, o)
 			}
-		case past.Life == earlier.Published && past.TakesOver:
-			err = store.RecordTakeover(ctx, o, past.Began, neverPolled)
-		case past.Life == earlier.Published, ownEventsLost: // the marks are our own
+		case before.Life == earlier.Published && before.TakesOver:
+			err = store.RecordTakeover(ctx, o, before.Began, neverPolled)
+		case before.Life == earlier.Published, ownEventsLost: // the marks are our own
 			err = store.RecordNoTakeover(ctx, o)
-		case namesMark || past.TakesOver: // the record also tells new rows with an unknown status from old ones
+		case namesMark || before.TakesOver: // the record also tells new rows with an unknown status from old ones
 			err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 		}
 		if err != nil {

@@ -50,10 +50,10 @@ type Options struct {
 	Progress   func(missing.Progress)
 	OnCaughtUp func()
 
-	forReplay   bool                        // compare only rows that a lost slot may not have delivered
-	afterReplay bool                        // compare the rows that a replay has left for later
-	needsSlot   bool                        // fail if the slot is lost or being replaced
-	attend      func(context.Context) error // set by a repair: makes sure that a bridge is running
+	forReplay    bool                        // compare only rows that a lost slot may not have delivered
+	afterReplay  bool                        // compare the rows that a replay has left for later
+	needsSlot    bool                        // fail if the slot is lost or being replaced
+	ensureBridge func(context.Context) error // set by a repair: makes sure that a bridge is running
 }
 
 // verifying is one comparison of the outboxes with their streams.
@@ -150,7 +150,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	isRepair := v.o.attend != nil
+	isRepair := v.o.ensureBridge != nil
 	if isRepair && !v.Source.Polls() { // a polling source has no boundaries
 		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())

@@ -80,7 +80,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	o.needsSlot = true
 	o.OnlyMissing = true
 	o.Late = event.LateReplay
-	r, err := v.fillIn(ctx, p, o)
+	r, err := v.publishMissing(ctx, p, o)
 	if errors.Is(err, errClosed) {
 		return nil, nil
 	}

@@ -24,13 +24,13 @@ type publisher struct {
 	last     *parking.Asked // the latest request, which may be an earlier command's
 	own      *ownBridge     // nil unless this process runs a bridge
 
-	attendedAt  time.Time   // when attend last looked for a bridge
-	holder      holderWatch // with a slot
-	silentSince time.Time   // with polling: since when the latest request has been waiting for an instance
+	bridgeCheckedAt time.Time   // when ensureBridge last looked for a bridge
+	holder          holderWatch // with a slot
+	silentSince     time.Time   // with polling: since when the latest request has been waiting for an instance
 }
 
-// attendEvery is the interval at which a publisher looks whether a bridge is running.
-const attendEvery = time.Second
+// bridgeCheckEvery is the interval at which a publisher looks whether a bridge is running.
+const bridgeCheckEvery = time.Second
 
 // publisherOptions say how a publisher begins.
 type publisherOptions struct {
@@ -82,7 +82,7 @@ func (p *publisher) waitForEarlier(ctx context.Context) (err error) {
 	if p.last, err = parking.Publishing(ctx, v.conn, v.sourceName()); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := p.attend(ctx); err != nil {
+	if err := p.ensureBridge(ctx); err != nil {
 		return err
 	}
 	if err := p.wait(ctx, func() {}); err != nil {
@@ -111,16 +111,16 @@ func (p *publisher) close() error {
 	return errorpolicy.ToExit(p.own.stop())
 }
 
-// attend starts a bridge in this process if no other has worked for unusedAfter. If that bridge has ended by itself, attend returns its error.
-func (p *publisher) attend(ctx context.Context) error {
+// ensureBridge starts a bridge in this process if no other has worked for unusedAfter. If that bridge has ended by itself, ensureBridge returns its error.
+func (p *publisher) ensureBridge(ctx context.Context) error {
 	if p.own != nil {
 		return p.own.ended()
 	}
 	now := time.Now()
-	if p.verifier.inBridge || now.Sub(p.attendedAt) < attendEvery {
+	if p.verifier.inBridge || now.Sub(p.bridgeCheckedAt) < bridgeCheckEvery {
 		return nil
 	}
-	p.attendedAt = now
+	p.bridgeCheckedAt = now
 
 	needed, err := p.needsBridge(ctx, now)
 	if err != nil || !needed {
@@ -150,11 +150,11 @@ func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error
 func (p *publisher) wait(ctx context.Context, onProgress func()) error {
 	p.silentSince = time.Time{}
 	for !p.last.Done {
-		if err := p.attend(ctx); err != nil {
+		if err := p.ensureBridge(ctx); err != nil {
 			return err
 		}
 
-		turn, cancel := context.WithTimeout(ctx, attendEvery)
+		turn, cancel := context.WithTimeout(ctx, bridgeCheckEvery)
 		err := p.last.Wait(turn, onProgress)
 		cancel()
 		turnIsOver := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil

@@ -36,7 +36,7 @@ type Repaired struct {
 	ClosedGap bool
 
 	firstGap    *records.OpenGap       // the gap that Before has examined; the second comparison reads it again
-	settlements []outboxsql.Settlement // likewise, the boundaries
+	settlements []outboxsql.Settlement // what Before has examined of the boundaries, for each of the Kept outboxes
 }
 
 // Close removes the temporary files of the comparisons.
@@ -62,7 +62,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
-	if r, err = v.fillIn(ctx, p, o); err != nil {
+	if r, err = v.publishMissing(ctx, p, o); err != nil {
 		return nil, err
 	}
 	if err := v.settle(ctx, r, excused{}); err != nil {
@@ -97,18 +97,18 @@ func (v *Verifier) compareOnly(ctx context.Context, p *publisher, o Options) (*R
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.attend = p.attend
+	o.ensureBridge = p.ensureBridge
 	o.Recent = false
 	return v.beginRepair(ctx, o)
 }
 
-// fillIn compares. If rows are missing, it publishes them and compares again.
-func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+// publishMissing compares. If rows are missing, it publishes them and compares again.
+func (v *Verifier) publishMissing(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.attend = p.attend
+	o.ensureBridge = p.ensureBridge
 	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
 	r, err := v.beginRepair(ctx, o.Options)
 	if err != nil {

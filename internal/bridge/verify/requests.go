@@ -16,7 +16,7 @@ import (
 // Published is the progress of publishing.
 type Published struct {
 	Rows    int64             // published so far
-	Given   int64             // requested so far
+	Given   int64             // requested so far, including the rows of the open request
 	Total   int64             // to publish; 0 if that is not known
 	Refused map[string]string // why rows cannot be published, by "schema.table:id"
 
@@ -27,10 +27,10 @@ type Published struct {
 // wanted is a row to publish.
 type wanted struct{ table, key string }
 
-// publishedAtOnce is the number of rows in a request, if their keys fit into a message.
-const publishedAtOnce = 10_000
+// maxRequestRows is the number of rows in a request, if their keys fit into a message.
+const maxRequestRows = 10_000
 
-// refusalSize is the least room that a row needs in the answer to a request if it is refused.
+// refusalSize is the least room, in bytes, that a row needs in the answer to a request if it is refused.
 const refusalSize = len(`"10000":"refused",`)
 
 // job publishes rows through a series of requests to the bridge. One request is open at a time.
@@ -80,7 +80,7 @@ func (j *job) publish(ctx context.Context, rows iter.Seq2[wanted, error]) (err e
 	if err := j.send(ctx, next, false); err != nil {
 		return err
 	}
-	return j.finish(ctx)
+	return j.awaitRequest(ctx)
 }
 
 // batch holds the rows of one request.
@@ -101,7 +101,7 @@ func (j *job) fits(row wanted, b batch) bool {
 	if len(b.keys) == 0 {
 		return true
 	}
-	most := publishedAtOnce
+	most := maxRequestRows
 	if j.rate > 0 { // a request holds the rows of one second
 		most = max(1, min(most, int(j.rate)))
 	}
@@ -112,7 +112,7 @@ func (j *job) fits(row wanted, b batch) bool {
 // send waits for the open request, and writes the next. It does not wait for that one, so more keys are read while the bridge publishes.
 // more tells other commands that a further request follows.
 func (j *job) send(ctx context.Context, b batch, more bool) error {
-	if err := j.finish(ctx); err != nil {
+	if err := j.awaitRequest(ctx); err != nil {
 		return err
 	}
 	if err := retry.AtRate(ctx, j.began, j.done.Given, j.rate); err != nil {
@@ -130,16 +130,19 @@ func (j *job) send(ctx context.Context, b batch, more bool) error {
 	return nil
 }
 
-// finish waits for the job's open request, if it has made one, and adds the result to j.done.
-func (j *job) finish(ctx context.Context) error {
-	if j.done.Given == 0 {
+// awaitRequest waits until the bridge has finished the job's open request, and adds the result to j.done. Call it once for each request.
+func (j *job) awaitRequest(ctx context.Context) error {
+	if j.done.Given == 0 { // j.last is not a request of this job
 		return nil
 	}
 
-	givenEarlier := j.done.Given - int64(len(j.last.Keys))
+	// The bridge's answer counts only the rows of its own request, and Finished includes the refused ones. For example, earlier requests
+	// have published 9,998 rows, and this one has finished 500, of which 3 are refused. Then 10,495 rows are published.
+	requestedBefore := j.done.Given - int64(len(j.last.Keys))
+	publishedBefore := requestedBefore - int64(len(j.done.Refused))
 	report := func() {
-		refused := len(j.done.Refused) + len(j.last.Refused)
-		j.done.Rows = givenEarlier + int64(j.last.Finished) - int64(refused)
+		published := j.last.Finished - len(j.last.Refused)
+		j.done.Rows = publishedBefore + int64(published)
 		if j.onPublished != nil {
 			j.onPublished(j.done)
 		}

@@ -19,11 +19,11 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 
 	switch {
 	case o.Replan != nil:
-		r, err = v.replanAndFillIn(ctx, p, o)
+		r, err = v.replanAndPublish(ctx, p, o)
 	case replayed:
 		r, err = v.compareOnly(ctx, p, o.Options)
 	default:
-		r, err = v.fillIn(ctx, p, o)
+		r, err = v.publishMissing(ctx, p, o)
 	}
 	if err != nil {
 		return nil, err
@@ -46,8 +46,8 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 	return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 }
 
-// replanAndFillIn is fillIn, after a comparison for the plan. If that finds nothing to publish, it is the only one.
-func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+// replanAndPublish publishes the missing rows, after a comparison for the plan. If that finds nothing to publish, it is the only one.
+func (v *Verifier) replanAndPublish(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
 	o.needsSlot = !v.Source.Polls()
 
 	counting := o.Options
@@ -66,7 +66,7 @@ func (v *Verifier) replanAndFillIn(ctx context.Context, p *publisher, o RepairOp
 	if err := r.Close(); err != nil {
 		return nil, err
 	}
-	return v.fillIn(ctx, p, o)
+	return v.publishMissing(ctx, p, o)
 }
 
 // RequestCopies asks for a copy of each published table. The bridge begins them when it runs.

@@ -40,7 +40,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			return nil
 		}
 
-		startsBridge := v.o.attend != nil
+		startsBridge := v.o.ensureBridge != nil
 		if !startsBridge && holder.absent(srv.Slot, now) {
 			return v.noBridge(srv.Slot.Confirmed, upto)
 		}
@@ -49,7 +49,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		}
 
 		if startsBridge {
-			if err := v.o.attend(ctx); err != nil {
+			if err := v.o.ensureBridge(ctx); err != nil {
 				return err
 			}
 		}

@@ -69,6 +69,8 @@ func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (change
 // maxListedParts bounds the partitions that the checkpoint lists. A table beyond it is copied after any change among its partitions.
 const maxListedParts = 4000
 
+// read reads the catalog for all published tables, between two LSNs. It reuses the last result for a table that is unchanged. With strict,
+// a refused table is an error; otherwise it gets a Problem.
 func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Reading, err error) {
 	s = changes.Reading{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
 	if len(w.source.Tables) == 0 {
@@ -83,6 +85,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		return s, err
 	}
 
+	// room is how many more partitions the ledger may list. An empty Signature.Shape means that those of a table are not listed.
 	room := maxListedParts
 	for i, o := range w.source.Tables {
 		name := o.Changes.Table
@@ -170,7 +173,8 @@ func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
 	return err == nil && yes
 }
 
-// see reads the catalog for a table that is fit. If it is not published, the error is a *slot.RefusedError.
+// see reads the catalog for a table that is fit. With slot.create, it adds a new table to the publication.
+// If the table is not published then, the error is a *slot.RefusedError.
 func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape *changes.Shape) (seen changes.Seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

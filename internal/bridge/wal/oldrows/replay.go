@@ -106,7 +106,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if r.OnlyGap {
 			gap.Why = missing.NotCompared
 		}
-		if r.OnlyGap || otherGap || r.Window.Recovery || leavesWantedRows { // a recovery closes the gap when it has verified it
+		rowsMayBeMissing := r.OnlyGap || otherGap || leavesWantedRows
+		if rowsMayBeMissing || r.Window.Recovery { // a recovery closes the gap when it has verified it
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}

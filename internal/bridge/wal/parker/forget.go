@@ -73,5 +73,5 @@ func (s *Parker) finishForget(f *forgetRequest, refused map[int]string, err erro
 	}
 	s.forgets = s.forgets[1:]
 	f.Answer = parking.Answer{Finished: len(f.Rows), Refused: refused, Done: true}
-	s.answer(f.activeRequest, s.lateAnswer(f.activeRequest), now)
+	s.answer(f.activeRequest, s.reserveAnswer(f.activeRequest), now)
 }

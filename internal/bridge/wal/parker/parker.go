@@ -84,9 +84,9 @@ type parkedRow struct {
 	// stateWrite is a write to the bucket that is reserved while the row is being published, and then stores the row's new state.
 	// Until both are stored, the checkpoint's stream sequence stays before the event, so that a later session finds both.
 	stateWrite *inflight.Row
-	// follows means that the retry of an earlier change of its table's row applies to this one too. outgrown means that the current retry
+	// follows means that the retry of an earlier change of its table's row applies to this one too. tooLarge means that the current retry
 	// has found it too large for a message, and repairs it.
-	follows, outgrown bool
+	follows, tooLarge bool
 }
 
 // isRequested reports whether a command waits for the row, or for an earlier one that it follows.
@@ -258,9 +258,9 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	q.blocked = false
 	for _, kept := range q.rows {
 		if kept.Marker {
-			s.retried(kept, "it waits for the earlier parked rows of its table")
+			s.recordResult(kept, "it waits for the earlier parked rows of its table")
 		} else {
-			s.retried(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
+			s.recordResult(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
 		}
 	}
 
@@ -371,10 +371,11 @@ func (s *Parker) Show() {
 		}
 	}
 	slices.Sort(unreadable)
-	s.res.ShowParked(stats, text(stats, unreadable))
+	s.res.ShowParked(stats, problemText(stats, unreadable))
 }
 
-func text(p instance.ParkedStats, unreadable []string) string {
+// problemText describes the parked rows for the health report. It is empty if there are none.
+func problemText(p instance.ParkedStats, unreadable []string) string {
 	switch {
 	case p.Rows == 0:
 		return ""

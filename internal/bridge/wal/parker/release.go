@@ -37,8 +37,8 @@ type fetched struct {
 
 	// requested is set if a command has asked for the row's retry.
 	requested bool
-	// outgrown is a copy of parkedRow.outgrown.
-	outgrown bool
+	// tooLarge is a copy of parkedRow.tooLarge.
+	tooLarge bool
 	// together is set if the row may be loaded at the same time as others.
 	together bool
 	loaded   *parking.Row
@@ -77,7 +77,7 @@ func (s *Parker) startRelease(now time.Time) {
 			s.setBusy(kept)
 			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
 			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(s.fetchAfter) > fetchTimeout
-			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), outgrown: kept.outgrown, together: together})
+			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), tooLarge: kept.tooLarge, together: together})
 			if kept.Marker {
 				break
 			}
@@ -173,7 +173,7 @@ func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 			f.kept.Content = parking.Content{CommittedAt: f.kept.Content.CommittedAt}
 		}
 
-		if f.row != nil && (incomplete != "" || f.outgrown) {
+		if f.row != nil && (incomplete != "" || f.tooLarge) {
 			size += changes.Memory(f.kept.Content.Values)
 			b.repair(ctx, &reader.SQL, f, incomplete)
 		}
@@ -293,7 +293,7 @@ func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 		if as == parking.Discarded && kept.request != nil && kept.request.Action == parking.Retry {
 			refused = kept.Reason
 		}
-		s.retried(kept, refused)
+		s.recordResult(kept, refused)
 		s.clearBusy(kept, now)
 	})
 }
@@ -318,7 +318,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
-		kept.outgrown = true
+		kept.tooLarge = true
 		q.blocked = true
 		if !hasLeft {
 			s.cancelRelease(kept, nil, now)
@@ -336,7 +336,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
 		}
 		s.regroup(kept, own, why, now)
-	case q.table && q.blocked:
+	case q.table && q.blocked: // it stays behind an earlier row, and its own reason is not recorded
 		s.cancelRelease(kept, nil, now)
 	case q.blocked || why != nil:
 		s.cancelRelease(kept, why, now)
@@ -403,7 +403,7 @@ func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(no
 	}
 	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Revision, kept.stateWrite = seq, nil
-		s.retried(kept, refused)
+		s.recordResult(kept, refused)
 		done(now)
 	})
 }

@@ -29,7 +29,7 @@ func (p *parkedRow) needsRepair(r *inflight.Row) bool {
 		return false
 	}
 	// Only a command's retry repairs a change, and it does so only once.
-	if p.outgrown || !p.isRequested() {
+	if p.tooLarge || !p.isRequested() {
 		return false
 	}
 	_, reason := publish.Classify(r.Unpublishable)

@@ -143,10 +143,10 @@ func (s *Parker) begin(next *parking.Received, now time.Time) bool {
 		s.publishing = a
 		// An earlier session may have published some of its rows, and no checkpoint may cover them yet.
 		if s.mayPublish(a) {
-			a.answer = s.lateAnswer(a)
+			a.answer = s.reserveAnswer(a)
 		}
 	default:
-		s.decide(a, now)
+		s.retryOrDiscard(a, now)
 	}
 	return true
 }
@@ -158,13 +158,13 @@ func (s *Parker) beginCopy(a *activeRequest) {
 		if refused != "" {
 			a.Refused[0] = refused
 		}
-		s.answer(a, s.lateAnswer(a), time.Now())
+		s.answer(a, s.reserveAnswer(a), time.Now())
 	})
 }
 
-// decide carries out a request to retry or discard parked rows.
-func (s *Parker) decide(a *activeRequest, now time.Time) {
-	a.open = len(a.Rows) + 1
+// retryOrDiscard carries out a request to retry or discard parked rows.
+func (s *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
+	a.open = len(a.Rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	retried := map[*parkedQueue]bool{}
 	for i, ref := range a.Rows {
 		kept := s.rows[ref.Name]
@@ -174,7 +174,8 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 			if kept != nil {
 				as = kept.State
 			}
-			if (as == parking.Released) != (a.Action == parking.Retry) {
+			isAsRequested := (as == parking.Released) == (a.Action == parking.Retry)
+			if !isAsRequested {
 				a.Refused[i] = parking.RefusedAlready(as)
 			}
 			a.open--
@@ -201,10 +202,10 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 	s.answerRows(a, now)
 }
 
-// retried records the result for a row whose retry or discard was requested. refused is empty if it has succeeded.
-func (s *Parker) retried(kept *parkedRow, refused string) {
+// recordResult records the result for a row whose retry or discard was requested. refused is empty if it has succeeded.
+func (s *Parker) recordResult(kept *parkedRow, refused string) {
 	a := kept.request
-	kept.follows, kept.outgrown = false, false
+	kept.follows, kept.tooLarge = false, false
 	kept.request = nil
 	if a == nil || a.revision == 0 {
 		return
@@ -222,12 +223,12 @@ func (s *Parker) answerRows(a *activeRequest, now time.Time) {
 	a.open--
 	if a.open == 0 {
 		a.Finished, a.Done = len(a.Rows), true
-		s.answer(a, s.lateAnswer(a), now)
+		s.answer(a, s.reserveAnswer(a), now)
 	}
 }
 
-// lateAnswer reserves the row that writes an answer.
-func (s *Parker) lateAnswer(a *activeRequest) *inflight.Row {
+// reserveAnswer reserves the row that writes an answer.
+func (s *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
 	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.res.Config.Source.Name, a.revision)))
 }
 
@@ -268,7 +269,7 @@ func (s *Parker) mayPublish(a *activeRequest) bool {
 	return err != nil || s.session.Saved().Confirmable >= after
 }
 
-// publishNext goes on with the request to publish rows.
+// publishNext goes on with the request to publish rows: it sends those that were read ahead, and reads the next in the background.
 func (s *Parker) publishNext(now time.Time) {
 	a := s.publishing
 	if a == nil || !s.mayPublish(a) {
@@ -329,11 +330,12 @@ func (s *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 	sql.Close(ctx)
 }
 
+// publishRequested sends the next rows of a request. Where rows has nil, refused has the reason at the same index.
 func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
 	if a.answer == nil {
-		a.answer = s.lateAnswer(a)
+		a.answer = s.reserveAnswer(a)
 	}
-	a.open = len(rows) + 1
+	a.open = len(rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	first := a.Finished
 	a.Finished += len(rows)
 	for i, r := range rows {

@@ -131,6 +131,7 @@ func (s *Session) verifyDuplicate(d *ordered.DuplicateError) {
 	})
 }
 
+// duplicateVerified applies the result of verifyDuplicate in the loop. same means that the stream's message is the row's own.
 func (s *Session) duplicateVerified(d *ordered.DuplicateError, same bool, err error, now time.Time) error {
 	switch {
 	case errors.Is(err, publish.ErrForgotten):

@@ -11,41 +11,41 @@ import (
 // A walsender that has changes.Reading.Cached goes on sending the changes of a detached partition as those of its former table. The only
 // sign is that it describes the partition again, as it does after any change of a definition. The receiver then waits for the catalog.
 
-// doubt is a partition that the stream has described again.
-type doubt struct {
+// attachCheck asks whether a partition that the stream has described again is still attached.
+type attachCheck struct {
 	input  *tableInput
 	part   uint32
 	commit decoder.LSN
 }
 
-// doubtPartition is called after a Relation message.
-func (s *receiver) doubtPartition() {
+// requestAttachCheck is called after a Relation message. If that describes a known partition again, reading pauses until the answer.
+func (s *receiver) requestAttachCheck() {
 	table, part := s.described[0], s.described[1]
-	if s.doubts == nil || table == nil {
+	if s.attachChecks == nil || table == nil {
 		return
 	}
 	if t := s.tables[table.OID]; t != nil && t.described[part.OID] && !t.hasEnded(s.at.Commit) {
-		s.doubting.Store(true)
-		s.doubts <- doubt{t, part.OID, s.at.Commit} // it has room, because nothing is read until the answer
+		s.awaitsAttachCheck.Store(true)
+		s.attachChecks <- attachCheck{t, part.OID, s.at.Commit} // it has room, because nothing is read until the answer
 	}
 }
 
-// answerDoubts answers the receiver's doubts until wait has passed. It suspends the table unless the catalog shows that the partition
+// runAttachChecks answers the receiver's requests until wait has passed. It suspends the table unless the catalog shows that the partition
 // has stayed attached. Either way the receiver then goes on.
-func (s *Session) answerDoubts(ctx context.Context, known *changes.Ledger, wait time.Duration) error {
+func (s *Session) runAttachChecks(ctx context.Context, known *changes.Ledger, wait time.Duration) error {
 	for end := time.After(wait); ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-end:
 			return nil
-		case d := <-s.receiver.doubts:
+		case d := <-s.receiver.attachChecks:
 			shape := d.input.outbox.Shape
 			now, err := s.o.Postgres.Tables.Part(ctx, shape, d.part)
 			if state := known.Tables[shape.Name]; err != nil || !state.Kept(d.part, now) {
 				d.input.suspend(d.commit)
 			}
-			s.receiver.doubting.Store(false)
+			s.receiver.awaitsAttachCheck.Store(false)
 			s.replication.Wake()
 		}
 	}

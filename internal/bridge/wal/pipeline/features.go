@@ -30,7 +30,7 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	s.slot.Changes = planned.Publication
 	s.slot.From = planned.Since
 	if s.o.Tables.Reading.Cached {
-		s.receiver.doubts = make(chan doubt, 1)
+		s.receiver.attachChecks = make(chan attachCheck, 1)
 	}
 	if s.o.Tables.Skip {
 		s.slot.From = s.o.Tables.Reading.Began

@@ -70,8 +70,8 @@ type receiver struct {
 	tables map[uint32]*tableInput
 	// described holds the last two Relation messages since a change.
 	described [2]*decoder.Relation
-	// doubts takes the partitions that may have been detached. It is nil if the walsender notices that itself.
-	doubts chan doubt
+	// attachChecks takes the partitions that may have been detached. It is nil if the walsender notices that itself.
+	attachChecks chan attachCheck
 	// copier is nil if the session has no tables to copy.
 	copier Copier
 
@@ -87,8 +87,8 @@ type receiver struct {
 
 	// started is true while rows may be taken.
 	started atomic.Bool
-	// doubting is true until a doubt is answered.
-	doubting atomic.Bool
+	// awaitsAttachCheck is true until the check is answered.
+	awaitsAttachCheck atomic.Bool
 	// saturated is true while enough rows are ready to send. Reading more would only fill memory.
 	saturated atomic.Bool
 	budget    *inflight.Budget
@@ -140,7 +140,7 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		}
 	case decoder.KindRelation: // each row refers to its relation
 		s.described = [2]*decoder.Relation{s.described[1], m.Relation}
-		s.doubtPartition()
+		s.requestAttachCheck()
 	case decoder.KindOrigin, decoder.KindType:
 	}
 	return nil
@@ -211,7 +211,7 @@ func (s *receiver) Flush() {
 // transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
 // then look nothing up until all earlier rows are stored.
 func (s *receiver) Full() bool {
-	toldToPause := !s.started.Load() || s.doubting.Load() || s.saturated.Load()
+	toldToPause := !s.started.Load() || s.awaitsAttachCheck.Load() || s.saturated.Load()
 	if toldToPause {
 		return true
 	}

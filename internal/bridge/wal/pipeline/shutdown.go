@@ -157,11 +157,11 @@ func (s *Session) finalCheckpoint(why error) error {
 		return nil
 	}
 
-	patience := checkpointTimeout
+	timeout := checkpointTimeout
 	if errors.Is(why, errorpolicy.ErrShutdown) || s.unanswered {
-		patience = drainAtShutdown / 2
+		timeout = drainAtShutdown / 2
 	}
-	deadline := time.After(patience)
+	deadline := time.After(timeout)
 	for s.saving {
 		select {
 		case <-deadline:
@@ -191,7 +191,7 @@ func (s *Session) finalCheckpoint(why error) error {
 		return drifted
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := s.save(ctx, &c)
 	return errors.Join(drifted, s.checkpointWritten(c, err, now))

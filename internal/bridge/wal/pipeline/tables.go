@@ -196,10 +196,13 @@ func (s *Session) watchTables(ctx context.Context) error {
 				reading = now
 				before = known
 			}
+			// The pause is five times as long as the reading took, between 1 and 10 seconds.
 			nextReadAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
 		}
 
+		// Only the loop may use the ledger. It answers whether a new session is due. The variables above need no lock, because this
+		// goroutine waits for that answer.
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
 			s.takeNotes()
@@ -237,7 +240,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 				return ErrTablesChanged
 			}
 		}
-		if err := s.answerDoubts(ctx, known, time.Second/4); err != nil {
+		if err := s.runAttachChecks(ctx, known, time.Second/4); err != nil {
 			return err
 		}
 	}

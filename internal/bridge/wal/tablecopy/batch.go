@@ -84,6 +84,7 @@ func (c *Copier) measure(rows int, takenAt time.Time) {
 	if rows >= steadyRows/2 {
 		timely := int64(rows) * int64(chunkTime) / int64(max(took, time.Millisecond))
 		timely = min(timely, 2*chunkRows)
-		c.timelyRows.Store((cmp.Or(c.timelyRows.Load(), timely) + timely) / 2)
+		// Average it with the previous estimate, if there is one.
+		c.rowsPerChunkTime.Store((cmp.Or(c.rowsPerChunkTime.Load(), timely) + timely) / 2)
 	}
 }

@@ -30,8 +30,8 @@ type Copier struct {
 
 	// turn has a place for each chunk from its reading until it is stored, so that many tables load the pipeline like one.
 	turn chan struct{}
-	// timelyRows is how many rows NATS stores within chunkTime. See measure.
-	timelyRows atomic.Int64
+	// rowsPerChunkTime is how many rows NATS stores within chunkTime. See measure.
+	rowsPerChunkTime atomic.Int64
 	// storedAt is when the last chunk was stored. Only the session's loop uses it.
 	storedAt time.Time
 	// edits is Session.TableEdits plus 1 at the end of the last Step. So it is 0 before the first.

@@ -58,8 +58,8 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 
 	// greatest is the table's last key at the first reading. Rows beyond it come from the stream, so a growing table is not chased.
 	var greatest []string
-	// flying has, for each chunk on its way, the run as it was before that chunk.
-	var flying []changes.Run
+	// inFlight has, for each chunk on its way, the run as it was before that chunk.
+	var inFlight []changes.Run
 	for more := run.Sending != changes.SnapshotEnd; more; {
 		// A range in doubt is finished first. It may hold more rows by now than fit into a chunk.
 		upto := greatest
@@ -72,7 +72,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 		if err != nil {
 			return err
 		}
-		sent, err := send(ctx, in, w, run, chunk, &flying)
+		sent, err := send(ctx, in, w, run, chunk, &inFlight)
 		if err != nil {
 			return err
 		}
@@ -110,15 +110,15 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 }
 
 // send publishes a chunk. It returns false if the chunk has to be read again.
-func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *catalog.Chunk, flying *[]changes.Run) (bool, error) {
+func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *catalog.Chunk, inFlight *[]changes.Run) (bool, error) {
 	if ok, err := w.hold(chunk); !ok || len(chunk.Rows) == 0 {
 		return ok, err
 	}
-	*flying = (*flying)[len(*flying)-in.unstored():]
+	*inFlight = (*inFlight)[len(*inFlight)-in.unstored():]
 	if run.Upto == nil {
 		var oldest *changes.Run
-		if len(*flying) > 0 {
-			oldest = &(*flying)[0]
+		if len(*inFlight) > 0 {
+			oldest = &(*inFlight)[0]
 		}
 		run.Upto = chunk.Last
 		if err := in.announce(ctx, run, oldest); err != nil {
@@ -127,7 +127,7 @@ func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *cat
 	}
 	sent, err := in.publish(ctx)
 	if sent {
-		*flying = append(*flying, *run)
+		*inFlight = append(*inFlight, *run)
 	}
 	return sent, err
 }

@@ -51,10 +51,10 @@ type job struct {
 	limit int
 	// endTurn ends the turn of the chunk that is not published yet. It may be called more than once.
 	endTurn func()
-	// flying holds the published batches, from the oldest that may be unfinished.
-	flying []*batch
-	// passed is a flushedLSN from after the present chunk was read, or 0.
-	passed decoder.LSN
+	// inFlight holds the published batches, from the oldest that may be unfinished.
+	inFlight []*batch
+	// publishAt is a flushedLSN from after the present chunk was read, or 0.
+	publishAt decoder.LSN
 
 	// problem is the run's Problem as the checkpoint has it.
 	problem string
@@ -80,7 +80,7 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 			break
 		}
 		j.window.reset()
-		j.passed = 0
+		j.publishAt = 0
 		if ctx.Err() != nil {
 			return
 		}
@@ -154,7 +154,7 @@ func (j *job) report(ctx context.Context, problem string) error {
 	return j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) { saved.Problem = problem })
 }
 
-// wait sleeps, the longer the longer there was no progress.
+// wait sleeps for 5 ms plus half of the time waited since the last progress, at most for a second. After reportAfter it reports what for.
 func (j *job) wait(ctx context.Context, what string) error {
 	j.endTurn()
 	if j.waited >= reportAfter {
@@ -167,6 +167,7 @@ func (j *job) wait(ctx context.Context, what string) error {
 	return retry.Sleep(ctx, delay)
 }
 
+// pause waits before a chunk is read again, and makes that chunk smaller.
 func (j *job) pause(ctx context.Context) error {
 	j.limit = max(1, j.limit/4)
 	return j.wait(ctx, "a committed transaction to become visible; a synchronous standby may be down")
@@ -189,6 +190,7 @@ func (j *job) awaitWriters(ctx context.Context) error {
 	}
 }
 
+// awaitUnparked returns when the table has no parked rows, and reports whether one was discarded during the run.
 func (j *job) awaitUnparked(ctx context.Context) (bool, error) {
 	for {
 		var parked, discarded bool
@@ -242,10 +244,12 @@ func (j *job) isTooFarAhead() bool {
 	return j.unstored() > 0 && j.session.IsCrowded()
 }
 
+// read waits for a turn, opens the window, and reads the next chunk: rows after run.After, up to the key upto unless that is nil.
+// It also sets the size of the following chunk. Small rows that NATS stores quickly give 16, 128, and then up to chunkRows.
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *catalog.Chunk, err error) {
 	j.endTurn()
 	for j.isTooFarAhead() {
-		if err := await(ctx, j.flying[0].done); err != nil {
+		if err := await(ctx, j.inFlight[0].done); err != nil {
 			return nil, err
 		}
 	}
@@ -266,7 +270,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	j.endTurn = sync.OnceFunc(func() { <-j.turn })
 	time.AfterFunc(longestTurn, j.endTurn)
 
-	j.limit = min(j.limit, max(steadyRows, int(j.timelyRows.Load())))
+	j.limit = min(j.limit, max(steadyRows, int(j.rowsPerChunkTime.Load())))
 	bytes := int(max(smallChunkBytes, min(chunkBytes, j.session.Resources.Config.Publish.MaxInFlightBytes/16)))
 	if j.session.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
 		j.limit = min(j.limit, steadyRows)
@@ -289,12 +293,14 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	switch {
 	case chunk.Scanned == j.limit:
 		j.limit = min(8*j.limit, chunkRows)
-	case chunk.More:
+	case chunk.More: // fewer rows have filled the chunk
 		j.limit = chunk.Scanned
 	}
 	return chunk, nil
 }
 
+// announce saves the run in the checkpoint before its next messages are sent, and sets run.From to the last acknowledged stream sequence.
+// oldest is the run as it was before the oldest chunk in flight, or nil. Its progress is saved instead, because a restart must begin there.
 func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 	if time.Since(j.loggedAt) >= logEvery {
 		j.loggedAt = time.Now()
@@ -318,7 +324,7 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		defer asking.Wait()
 		asking.Go(func() {
 			if at, err := j.flushedLSN(ctx); err == nil { // else publish tries again
-				j.passed = at
+				j.publishAt = at
 			}
 		})
 	}
@@ -339,17 +345,18 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 	return err
 }
 
+// unstored forgets the finished batches at the beginning of j.inFlight, and returns how many are left.
 func (j *job) unstored() int {
-	for len(j.flying) > 0 && j.flying[0].isDone() {
-		j.flying = j.flying[1:]
+	for len(j.inFlight) > 0 && j.inFlight[0].isDone() {
+		j.inFlight = j.inFlight[1:]
 	}
-	return len(j.flying)
+	return len(j.inFlight)
 }
 
 func (j *job) awaitStored(ctx context.Context) error {
 	j.endTurn()
 	for j.unstored() > 0 {
-		if err := await(ctx, j.flying[0].done); err != nil {
+		if err := await(ctx, j.inFlight[0].done); err != nil {
 			return err
 		}
 	}
@@ -367,12 +374,14 @@ func (j *job) flushedLSN(ctx context.Context) (at decoder.LSN, err error) {
 	return at, err
 }
 
+// publish has the receiver take the window's content, once the replication stream has passed every transaction that the chunk may have seen.
+// It returns false if the window has given its chunk up. For a marker it waits until that is stored, and returns false if it was postponed.
 func (j *job) publish(ctx context.Context) (_ bool, err error) {
-	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn, at: j.passed}
+	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn, at: j.publishAt}
 	if b.at == 0 {
 		b.at, err = j.flushedLSN(ctx)
 	}
-	j.passed = 0
+	j.publishAt = 0
 	if err != nil {
 		return false, err
 	}
@@ -396,7 +405,7 @@ func (j *job) publish(ctx context.Context) (_ bool, err error) {
 				return sent && !b.postponed, nil
 			}
 			if sent {
-				j.flying = append(j.flying, b)
+				j.inFlight = append(j.inFlight, b)
 			}
 			return sent, nil
 		case <-ctx.Done():

@@ -84,7 +84,7 @@ type model struct {
 	saved                 changes.Run
 	queued                [][]string
 	recalled              map[string]bool
-	flying, parked        []message
+	inFlight, parked      []message
 	chunks                [][]string // the ids of the messages of each chunk that may be on its way
 	discarded             []message
 	incomplete, postponed bool
@@ -109,13 +109,13 @@ func simulate(ctx context.Context, seed uint64, without string) error {
 			err = copyRows(ctx, m, m.window, &run)
 		}
 		if err != nil || m.pause(ctx) != nil {
-			m.flying, m.streamed = nil, m.confirmed
+			m.inFlight, m.streamed = nil, m.confirmed
 			if without == finishRange {
 				m.saved.Upto = nil
 			}
 			continue
 		}
-		for m.queued == nil && (m.writes > 0 || m.streamed < len(m.wal) || len(m.flying)+len(m.parked) > 0) {
+		for m.queued == nil && (m.writes > 0 || m.streamed < len(m.wal) || len(m.inFlight)+len(m.parked) > 0) {
 			m.step()
 		}
 		if m.queued == nil {
@@ -147,9 +147,9 @@ func (m *model) step() {
 		}
 	case n < 11 && m.streamed < len(m.wal):
 		m.receive()
-	case n < 18 && len(m.flying) > 0:
-		m.store(m.IntN(len(m.flying)))
-	case n == 18 && len(m.flying) == 0:
+	case n < 18 && len(m.inFlight) > 0:
+		m.store(m.IntN(len(m.inFlight)))
+	case n == 18 && len(m.inFlight) == 0:
 		m.confirmed = m.streamed
 	case n == 19 && len(m.parked) > 0:
 		if e := m.parked[0]; e.key != "" && m.IntN(4) == 0 {
@@ -227,7 +227,7 @@ func (m *model) receive() {
 			m.queued = append(m.queued, []string{e.key})
 		}
 		if !has(m.stream, e.id) && !has(m.parked, e.id) && !has(m.discarded, e.id) {
-			m.flying = append(m.flying, e)
+			m.inFlight = append(m.inFlight, e)
 		}
 	}
 	m.streamed++
@@ -235,10 +235,10 @@ func (m *model) receive() {
 
 // store stores or parks a message. A frame that meets rows which were parked after awaitUnparked is dropped.
 func (m *model) store(i int) {
-	e := m.flying[i]
+	e := m.inFlight[i]
 	isFrame := e.key == "" && e.action != changes.Truncated
 	switch {
-	case conflicts(m.flying[:i], e):
+	case conflicts(m.inFlight[:i], e):
 		return
 	case isFrame && len(m.parked) > 0 && m.without != postponeFrames:
 		m.postponed = true
@@ -247,7 +247,7 @@ func (m *model) store(i int) {
 	default:
 		m.stream = append(m.stream, e)
 	}
-	m.flying = slices.Delete(m.flying, i, i+1)
+	m.inFlight = slices.Delete(m.inFlight, i, i+1)
 }
 
 // until lets time pass until a condition holds or the bridge is killed.
@@ -327,7 +327,7 @@ func (m *model) announce(ctx context.Context, run, oldest *changes.Run) error {
 }
 
 func (m *model) areStored(ids []string) bool {
-	return !slices.ContainsFunc(ids, func(id string) bool { return has(m.flying, id) })
+	return !slices.ContainsFunc(ids, func(id string) bool { return has(m.inFlight, id) })
 }
 
 func (m *model) unstored() int {
@@ -355,7 +355,7 @@ func (m *model) publish(context.Context) (bool, error) {
 			e.now.toast, _ = strconv.Atoi(string(c.New[2].Data))
 		}
 		if !m.recalled[e.id] {
-			m.flying, sent = append(m.flying, e), append(sent, e.id)
+			m.inFlight, sent = append(m.inFlight, e), append(sent, e.id)
 		}
 	}
 	if len(held) != 1 || !held[0].Action.IsMarker() {

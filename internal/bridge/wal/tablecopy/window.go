@@ -122,6 +122,7 @@ func (w *window) holdMarker(marker changes.Action) {
 	w.content = content{held: []changes.Change{{Action: marker}}}
 }
 
+// apply updates the held rows with a streamed change. The caller holds w.mu.
 func (w *window) apply(xid uint32, c *changes.Change) {
 	if w.index == nil {
 		w.index = make(map[string]int, len(w.held))
