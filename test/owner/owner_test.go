@@ -178,7 +178,7 @@ func TestSlotOfAnotherSourceIsNotTaken(t *testing.T) {
 
 	env.Stop(t, p.bridge)
 	insert(t, p.URL, "order")
-	p.wantRefused(p.URL, p.elsewhere(other), 2, "transactions to another reader", "run")
+	p.wantRefused(p.URL, p.elsewhere(other), 2, "to another reader", "run")
 	wantUntouched(t, other)
 	p.bridge = p.Start(t)
 	p.wantPublishing()
@@ -205,7 +205,7 @@ func TestFirstStartThatBeganElsewhereDropsNoSlot(t *testing.T) {
 
 	p.wantEnd(p.start(p.elsewhere(other), "run"), 2, "a bridge holds it")
 	env.Stop(t, p.bridge)
-	p.wantRefused(p.URL, p.elsewhere(other), 2, "transactions to another reader", "run")
+	p.wantRefused(p.URL, p.elsewhere(other), 2, "to another reader", "run")
 }
 
 func TestSecondPollerOfAnOutboxIsRefusedThroughPgBouncer(t *testing.T) {

@@ -32,7 +32,7 @@ func TestReplayReplacesALostSlotUnderLoad(t *testing.T) {
 	if code := standby.Wait(t, time.Minute); code != 4 {
 		t.Fatalf("run on a lost slot ends with %d", code)
 	}
-	for _, text := range []string{"may be missing", "rows created since", "tidegate recover"} {
+	for _, text := range []string{"may be missing", "created since", "tidegate recover"} {
 		if !strings.Contains(standby.Log(), text) {
 			t.Errorf("the log does not contain %q:\n%s", text, standby.Log())
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -181,7 +182,8 @@ func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 	if !b.slotMayBeForeign(cp) { // another instance has just taken the slot
 		return errStartAgain
 	}
-	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader, or to this source before NATS lost its data", sent))
+	transactions := units.Count(sent, "transaction", "transactions")
+	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %s to another reader, or to this source before NATS lost its data", transactions))
 }
 
 // refuseSlot returns the error for the slot of another source, and tells that source if the role may.

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -69,7 +70,7 @@ func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpo
 	var parts []string
 	for _, o := range b.source.Outboxes {
 		if n, known := madeSince(ctx, sql, o, cp.CommittedAt); known {
-			parts = append(parts, fmt.Sprintf("%s: %d rows created since", o.Table.Name, n))
+			parts = append(parts, fmt.Sprintf("%s: %s created since", o.Table.Name, units.Rows(n)))
 		} else {
 			parts = append(parts, o.Table.Name+": unknown")
 		}
