@@ -93,6 +93,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 	if index.Where == "" {
 		return true
 	}
+
 	mark := t.Published
 	values := mark.Pending
 	test := index.Where + " IS TRUE"
@@ -112,6 +113,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 	default:
 		return false
 	}
+
 	rows := List(values, func(value string) string {
 		if value == event.Null {
 			return "(NULL::" + index.MarkType + ")"
@@ -119,6 +121,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 		return "(" + Literal(value) + "::" + index.MarkType + ")"
 	})
 	query := "SELECT bool_and(" + test + ") IS TRUE FROM (VALUES " + rows + ") AS t (" + ident(t.MarkColumn()) + ") WHERE " + only
+
 	evaluate := func(q Querier) error { return q.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&has) }
 	if tx, inTransaction := q.(pgx.Tx); inTransaction { // a savepoint keeps an error from aborting it
 		return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return evaluate(tx) }) == nil && has

@@ -85,6 +85,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 	if t.Due != "" && len(t.order.Columns) > 1 {
 		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
 	}
+
 	own := p.orderValue
 	p.rowIdentity = p.orderValue
 	if p.ByID {
@@ -95,6 +96,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 		p.rowIdentity = hashOf(List(columns, Column))
 		own = hashOf(t.ID() + ", " + List(columns, Column))
 	}
+
 	p.aggregate, _ = t.AggregateHash(own)
 	if p.Paged {
 		p.aggregate = own
@@ -130,6 +132,7 @@ func (p *Polling) Mapping() string {
 			all[key] = values[0]
 		}
 	}
+
 	typ, id := t.aggregateFields()
 	for key, f := range map[string]event.Field{"aggregate_type": typ, "aggregate_id": id} {
 		add(key, f.Column)
@@ -141,6 +144,7 @@ func (p *Polling) Mapping() string {
 			all[key+".default"] = *f.Default
 		}
 	}
+
 	add("id", t.IDName())
 	add("created_at", t.CreatedName())
 	add("order_by", t.order.Columns...)
@@ -151,6 +155,7 @@ func (p *Polling) Mapping() string {
 	for column, values := range t.Only {
 		all["only."+column] = slices.Sorted(slices.Values(values))
 	}
+
 	text, _ := json.Marshal(all) // only strings
 	return string(text)
 }
@@ -225,6 +230,7 @@ func (p *Polling) Read(retried bool) string {
 	if p.Paged {
 		version = "hashtext(concat(t.tableoid, t.ctid, t.xmin))"
 	}
+
 	tieBreakers := o.TieBreakers()
 	if retried {
 		tieBreakers = ", concat(" + p.t.ID() + ") <> ALL ($5::text[])" + tieBreakers
@@ -232,6 +238,7 @@ func (p *Polling) Read(retried bool) string {
 			tieBreakers = ", " + List(o.Columns[1:], o.sorted) + tieBreakers
 		}
 	}
+
 	first := func(within string) string { // the hashes are computed after a sort, for fewer rows
 		return p.selectRows(version, "row_number() OVER (ROWS UNBOUNDED PRECEDING)") + " FROM (SELECT t.tableoid, t.ctid, t.xmin, " + p.t.All() +
 			p.due(part, within) + " ORDER BY " + p.by + tieBreakers + " LIMIT $4::int) AS t"
@@ -245,6 +252,7 @@ func (p *Polling) Read(retried bool) string {
 	if o.Nullable { // an index has NULL last
 		rows = first(p.by+" IS NULL") + " UNION ALL " + first(valued) + " ORDER BY row_place, row_rank LIMIT $4::int"
 	}
+
 	if p.Whole {
 		return rows
 	}

@@ -101,6 +101,7 @@ func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, wh
 		}
 		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
 		r.Binding = t.Binding
+
 		var found event.Event
 		sql := "SELECT " + t.standing() + ", " + t.All() + t.From() + where(t)
 		return t.Rows(ctx, tx, sql, args, 4, func(row decoder.Tuple, omitted Omitted) error {

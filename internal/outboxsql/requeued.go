@@ -42,6 +42,7 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 	if err := tx.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+t.candidates(b), pgx.QueryExecModeExec).Scan(&plan); err != nil {
 		return nil, fmt.Errorf("plan the search for requeued rows of %s: %w", t.Name, err)
 	}
+
 	key := b.Withheld.Column
 	if key == "" {
 		key = t.CreatedName()
@@ -51,6 +52,7 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 		WHERE NOT EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 			WHERE n.nspname = (scan ->> 'Schema')::name AND c.relname = (scan ->> 'Index Name')::name
 			AND i.indpred IS NOT NULL AND pg_get_indexdef(c.oid, 1, false) = quote_ident($2))`
+
 	var (
 		create      []string
 		table       string

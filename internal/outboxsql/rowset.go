@@ -130,6 +130,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if err != nil || complete {
 		return few, err
 	}
+
 	s, err := OldRows(ctx, tx)
 	if err != nil {
 		return s, err
@@ -141,6 +142,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if now.before <= s.XID { // otherwise an older transaction is open, and the rewritten rows still look changed
 		s.Files = now.digest
 	}
+
 	// One row that is dated far ahead would put all new rows below the bound. A day allows for a column in another time zone.
 	column, ordinary := t.CreatedName(), t.Created("<=", s.Until.Add(24*time.Hour))
 	if t.sequenced() {
@@ -157,6 +159,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if err != nil {
 		return s, err
 	}
+
 	exceptions := "(" + t.bounded(s) + ") IS NOT TRUE"
 	if !t.sequenced() { // an operator who requeues a failed row may also give it a new created_at
 		exceptions = Or(exceptions, t.Neither())

@@ -91,6 +91,7 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	if !unchanged || !s.Unsent {
 		return b
 	}
+
 	switch sameUnproven := reflect.DeepEqual(b.Unproven, was.Unproven); {
 	case sameUnproven && s.Unproven:
 		b.Unproven = RowSet{}
@@ -99,6 +100,7 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	case was.RewrittenBefore > 0:
 		return b
 	}
+
 	if s.Skipped {
 		b.Skipped = Skipped{}
 	}
@@ -106,6 +108,7 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	if s.horizon >= b.AddedOutbox.XID { // otherwise more of its rows may yet be committed
 		b.AddedOutbox = RowSet{}
 	}
+
 	parts := map[uint32]Attached{}
 	for oid, part := range b.Parts {
 		if part == was.Parts[oid] && part.StaleUntil == 0 {

@@ -54,6 +54,7 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	} else {
 		p.Others = map[string]bool{}
 	}
+
 	var now string
 	if err := sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&now); err != nil {
 		return p, err
@@ -61,6 +62,7 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	if p.UpTo, err = decoder.ParseLSN(now); err != nil {
 		return p, err
 	}
+
 	// The stream names a partition by its own name or by its root's.
 	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(p.pubname = $1), bool_and(p.pubname = $3)
 		FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, unnest(ARRAY[t.id, pg_partition_root(t.id)::oid]) AS named, pg_class c, pg_namespace n
@@ -68,6 +70,7 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	if err != nil {
 		return p, err
 	}
+
 	p.Counted = map[string]bool{}
 	var (
 		table           string

@@ -47,6 +47,7 @@ func (s *Source) DescribeTables(ctx context.Context, q outboxsql.Querier) error 
 func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.Table) (*changes.Shape, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
+
 	others := slices.Clone(s.Slot.Tables)
 	for _, other := range s.Config.Tables {
 		others = append(others, other.Table)
@@ -58,6 +59,7 @@ func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.T
 	if err := nameColumns(t, shape); err != nil {
 		return nil, err
 	}
+
 	if shape.Geometry >= 0 && !config.HasH3() {
 		return nil, &slot.RefusedError{
 			Check: "table " + t.Table, Seen: "its geometry " + GeometryOf(shape) + " " + config.NoH3,

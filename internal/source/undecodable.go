@@ -37,6 +37,7 @@ func Undecodable(ctx context.Context, cfg *config.Config, limit time.Duration) s
 		return ""
 	}
 	defer CloseSQL(ctx, sql)
+
 	publications := []string{c.Publication}
 	if c.Features != "" {
 		publications = append(publications, c.Features)
@@ -52,6 +53,7 @@ func Undecodable(ctx context.Context, cfg *config.Config, limit time.Duration) s
 	if first == nil || !isOfWAL(first) {
 		return ""
 	}
+
 	for range decodeTrials - 1 {
 		if retry.Sleep(ctx, decodePause) != nil {
 			return ""

@@ -110,6 +110,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	if err != nil {
 		return err
 	}
+
 	var polledRecord, ids *publish.Message
 	if bucket != nil {
 		other.releaseKey = parking.IDsKey(name, other.name.table)
@@ -120,6 +121,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 			return errorpolicy.FromNATS(err)
 		}
 	}
+
 	var last publish.Mark
 	other.polled = kvrecord.Exists(polledRecord)
 	if other.polled {
@@ -128,6 +130,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	} else {
 		other.checkpoint, _ = owner.ReadCheckpoint(ctx, s.conn, name) // an unreadable checkpoint of another source must not stop this one
 	}
+
 	idsDeleted := ids != nil && !kvrecord.Exists(ids)
 	switch {
 	case other.checkpoint != nil:
@@ -137,6 +140,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
 		other.released = removed || idsDeleted || polledRecord != nil
 	}
+
 	if id, ok := event.ParseMsgID(last.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
 		other.events = []trace{{key: id.Key}}
 	}

@@ -26,6 +26,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	was, known := c.ids.ByTable[name]
 	switch {
 	case now.MovesID(was.Keys):
@@ -35,6 +36,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	case now.SameTable(was.Keys):
 		return nil
 	}
+
 	formers, err := c.formerTables(ctx)
 	if err != nil {
 		return err

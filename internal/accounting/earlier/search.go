@@ -42,6 +42,7 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
+
 	streams := s.newTracer()
 	var ofOneOutbox error
 	for _, o := range s.source.Outboxes {
@@ -52,6 +53,7 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 		if t == nil {
 			continue
 		}
+
 		names := nameCheck{search: s, sql: sql, tracer: streams, ids: all, outbox: o, table: t}
 		checks := []func(context.Context) error{names.checkFormerTable}
 		if !started {
@@ -60,6 +62,7 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 		if s.source.Polls() {
 			checks = append(checks, func(ctx context.Context) error { return s.checkPolledMark(ctx, sql, t) })
 		}
+
 		for _, check := range checks {
 			if err := check(ctx); kvrecord.StopsOneOutbox(err) {
 				ofOneOutbox = cmp.Or(ofOneOutbox, err)

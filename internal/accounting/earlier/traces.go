@@ -53,6 +53,7 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	if found, ok := t.streams[stream]; ok {
 		return found, nil
 	}
+
 	found := streamTraces{byName: map[publishedName][]trace{}}
 	info, err := t.search.streamInfo(ctx, stream)
 	if info == nil || info.State.LastSeq == 0 {
@@ -63,6 +64,7 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	if err != nil {
 		return found, errorpolicy.FromNATS(err)
 	}
+
 	end := info.State.LastSeq
 	found.partial = end > tracedMessages
 	for m, err := range st.Read(ctx, end-min(end, tracedMessages), end) {
@@ -77,6 +79,7 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 		_, aggregate, _ := m.Aggregate()
 		found.byName[name] = append(found.byName[name], trace{strings.Clone(id.Key), strings.Clone(aggregate), m.At, m.CommittedAt()})
 	}
+
 	t.streams[stream] = found
 	return found, nil
 }

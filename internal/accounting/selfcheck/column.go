@@ -31,11 +31,13 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range t.Binding.Columns() {
 		if !t.GrowthOf(c.Name).Nullable {
 			o.columns.Filled = append(o.columns.Filled, c.Name)
 		}
 	}
+
 	small := size.Bytes <= outboxsql.SmallTable
 	obstacle := records.VerifyNoIndex
 	for _, f := range finders {
@@ -52,6 +54,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 				o.columns.Filled = append(o.columns.Filled, f.Column)
 			}
 		}
+
 		switch {
 		case !readable:
 		case mayHaveNulls:
@@ -64,6 +67,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 		o.obstacle = obstacle
 		return nil
 	}
+
 	best := o.usable[0]
 	o.scope.Column, o.scope.Where = best.Column, best.Where
 	o.scope.Type = t.TypeOf(best.Column)

@@ -76,6 +76,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	if end.err != nil {
 		return end.err
 	}
+
 	o.stream = end.stream
 	o.streamCreated = end.created
 	o.cut.Seq = end.last
@@ -83,6 +84,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	if cp != nil && !cp.AcceptedAt.IsZero() {
 		o.scope.Accepted = cp.AcceptedAt.UnixMicro()
 	}
+
 	if o.stream.Retention != jetstream.LimitsPolicy {
 		o.obstacle = records.VerifyConsumed
 	} else if err := r.read(ctx, o.cutTable); errorpolicy.IsSchema(err) || errors.Is(err, outboxsql.ErrMissing) {
@@ -90,6 +92,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	} else if err != nil {
 		return err
 	}
+
 	err := r.prepareHandover(ctx, o)
 	if err == nil {
 		err = r.fitRecord(ctx, o, cp)
@@ -97,6 +100,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	if kvrecord.Damage(err) == nil {
 		return err
 	}
+
 	// This comes after the cut, so that each row is either unproven or yet to be compared.
 	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, o.source); err != nil {
 		return err
@@ -140,6 +144,7 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	if o.obstacle != "" {
 		return o.awaitColumn(v)
 	}
+
 	if o.columns.Zeros {
 		o.columns.NumberedSince = cmp.Or(v.Columns.NumberedSince, v.Last.At, o.cut.At)
 	}
@@ -149,6 +154,7 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	if o.scope.Keys.RetypesID(v.Scope.Keys) { // no row can have these ids any more
 		v.Missing.IDs = nil
 	}
+
 	if h := o.handover; h != nil && v.Last.At.Equal(h.from.At) {
 		v.Scope, v.After = o.scope, h.after
 		v.ReadFrom = v.Last.Seq
@@ -160,6 +166,7 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	if o.byClock() {
 		v.After = notAhead(v)
 	}
+
 	// The earlier cuts may be those of another stream, and then prove nothing. The rows are still looked for, because the servers of a
 	// cluster can report different times for one stream.
 	if !v.StreamCreated.IsZero() && !v.StreamCreated.Equal(o.streamCreated) {

@@ -68,6 +68,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	// Once messages are removed, each further pass would read to the end of the stream in vain.
 	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
 	shortfall := r.countUncompared(o)
+
 	outdated := false
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		movedByAnother := stored.After != began.After || !stored.Last.At.Equal(began.Last.At)
@@ -85,6 +86,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 		r.Tally.Saved(o.name, positionOf(o.record), o.done)
 		r.logUncompared(o, began, shortfall)
 	}
+
 	switch {
 	case outdated: // the next round compares these rows again
 		o.done = true

@@ -94,6 +94,7 @@ func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 			byStream[o.stream] = append(byStream[o.stream], o)
 		}
 	}
+
 	if len(byStream) > 0 {
 		if err := r.awaitConfirmed(ctx); err != nil {
 			return err
@@ -103,6 +104,7 @@ func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 			return err
 		}
 	}
+
 	for stream, sharing := range byStream {
 		if err := r.search(ctx, stream, sharing); err != nil {
 			for _, o := range sharing {
@@ -110,6 +112,7 @@ func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 			}
 		}
 	}
+
 	for _, o := range outboxes {
 		if o.done {
 			continue

@@ -61,6 +61,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	if !hasRange && rest == "" {
 		return nil
 	}
+
 	accounted, err := r.accountedFor(ctx, o)
 	if err != nil {
 		return err
@@ -69,6 +70,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
 		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
 	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
+
 	var key []byte
 	take := func(row decoder.Tuple) (err error) {
 		switch id := row[1]; {
@@ -89,6 +91,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 		}
 		return take(row)
 	}
+
 	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		if err := outboxsql.Rows(ctx, tx, query, nil, takeInOrder); err != nil {
 			return err

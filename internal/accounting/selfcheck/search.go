@@ -32,6 +32,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	if err != nil {
 		return err
 	}
+
 	s := search{source: r.Source.Config.Source.Name, stream: stream, byTable: map[string]*rows{}}
 	likely, earliest := last, last
 	for _, o := range outboxes {
@@ -40,6 +41,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		likely = min(likely, o.record.ReadFrom)
 		earliest = min(earliest, o.record.Earlier.Seq)
 	}
+
 	if last-earliest > uint64(messagesPerRow*s.left+fewMessages) { //nolint:gosec // a count
 		if err := s.readOwnSubjects(ctx, outboxes, earliest, likely, last); err != nil {
 			r.Source.Log.Debug("cannot read the subjects of an outbox; reading all subjects", "stream", stream.Name, "error", err)
@@ -51,6 +53,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	if err := s.read(ctx, earliest, likely); err != nil {
 		return err
 	}
+
 	if err := s.discountDeleted(ctx, r.NATS); err != nil {
 		return err
 	}

@@ -50,6 +50,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return err
 	}
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
+
 	losses := Losses{Source: c.Source, SQL: sql, NATS: conn, Outbox: o}
 	unproven := t.Unproven(b)
 	// The stream is searched only once for the same unproven rows.
@@ -59,6 +60,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		last.found = nil
 		return c.noteLost(ctx, losses, verified, &missing.Keys{}, last)
 	}
+
 	if may, err := t.MayRead(ctx, sql); err != nil || !may {
 		last.found = uncounted(t, b)
 		if err == nil {
@@ -74,6 +76,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	if err != nil {
 		return err
 	}
+
 	holds := last.holds(b, activity)
 	changed := activity.Updates != last.updates
 	way := last.access
@@ -92,6 +95,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		}
 		return nil
 	}
+
 	last.access = way
 	last.bytes = activity.Bytes
 	if way.scans() && !c.MayRecord { // a command cannot spread that over time

@@ -97,12 +97,14 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	c.Skipped = nil
 	c.Uncounted = nil
 	c.Verified = nil
+
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
 		if last == nil {
 			last = &counted{}
 			c.last[o.Table.Name] = last
 		}
+
 		var verified records.Verified
 		var unread error
 		if !c.Source.Polls() {
@@ -114,6 +116,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 			}
 			c.Verified = append(c.Verified, c.verification(o, verified, unread))
 		}
+
 		t, failed := o.Fitting(ctx, sql)
 		switch {
 		case t == nil:
@@ -125,6 +128,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		case o.Replayable() == nil:
 			failed = c.countBypassed(ctx, sql, conn, o, t, verified, last)
 		}
+
 		found := slices.Concat(last.found, deleted(o.Table.Name, last.lost))
 		if failed != nil {
 			found = slotmonitor.Outdated(found)

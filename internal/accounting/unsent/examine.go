@@ -122,6 +122,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 	if err != nil || len(bypassed(t, x.boundary, lacking)) > 0 {
 		return err
 	}
+
 	switch ids := lacking.IDs(rowstate.Unproven); {
 	case !proves || lacking.Incomplete[rowstate.Unproven]:
 	case len(ids) == 0:
@@ -131,6 +132,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 			return err
 		}
 	}
+
 	if err := records.Of(x.Source, x.conn).Settle(ctx, x.outbox, s); err != nil || !proves {
 		return err
 	}

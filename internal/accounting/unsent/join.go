@@ -218,12 +218,14 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	if err != nil {
 		return all, k, err
 	}
+
 	lossWasAccepted := !s.Checkpoint.AcceptedAt.IsZero()
 	filterMayHaveChanged := len(t.Only) > 0
 	withheldAreUnknown := t.Withholds() && !k.Recorded
 	if lossWasAccepted || filterMayHaveChanged || withheldAreUnknown {
 		return all, k, nil
 	}
+
 	attached, err := t.Attachments(ctx, s.SQL)
 	if err != nil {
 		return all, k, err
@@ -232,6 +234,7 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	if outboxsql.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, existedBefore) {
 		return all, k, nil
 	}
+
 	b, err := t.NewBoundary(ctx, s.SQL)
 	if err != nil {
 		return all, k, err
@@ -295,6 +298,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 	if outboxsql.Or(conditions...) == "false" {
 		return sets, nil
 	}
+
 	may, err := t.MayRead(ctx, s.SQL)
 	if err != nil {
 		return sets, err
@@ -304,6 +308,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 		return sets, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+
 	all, err := outboxsql.OldRows(ctx, tx)
 	for i, where := range conditions {
 		if where == "false" || err != nil {
@@ -318,6 +323,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			err = nil
 		}
 	}
+
 	if may && err == nil {
 		err = t.RequireCurrent(ctx, tx)
 	}

@@ -81,6 +81,7 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 	if len(ids) == 0 {
 		return nil, nil
 	}
+
 	t, err := l.Outbox.Fitting(ctx, l.SQL)
 	if t == nil {
 		return nil, err
@@ -92,10 +93,12 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 	if err != nil || form.MovesID(listedAs) || form.RetypesID(listedAs) { // the rows have other ids now
 		return nil, err
 	}
+
 	gone, err := t.AbsentIDs(ctx, l.SQL, ids)
 	if err != nil || len(gone) == 0 {
 		return nil, err
 	}
+
 	// A parked row is stored before it is released, so this order finds it in one of the two places.
 	parked, err := parking.List(ctx, l.NATS, l.Source.Config.Source.Name)
 	if err != nil {

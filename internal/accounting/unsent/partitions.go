@@ -39,6 +39,7 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	if err != nil {
 		return nil, err
 	}
+
 	parts := map[uint32]outboxsql.Attached{}
 	ignores := outboxsql.IgnoresAttach(tx.Conn())
 	for _, a := range attached {
@@ -62,6 +63,7 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 		default:
 			part, err = Judge(ctx, tx, t, b, a, ignores)
 		}
+
 		needsNewWalsender := ignores && (!a.Fresh || part.Unsent)
 		if err == nil && isNew && needsNewWalsender {
 			part.StaleUntil, err = outboxsql.InsertLSN(ctx, tx.Conn())

@@ -30,6 +30,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 	if err != nil || !takeover.Recorded {
 		return err
 	}
+
 	defer last.timed()()
 	return c.read(ctx, sql, func(tx pgx.Tx) error {
 		activity, err := t.Activity(ctx, tx)
@@ -44,6 +45,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		if err != nil {
 			return err
 		}
+
 		for i, within := range ranges {
 			ranges[i] = fmt.Sprint("(SELECT t.tableoid, t.ctid::text, left(", outboxsql.Column(t.Published.Column), "::text, 40)", t.From(), " WHERE ",
 				outboxsql.And(within, t.Neither(), "("+t.Before(takeover)+") IS NOT TRUE"), " LIMIT ", mostPolled+1, ")")
@@ -62,6 +64,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		if err != nil {
 			return err
 		}
+
 		last.seen = seen[:min(len(seen), mostPolled)]
 		last.found = nil
 		if len(seen) > 0 {

@@ -45,6 +45,7 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if err := records.Of(s.Source, s.NATS).RecordReturn(ctx, o, left); err != nil {
 		return err
 	}
+
 	var facts earlier.Facts
 	switch {
 	case !stored.AddedOutbox.IsZero(): // the rows of an earlier absence are still unsent
@@ -59,6 +60,7 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if err != nil || b.AddedOutbox.IsZero() || !earlier.Judge(facts).IsProven() {
 		return err
 	}
+
 	b.Unproven = b.AddedOutbox
 	b.AddedOutbox.After = left
 	if stored.Of == b.Of {

@@ -65,6 +65,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		Source: source, Identity: s.Identity, Confirmable: s.Confirmed, AcceptedAt: now, WrittenAt: now,
 		Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{},
 	}
+
 	p.readAfter = map[string]publish.Mark{}
 	switch {
 	case cp == nil:
@@ -79,6 +80,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		p.readAfter = cp.Streams
 		p.sameDatabase(cp, s, streams)
 	}
+
 	if len(parked) > 0 {
 		const shown = 20
 		names := strings.Join(parked[:min(len(parked), shown)], ", ")
@@ -88,6 +90,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		p.addFinding("these parked rows; they are discarded", "%d parked rows belong to transactions that this server does not have: %s", len(parked), names)
 		p.ignoreOrder(streams)
 	}
+
 	p.sendAgain(s, streams)
 	for _, st := range streams {
 		p.stream(st)

@@ -62,6 +62,7 @@ func (c *Content) encode() []byte {
 	if len(c.Values) == 0 || slices.ContainsFunc(c.Values, isUnknown) {
 		return frame
 	}
+
 	heads := make([][]byte, len(c.Values))
 	asBytes := make([]bool, len(c.Values))
 	size := len(`"columns":[],`) + len(frame)
@@ -75,6 +76,7 @@ func (c *Content) encode() []byte {
 		}
 		size += len(heads[i]) + len(`,"bytes":,`) + length
 	}
+
 	data := append(make([]byte, 0, size), `{"columns":[`...)
 	for i, v := range c.Values {
 		data = append(data, bytes.TrimSuffix(heads[i], []byte("}"))...)
@@ -87,6 +89,7 @@ func (c *Content) encode() []byte {
 		}
 		data = append(data, "},"...)
 	}
+
 	data[len(data)-1] = ']' // This replaces the comma after the last column.
 	if !c.CommittedAt.IsZero() {
 		data = append(data, ',')

@@ -39,6 +39,7 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 	if err != nil {
 		return nil, err
 	}
+
 	known := 0
 	for _, e := range entries {
 		r, err := Decode(source, e)
@@ -57,6 +58,7 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 			known++
 		}
 	}
+
 	if known < cp.Parked.Rows {
 		return nil, &publish.LostError{
 			Stream: bucket.Name, From: 1, To: cp.Parked.Upto,

@@ -312,6 +312,7 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 		if a.Done {
 			return nil
 		}
+
 		if a.answer == 0 && time.Since(began) > 5*askEvery { // the request may be large, so it is not read while an answer is likely
 			e, err := a.conn.Get(ctx, a.key)
 			if err != nil {
@@ -321,6 +322,7 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 				return fmt.Errorf("wait for request %s: %w", a.key, errGone)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

@@ -248,6 +248,7 @@ func (r *Row) fillHeaders(m *event.Message) {
 			m.Headers = append(m.Headers, event.Header{Name: name, Value: string(event.AppendHeaderValue(nil, []byte(value)))})
 		}
 	}
+
 	m.Headers = append(m.Headers, event.Header{Name: event.HeaderMsgID})
 	m.SetID(r.writeID())
 	add(headerState, string(r.State))
@@ -261,6 +262,7 @@ func (r *Row) fillHeaders(m *event.Message) {
 	if r.Marker {
 		add(event.HeaderMarker, r.EventType)
 	}
+
 	if r.Hash != 0 {
 		add(headerHash, strconv.FormatInt(r.Hash, 10))
 		add(headerRowIdentity, strconv.FormatInt(r.RowIdentity, 10))
@@ -271,11 +273,13 @@ func (r *Row) fillHeaders(m *event.Message) {
 	if r.HasLeft {
 		add(headerHasLeft, "true")
 	}
+
 	add(event.HeaderID, short(r.ID))
 	add(event.HeaderAggregateType, short(r.AggregateType))
 	add(event.HeaderAggregateID, short(r.AggregateID))
 	add(event.HeaderEventType, short(r.EventType))
 	add(headerReason, short(r.Reason))
+
 	if !r.Position.IsZero() {
 		add(event.HeaderPosition, r.Source+"/"+r.Position.String())
 	}

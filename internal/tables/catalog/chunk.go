@@ -120,6 +120,7 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	if len(s.Only) > 0 {
 		c.Estimate = 0
 	}
+
 	from := outboxsql.Quote(s.Name) + " AS t"
 	if !partitioned {
 		from = "ONLY " + from
@@ -130,6 +131,7 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	if err != nil {
 		return err
 	}
+
 	if q.Upto == nil {
 		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" WHERE "+selected+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
 			for _, v := range row {
@@ -141,6 +143,7 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 			return err
 		}
 	}
+
 	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, key, types, postgis) })
 }
 

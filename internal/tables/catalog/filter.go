@@ -24,6 +24,7 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 	if err != nil {
 		return err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(only)) {
 		a := r.Column(name)
 		at := slices.IndexFunc(bases, func(c event.Column) bool { return c.Name == name })
@@ -34,6 +35,7 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 			return r.refuse("column "+name+" is generated, and the slot does not send it",
 				"name the columns that it is computed from in tables[].only; PostgreSQL 18 sends STORED columns")
 		}
+
 		types, err := pgjson.ReadTypes(ctx, q, []uint32{a.Type})
 		if err != nil {
 			return err
@@ -49,6 +51,7 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 		c.Lacking = t.lacking
 		s.Only = append(s.Only, c)
 	}
+
 	if s.NeedsOldRow() && slices.ContainsFunc(r.Parts, Part.isEmptyLeaf) {
 		s.Unfit = true
 	}

@@ -84,6 +84,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	if major >= 15 {
 		bySchema = membershipBySchema
 	}
+
 	var (
 		facts                    publicationFacts
 		parts, numbers, versions string
@@ -100,12 +101,14 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
+
 	columns := slices.Concat(shape.Columns, shape.Filtered())
 	content, err := json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Content = digest(content)
 	m.Signature.Columns = digest([]byte(versions))
 	content, _ = json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
+
 	m.judge(facts, publication, shape.Name, major)
 	return m, err
 }
@@ -143,6 +146,7 @@ func (m *Membership) judge(facts publicationFacts, publication, table string, ma
 	pub := pgquote.Idents(publication)
 	quoted := outboxsql.Quote(table)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
+
 	wrongOptions := facts.exists && !facts.sendsAll
 	switch {
 	case facts.parent != "":

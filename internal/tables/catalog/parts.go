@@ -55,6 +55,7 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 		}
 		return nil
 	})
+
 	var (
 		empty, kept []uint32
 		at          decoder.LSN
@@ -65,6 +66,7 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 	if err == nil && moved != nil {
 		kept, err = readKept(ctx, conn, shape, moved, known.Checked)
 	}
+
 	edit := func(oids []uint32, change func(*changes.SeenPart)) {
 		for _, oid := range oids {
 			p := parts[oid]

@@ -122,6 +122,7 @@ func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relat
 			WHERE inhparent = c.oid AND NOT p.relispartition),
 		current_setting('server_version_num')::int >= 180000, ` + pgcatalog.Sharded("c.oid") + `
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
+
 	schema, table, _ := strings.Cut(name, ".")
 	r := &Relation{Name: name}
 	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children,

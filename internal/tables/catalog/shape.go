@@ -88,6 +88,7 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 	if err := r.checkKind(); err != nil {
 		return nil, err
 	}
+
 	// A problem with the geometry is reported after those with the columns and the key.
 	place, geometryErr := r.chooseGeometry(geometry)
 	if err := r.checkColumns(slices.Concat(key, columns, place)); err != nil {
@@ -99,6 +100,7 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 	if geometryErr != nil {
 		return nil, geometryErr
 	}
+
 	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
 	for _, p := range r.Parts {
 		s.Parts = append(s.Parts, p.OID)
@@ -107,6 +109,7 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 			s.Unfit = true
 		}
 	}
+
 	var oids []uint32
 	add := func(names []string) (at []int) {
 		for _, name := range names {
@@ -125,6 +128,7 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 	if len(place) > 0 {
 		s.Geometry = add(place)[0]
 	}
+
 	types, err := pgjson.ReadTypes(ctx, q, oids)
 	for i, t := range types {
 		s.Columns[i].Type = t
@@ -211,6 +215,7 @@ func (r *Relation) checkKey(key []string) error {
 	if r.isPartitioned() && !hasDefaultIdentity {
 		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail", "add a primary key that is not deferrable")
 	}
+
 	if len(key) == 0 {
 		column := "id"
 		for r.Column(column).Name != "" {
@@ -223,6 +228,7 @@ func (r *Relation) checkKey(key []string) error {
 			return r.refuseWithSQL("key column "+column+" may be NULL", alter("ALTER "+pgquote.Idents(column)+" SET NOT NULL", name))
 		}
 	}
+
 	seen := "has no unique index"
 	for _, k := range r.Keys {
 		if covers(key, k.Columns) && covers(k.Columns, key) {
@@ -245,6 +251,7 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	for _, i := range s.Key {
 		key = append(key, s.Columns[i].Name)
 	}
+
 	seen := ""
 	for _, p := range r.Parts {
 		switch {
@@ -263,6 +270,7 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 			seen = p.Name + " is filtered by a column outside its key and lacks REPLICA IDENTITY FULL, so a row that leaves the filter goes unnoticed"
 		}
 	}
+
 	switch {
 	case seen == "":
 		return nil

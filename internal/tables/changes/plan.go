@@ -70,11 +70,13 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	if next.Renumbered <= confirmed {
 		next.Renumbered = 0
 	}
+
 	live := make(map[uint32]bool, len(s.Tables))
 	opened := make(map[uint32]bool, len(s.Tables))
 	for _, r := range next.Ranges {
 		opened[r.OID] = opened[r.OID] || r.To == 0
 	}
+
 	for name, seen := range s.Tables {
 		state := l.Tables[name]
 		open := opened[seen.OID]
@@ -92,6 +94,7 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 		if confirmed < state.Attached {
 			problem = cmp.Or(problem, pinned.TableAddedWhen+"the slot has passed the attachment of a partition")
 		}
+
 		if problem == "" {
 			state.accept(seen, open)
 			if !open {
@@ -102,6 +105,7 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 		state.Problem = problem
 		next.Tables[name] = state
 	}
+
 	for i, r := range next.Ranges {
 		if r.To == 0 && !live[r.OID] {
 			next.Ranges[i].To = end

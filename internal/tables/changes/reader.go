@@ -94,6 +94,7 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 			return nil
 		}
 	}
+
 	switch m.Kind {
 	case decoder.KindInsert:
 		pick(r.now, r.at, m.New, true)
@@ -114,6 +115,7 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	case decoder.KindTruncate:
 		r.out = append(r.out, Change{Action: Truncated})
 	}
+
 	for i := range r.out {
 		c := &r.out[i]
 		c.columns = r.columns
@@ -149,6 +151,7 @@ func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
 			r.old[i] = r.now[i]
 		}
 	}
+
 	same := complete && !r.Differs
 	for i, old := range r.old {
 		if unknown(r.now[i]) && (complete || slices.Contains(r.shape.Key, i)) {
@@ -156,6 +159,7 @@ func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
 		}
 		same = same && r.now[i].Kind == old.Kind && bytes.Equal(r.now[i].Data, old.Data)
 	}
+
 	r.key = r.shape.AppendKey(r.key[:0], r.now)
 	r.oldKey = r.shape.AppendKey(r.oldKey[:0], r.old)
 	switch {
