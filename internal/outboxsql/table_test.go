@@ -166,24 +166,43 @@ func TestTimesAndListsOfColumnsAreCompared(t *testing.T) {
 
 func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 	with, fallback := scenes(t), odd
-	for _, id := range []event.Field{{Value: "i"}, {Column: "Key"}, {Column: "Key", Default: &fallback}, {Column: "Body", Path: "a"}} {
-		for _, mark := range []outboxsql.PublishedColumn{{Column: "Flag"}, {Column: "State", Pending: []string{"NEW"}, Done: "SENT"}} {
-			must(t, with(func(s *outboxsql.Spec) { s.Fields["aggregate_id"], s.Published, s.Marks = id, mark, true }, func(s scene) {
-				before, err := s.Access(t.Context(), s.tx, "Id")
-				must(t, err)
-				for _, create := range []string{strings.Replace(before.CreateIndex[0], "CONCURRENTLY", "", 1), "DO $x$" + s.IndexBlock() + "$x$"} {
-					s.exec("SAVEPOINT s; SET LOCAL enable_sort = off; " + create)
-					after, err := s.Access(t.Context(), s.tx, "Id")
-					order, _ := s.Order()
-					plan := s.column("EXPLAIN SELECT" + s.From() + " WHERE " + s.Unpublished() + " AND " + s.Partition() + " = 0 ORDER BY " + order.SQL())
-					if err != nil || before.Indexed || !after.Indexed || strings.Contains(plan, "Sort") {
-						t.Errorf("%s: found before %v, after %v, %v: %s", create, before.Indexed, after.Indexed, err, plan)
-					}
-					s.exec("ROLLBACK TO s")
-				}
-			}))
+	aggregateIDs := []event.Field{{Value: "i"}, {Column: "Key"}, {Column: "Key", Default: &fallback}, {Column: "Body", Path: "a"}}
+	marks := []outboxsql.PublishedColumn{{Column: "Flag"}, {Column: "State", Pending: []string{"NEW"}, Done: "SENT"}}
+
+	// The index's key depends on the aggregate, and its condition on the mark.
+	for _, id := range aggregateIDs {
+		for _, mark := range marks {
+			configure := func(s *outboxsql.Spec) { s.Fields["aggregate_id"], s.Published, s.Marks = id, mark, true }
+			must(t, with(configure, checkBothWaysToIndex))
 		}
 	}
+}
+
+func checkBothWaysToIndex(s scene) {
+	access, err := s.Access(s.t.Context(), s.tx, "Id")
+	must(s.t, err)
+	if access.Indexed {
+		s.t.Errorf("%s: the index is found before it is created", access.CreateIndex[0])
+	}
+
+	s.wantPollingIndex(strings.Replace(access.CreateIndex[0], "CONCURRENTLY", "", 1)) // a transaction does not allow that
+	s.wantPollingIndex("DO $x$" + s.IndexBlock() + "$x$")
+}
+
+// wantPollingIndex checks that a statement creates an index which Access finds, and which spares polling a sort. It undoes the statement.
+func (s scene) wantPollingIndex(create string) {
+	s.t.Helper()
+	s.exec("SAVEPOINT s; SET LOCAL enable_sort = off; " + create)
+	if access, err := s.Access(s.t.Context(), s.tx, "Id"); err != nil || !access.Indexed {
+		s.t.Errorf("%s: the index is not found: %v", create, err)
+	}
+
+	order, _ := s.Order()
+	plan := s.column("EXPLAIN SELECT" + s.From() + " WHERE " + s.Unpublished() + " AND " + s.Partition() + " = 0 ORDER BY " + order.SQL())
+	if strings.Contains(plan, "Sort") {
+		s.t.Errorf("%s: polling still sorts: %s", create, plan)
+	}
+	s.exec("ROLLBACK TO s")
 }
 
 // A batch reads rows that were created after its transaction began. A zoneless mark is in the server's zone.

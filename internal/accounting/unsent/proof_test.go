@@ -37,15 +37,29 @@ func wantOutput(t *testing.T, out string, parts ...string) {
 	}
 }
 
+// A large boundary recognizes a requeued row by its new transaction id, but a rewrite of the table gives every row one. The rows are:
+//
+//	1          requeued, and counted before the rewrite: recover publishes it
+//	2          requeued unseen before the rewrite: it is not published, but must stay
+//	3          requeued after the rewrite: recover publishes it
+//	101-200    published by the first start. After the rewrite they look like row 2, and stay too
+//	3101-3105  sent by the slot, and above the boundary: maintain deletes them
+//
+// The former relay has sent all others.
 func TestARewriteIsNoRequeueAndHidesNone(t *testing.T) {
 	t.Parallel()
+	const (
+		existing                    = 3100 // more than records.MostIDs, so the boundary cannot list them
+		copied, inserted, recovered = 100, 5, 2
+	)
 	s := env.New(t, env.Options{
 		Config: strings.Replace(mapped, "order_by: created_at, ", "", 1) + "slot: {snapshot: publish}",
-		Setup:  takenOver("serial", 3100) + "; UPDATE outbox SET status = 'NEW' WHERE id BETWEEN 101 AND 200",
+		Setup:  takenOver("serial", existing) + "; UPDATE outbox SET status = 'NEW' WHERE id BETWEEN 101 AND 200",
 	})
 	bridge := s.Start(t)
-	testkit.Exec(t, s.URL, "INSERT INTO outbox (status, created_at) SELECT 'NEW', now() - interval '9 days' FROM generate_series(1, 5)")
+	testkit.Exec(t, s.URL, "INSERT INTO outbox (status, created_at) SELECT 'NEW', now() - interval '9 days' FROM generate_series(1, $1::int)", inserted)
 	keepTwo(t, s)
+
 	requeue := func(id int) { testkit.Exec(t, s.URL, "UPDATE outbox SET status = 'NEW' WHERE id = $1", id) }
 	requeue(1)
 	awaitCounted(t, s, bridge, "warn requeued 1")
@@ -53,18 +67,23 @@ func TestARewriteIsNoRequeueAndHidesNone(t *testing.T) {
 	requeue(2) // no bridge sees this before the rewrite
 	testkit.Exec(t, s.URL, "ALTER TABLE outbox ALTER event_type TYPE varchar(9)")
 	requeue(3)
+
 	bridge = s.Start(t)
-	awaitCounted(t, s, bridge, "warn requeued 2")
+	awaitCounted(t, s, bridge, "warn requeued 2") // rows 1 and 3
 	wantOutput(t, run(t, s, "explain", "3"), "WAITING", "tidegate recover --yes")
 	run(t, s, "recover", "--yes")
 	awaitCounted(t, s, bridge, "ok")
-	if stored, _ := s.Stored(); stored != 107 {
-		t.Errorf("%d messages were stored, want 107", stored)
+	if stored, _ := s.Stored(); stored != copied+inserted+recovered {
+		t.Errorf("%d messages were stored, want %d", stored, copied+inserted+recovered)
 	}
+
 	wantOutput(t, run(t, s, "explain", "2"), "UNKNOWN", "--dismiss")
 	wantOutput(t, run(t, s, "maintain"), "no record shows", "--dismiss")
-	if left := testkit.Value[string](t, s.URL, "SELECT count(*) FILTER (WHERE id = 2) || ' ' || max(id) FROM outbox"); left != "1 200" {
-		t.Errorf("the hidden row and the highest id that stay: %s", left)
+	if !testkit.Value[bool](t, s.URL, "SELECT EXISTS (SELECT FROM outbox WHERE id = 2)") {
+		t.Error("maintain has deleted the row whose requeue the rewrite hides")
+	}
+	if highest := testkit.Value[int](t, s.URL, "SELECT max(id) FROM outbox"); highest != 200 {
+		t.Errorf("the highest id that stays is %d, want 200, the last copied row", highest)
 	}
 }
 
