@@ -1,5 +1,6 @@
-// Package earlier decides whether a source or an outbox has had an earlier life. A missing checkpoint does not prove a first start, so
-// every other trace counts too. Search reads the traces, and Judge decides.
+// Package earlier decides whether a source or an outbox was published before, perhaps under another name. A missing checkpoint does not
+// prove a first start: NATS may have lost it, and rows may then be missing. So every other trace counts too: events in the stream, records
+// in NATS, and marked rows. Search reads the traces into Facts, and Judge draws the conclusion, which is a Life.
 package earlier
 
 // Facts holds the traces of a source, or of one of its outboxes. A trace that was not looked for is false.
@@ -22,10 +23,10 @@ type Facts struct {
 	Trimmed bool
 }
 
-// Life is what the traces show.
+// Life says whether a source or an outbox was published before, and what is left of that.
 type Life string
 
-// The lives.
+// The values of Life. Each comment describes the source or outbox that has the value.
 const (
 	// None has left no trace. Marked rows are another relay's.
 	None Life = "none"
@@ -45,7 +46,7 @@ const (
 	Wiped Life = "wiped"
 )
 
-// Judge returns the life that the strongest trace shows.
+// Judge returns what the strongest trace shows. The cases go from the strongest to the weakest.
 func Judge(f Facts) Life {
 	switch {
 	case f.OtherName && !f.Released:
@@ -66,5 +67,5 @@ func Judge(f Facts) Life {
 	return None
 }
 
-// IsProven reports whether a trace shows an earlier life.
+// IsProven reports whether a trace shows that the source or outbox has run before.
 func (l Life) IsProven() bool { return l != None && l != Unknown }

@@ -94,7 +94,7 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 			return nil, err
 		}
 		for _, m := range entries {
-			names[publishedName{strings.Split(m.Key(), ".")[1], c.table.Name}] = nil
+			names[publishedName{strings.Split(m.Key(), ".")[1], c.table.Name}] = nil // the second token of a key is its source
 		}
 	}
 	found, err := c.tracer.read(ctx, c.outbox.StreamName)
@@ -138,7 +138,8 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 		other.released = idsDeleted
 	case !other.polled:
 		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
-		other.released = removed || idsDeleted || polledRecord != nil
+		polledRecordDeleted := polledRecord != nil
+		other.released = removed || idsDeleted || polledRecordDeleted
 	}
 
 	if id, ok := event.ParseMsgID(last.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
@@ -180,7 +181,8 @@ func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here
 	return exists, err
 }
 
-// wasPolledBy is wasPublishedBy for a poller. One that has read this very table in the same way needs no event as proof.
+// wasPolledBy reports whether this source would succeed another one that polls. If that has read this very table in the same way, no
+// event is needed as proof.
 func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *owner.Server) (bool, error) {
 	s := c.search
 	there, running, err := owner.PolledFrom(ctx, s.conn, other.name.source)

@@ -76,28 +76,30 @@ func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 // another outbox, so the events count too.
 func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.KeyForm) (bool, error) {
 	own := c.search.nameOf(c.outbox)
-	_, known := c.ids.ByTable[own.table]
+	_, hasIDRecord := c.ids.ByTable[own.table]
 	sameOID := now.SameTable(c.ids.ByTable[former].Keys)
-	listed := slices.ContainsFunc(c.search.source.Outboxes, func(o *source.Outbox) bool { return o.Table.Name == former })
+	formerIsConfigured := slices.ContainsFunc(c.search.source.Outboxes, func(o *source.Outbox) bool { return o.Table.Name == former })
 	switch {
-	case sameOID && !known:
+	case sameOID && !hasIDRecord:
 		return true, nil
-	case listed && !sameOID:
+	case formerIsConfigured && !sameOID:
 		return false, nil
 	}
+
+	// The OID does not decide. See whether the events under the present or the former name were made from rows of this table.
 	found, err := c.tracer.read(ctx, c.outbox.StreamName)
 	if err != nil {
 		return false, err
 	}
 	ownEvents := found.byName[own]
 	formerEvents := found.byName[publishedName{own.source, former}]
-	hasOwn, err := hasRowOf(ctx, c.sql, c.table, ownEvents)
+	matchesOwnEvents, err := hasRowOf(ctx, c.sql, c.table, ownEvents)
 	switch {
 	case err != nil:
 		return false, err
-	case hasOwn && !sameOID:
+	case matchesOwnEvents && !sameOID:
 		return false, nil
-	case !hasOwn && sameOID && !listed:
+	case !matchesOwnEvents && sameOID && !formerIsConfigured:
 		return true, nil
 	}
 	return hasRowOf(ctx, c.sql, c.table, formerEvents)

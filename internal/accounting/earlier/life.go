@@ -42,12 +42,18 @@ func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 	return nil, nil
 }
 
-// LifeInNATS judges a source that has no checkpoint by its streams and its id records.
+// LifeInNATS returns whether a source without a checkpoint has run before. It reads only NATS, and returns the first that applies:
+//
+//   - Published: a stream has an event of the source.
+//   - Recorded: the source has an id record.
+//   - Unknown: a stream has removed messages, or is too long to be searched completely.
+//   - None: the source is new, as far as NATS can show.
 func (s Search) LifeInNATS(ctx context.Context) (Life, error) {
 	ids, err := s.records.ReadIDs(ctx)
 	if err != nil {
 		return Unknown, err
 	}
+
 	facts := Facts{Records: ids.Exist()}
 	streams := s.newTracer()
 	for _, o := range s.source.All() {
@@ -55,14 +61,14 @@ func (s Search) LifeInNATS(ctx context.Context) (Life, error) {
 		if err != nil {
 			return Unknown, err
 		}
-		_, last := found.span(s.sourceName())
+		_, last := found.firstAndLast(s.sourceName())
 		facts.Events = facts.Events || !last.stored.IsZero()
-		facts.Trimmed = facts.Trimmed || found.trimmed || found.partial
+		facts.Trimmed = facts.Trimmed || found.trimmed || found.partial // an unread message may be its event, like a removed one
 	}
 	return Judge(facts), nil
 }
 
-// PolledLife is the past of an outbox whose polling source NATS has no record of.
+// PolledLife says whether an outbox was published before, and who has marked its rows. It is for a polling source without a record in NATS.
 type PolledLife struct {
 	Life Life
 	// TakesOver is set if another relay may have marked rows. Began then says where the source's own marks begin, if it has any.
@@ -73,8 +79,8 @@ type PolledLife struct {
 	loss missing.Loss
 }
 
-// PolledLives is for a polling source that NATS has no record of. It returns the past of each outbox that has a mark, and the gap
-// that follows from them, or nil.
+// PolledLives is for a polling source that NATS has no record of. It returns the PolledLife of each outbox that keeps its rows.
+// gap covers the streams that may lack marked rows, and is nil if there are none.
 func (s Search) PolledLives(ctx context.Context) (lives map[*source.Outbox]PolledLife, gap *missing.Gap, err error) {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
@@ -83,64 +89,74 @@ func (s Search) PolledLives(ctx context.Context) (lives map[*source.Outbox]Polle
 	defer source.CloseSQL(ctx, sql)
 	lives = map[*source.Outbox]PolledLife{}
 	for _, o := range s.source.Kept() {
-		past, err := s.polledLife(ctx, sql, o)
+		result, err := s.readPolledLife(ctx, sql, o)
 		if err != nil {
 			return nil, nil, err
 		}
-		lives[o] = past
-		if past.loss == (missing.Loss{}) {
+		lives[o] = result
+		if result.loss == (missing.Loss{}) {
 			continue
 		}
-		gap = missing.Gap{Why: missing.EventsWithoutRecords, Losses: map[string]missing.Loss{o.StreamName: past.loss}}.With(gap)
-		if past.Life == Wiped {
+		gap = missing.Gap{Why: missing.EventsWithoutRecords, Losses: map[string]missing.Loss{o.StreamName: result.loss}}.With(gap)
+		if result.Life == Wiped {
 			gap.Why = missing.MarksWithoutMessages
 		}
 	}
 	return lives, gap, nil
 }
 
-func (s Search) polledLife(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (past PolledLife, err error) {
+// mostFirstIDs is how many of an outbox's oldest events show where its own marks begin. One is not enough: only the events of one aggregate
+// are in order, so the first event need not be that of the first row.
+const mostFirstIDs = 1000
+
+// readPolledLife compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
+// In any other, they may be a former relay's. The result is zero if the table does not fit its mapping, or has no mark column.
+func (s Search) readPolledLife(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (result PolledLife, err error) {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil || !t.Has(t.MarkColumn()) {
-		return past, err
+		return result, err
 	}
-	own, err := outboxsql.MadeByMigrate(ctx, sql, t.Name)
+	madeByMigrate, err := outboxsql.MadeByMigrate(ctx, sql, t.Name)
 	if err != nil {
-		return past, err
+		return result, err
 	}
-	marked, err := anyRow(ctx, sql, t, t.Done()) // before the stream is read, because another instance marks rows only after it has stored them
+	hasMarkedRows, err := anyRow(ctx, sql, t, t.Done()) // before the stream is read, because another instance marks rows only after it has stored them
 	if err != nil {
-		return past, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
+		return result, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
 	}
+
 	found, err := s.newTracer().read(ctx, o.StreamName)
 	if err != nil {
-		return past, err
+		return result, err
 	}
 	bucket, err := s.streamInfo(ctx, publish.ParkedStream)
 	if err != nil {
-		return past, err
+		return result, err
 	}
-	first, last := found.span(s.sourceName())
-	past.Life = Judge(Facts{
+	first, last := found.firstAndLast(s.sourceName())
+	result.Life = Judge(Facts{
 		Events:     !last.stored.IsZero(),
 		BucketKept: bucket != nil && bucket.Created.Before(last.stored),
-		OwnMarks:   own && marked,
+		OwnMarks:   madeByMigrate && hasMarkedRows,
 		Trimmed:    found.trimmed,
 	})
-	if past.Life != Published {
+
+	if result.Life != Published {
 		followsSlot := !last.committed.IsZero()
-		past.TakesOver = !own && !found.trimmed && !followsSlot
-		past.loss.Whole = past.Life == Wiped
-		return past, nil
+		result.TakesOver = !madeByMigrate && !found.trimmed && !followsSlot
+		result.loss.Whole = result.Life == Wiped
+		return result, nil
 	}
-	past.TakesOver = !own
-	past.Began.At = first.stored
+
+	// NATS has kept events but lost the records, so it may also have lost the messages after the last event.
+	result.TakesOver = !madeByMigrate
+	result.Began.At = first.stored
 	events := found.byName[s.nameOf(o)]
-	for _, e := range events[:min(len(events), 1000)] { // only the events of one aggregate are in order
-		past.Began.IDs = append(past.Began.IDs, event.KeyID(e.key))
+	for _, e := range events[:min(len(events), mostFirstIDs)] {
+		result.Began.IDs = append(result.Began.IDs, event.KeyID(e.key))
 	}
-	if marked {
-		past.loss = missing.Loss{Since: last.stored, Whole: own && !found.trimmed}
+	if hasMarkedRows {
+		result.loss = missing.Loss{Since: last.stored, Whole: madeByMigrate && !found.trimmed}
 	}
-	return past, nil
+	return result, nil
 }

@@ -25,7 +25,7 @@ func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql
 	if was.Column == "" || unchanged {
 		return nil
 	}
-	if revives, err := revivesRows(ctx, sql, t, was); !revives {
+	if republishes, err := wouldRepublish(ctx, sql, t, was); !republishes {
 		return err
 	}
 	fix := "restore the former outboxes[].published"
@@ -40,8 +40,8 @@ func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql
 	}
 }
 
-// revivesRows reports whether a pending row is done by another mark. It returns false if that cannot be read.
-func revivesRows(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark outboxsql.PublishedColumn) (revives bool, err error) {
+// wouldRepublish reports whether a pending row is done by another mark. It returns false if that cannot be read.
+func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark outboxsql.PublishedColumn) (republishes bool, err error) {
 	if t.MarkColumn() != "" && !t.Has(t.MarkColumn()) { // the poller reports that
 		return false, nil
 	}
@@ -62,10 +62,10 @@ func revivesRows(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark ou
 		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil { // only a search that finds nothing takes long
 			return err
 		}
-		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+outboxsql.And(t.Unpublished(), former.Done())+")").Scan(&revives)
+		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+outboxsql.And(t.Unpublished(), former.Done())+")").Scan(&republishes)
 	})
 	if outboxsql.TimedOut(err) {
 		return false, nil
 	}
-	return revives, err
+	return republishes, err
 }

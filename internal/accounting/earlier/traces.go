@@ -16,7 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// tracedMessages is how many messages at the end of a stream are searched for an earlier life.
+// tracedMessages is how many messages at the end of a stream are searched for earlier events.
 const tracedMessages = 100_000
 
 // publishedName is the part of a message id that all rows of an outbox share.
@@ -34,7 +34,8 @@ type trace struct {
 
 // streamTraces holds the events at the end of a stream, oldest first.
 type streamTraces struct {
-	byName  map[publishedName][]trace
+	byName map[publishedName][]trace
+	// trimmed is set if the stream has removed its oldest messages.
 	trimmed bool
 	// partial is set if older messages were not read.
 	partial bool
@@ -96,8 +97,8 @@ func (s Search) streamInfo(ctx context.Context, name string) (*jetstream.StreamI
 	return st.CachedInfo(), nil
 }
 
-// span returns the oldest and the newest event of a source. They are zero if it has none.
-func (s streamTraces) span(sourceName string) (first, last trace) {
+// firstAndLast returns the oldest and the newest event of a source. They are zero if it has none.
+func (s streamTraces) firstAndLast(sourceName string) (first, last trace) {
 	for name, events := range s.byName {
 		if name.source != sourceName {
 			continue
@@ -133,7 +134,7 @@ func (s Search) HasEvents(ctx context.Context, stream string) (bool, error) {
 		return last != nil, errorpolicy.FromNATS(err)
 	}
 	found, err := s.newTracer().read(ctx, stream)
-	_, last := found.span(name)
+	_, last := found.firstAndLast(name)
 	return !last.stored.IsZero(), err
 }
 

@@ -67,7 +67,8 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 func (r Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
 	v, err := r.ReadVerified(ctx, o.Table.Name)
 	sameHistory := v.Scope.Stream == o.StreamName && v.Scope.Accepted == max(0, cp.AcceptedAt.UnixMicro())
-	if err != nil || !sameHistory || v.Obstacle != "" || v.Scope.Where != "" {
+	coversAllRows := v.Obstacle == "" && v.Scope.Where == ""
+	if err != nil || !sameHistory || !coversAllRows {
 		return missing.Cut{}, kvrecord.UnlessDamaged(err)
 	}
 	return missing.Cut{

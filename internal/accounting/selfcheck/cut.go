@@ -45,10 +45,11 @@ type outbox struct {
 	record records.Verified
 	// rows belongs to the present pass.
 	rows rows
-	// found counts the rows that the passes so far have found. flawed is set if they have not found all, and lapse is the last verdict.lapse.
+	// found counts the rows that the passes so far have found. flawed is set if they have not found all.
 	found  int64
 	flawed bool
-	lapse  string
+	// lapse is the last reason why a pass could not verify some rows, or "".
+	lapse string
 	// done means that this round has no further pass for it.
 	done bool
 }
@@ -120,6 +121,7 @@ func (r *Round) prepareHandover(ctx context.Context, o *outbox) error {
 	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error { return o.readHandover(ctx, tx, v) })
 }
 
+// fitRecord saves the record from which the round goes on, and sets o.record. At a first start, cp is nil, and no stored progress counts.
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	var before records.Verified
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {

@@ -11,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 )
 
-// verdict is what a pass has shown about the rows that it has not found.
-type verdict struct {
+// passResult is what a pass has shown about the rows that it has not found.
+type passResult struct {
 	// missing holds the ids of those that never had a message, or whose message was deleted.
 	missing []string
 	// lapse is the reason why nothing is known about the others. It is empty if there are none.
@@ -25,6 +25,8 @@ const NoProof uint64 = math.MaxUint64
 // ProvenFrom returns the transaction id from which a row without a message is missing. Such a row was written after a cut since which
 // the stream's limits have removed no message, and since which nothing excuses a row. removed is the highest stream sequence that they may
 // have removed, and excusedUpTo the time up to which rows may lack one for a known reason.
+//
+// With cuts at sequence 100 (transaction 7) and 200 (transaction 9), the result is 7 if removed is 50, 9 if it is 150, and NoProof if it is 250.
 func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint64 {
 	xid := NoProof
 	for _, cut := range cuts {
@@ -35,8 +37,8 @@ func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint
 	return xid
 }
 
-// judge calls a row missing only with proof. The cuts are in their order.
-func judge(r *rows, cuts ...records.Cut) (v verdict) {
+// classifyUnmatched decides about the rows that a pass has not found. It calls one missing only with proof. The oldest cut comes first.
+func classifyUnmatched(r *rows, cuts ...records.Cut) (v passResult) {
 	provenFrom := ProvenFrom(r.removed, r.excusedUpTo, cuts...)
 	if r.tooMany {
 		v.lapse = records.VerifyInDoubt
@@ -61,10 +63,10 @@ const MissingRowsWarning = "new rows were not found in the stream"
 // mostLogged is how many ids the log names.
 const mostLogged = 20
 
-// save judges the rows of a pass, and records the result.
+// save classifies the unmatched rows of a pass, and records the result.
 func (r *Round) save(ctx context.Context, o *outbox) error {
 	began := o.record
-	v := judge(&o.rows, began.Earlier, began.Last)
+	v := classifyUnmatched(&o.rows, began.Earlier, began.Last)
 	// Once messages are removed, each further pass would read to the end of the stream in vain.
 	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
 	shortfall := r.countUncompared(o)
@@ -101,7 +103,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 }
 
 // advance returns the record after a pass. mostIDs limits the list of missing rows.
-func (o *outbox) advance(record records.Verified, v verdict, mostIDs int) records.Verified {
+func (o *outbox) advance(record records.Verified, v passResult, mostIDs int) records.Verified {
 	if len(v.missing) > 0 {
 		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)
 	}

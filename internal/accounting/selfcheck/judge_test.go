@@ -32,7 +32,7 @@ func TestARowIsMissingOnlyWithProof(t *testing.T) {
 		{"a row from before its cut was forgotten", 200, 0, 1999, missing},
 		{"a row of its time was forgotten", 200, 0, 2000, records.VerifyInDoubt},
 	} {
-		got := judge(&rows{unmatched: map[string]uint64{"7": c.xid}, removed: c.removed, excusedUpTo: time.Unix(c.excused, 0)}, earlier, last)
+		got := classifyUnmatched(&rows{unmatched: map[string]uint64{"7": c.xid}, removed: c.removed, excusedUpTo: time.Unix(c.excused, 0)}, earlier, last)
 		if got.lapse != c.want || (len(got.missing) == 1) != (c.want == missing) {
 			t.Errorf("%s: got %+v, want the lapse %q", c.name, got, c.want)
 		}

@@ -46,7 +46,8 @@ func idOf(key string) string {
 	return id
 }
 
-// readRows reads about the next most rows below the cut.
+// readRows fills o.rows with the next rows below the cut. It takes the first most of them, and those that share the order value of the last,
+// because the next pass begins above that value.
 func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	o.rows = rows{
 		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest, Pending: o.scope.Where != ""},
@@ -67,6 +68,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 		return err
 	}
 	t := o.table
+	// The columns are the order value, the id, whether outboxes[].only selects the row, and the transaction id for rows.unmatched.
 	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
 		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
 	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")

@@ -139,6 +139,7 @@ func (s *search) read(ctx context.Context, after, last uint64) error {
 	return nil
 }
 
+// match takes the row of a message out of the unmatched ones, if it is among them.
 func (s *search) match(m *publish.Message) {
 	msgID, ours := m.ID(s.source)
 	rows := s.byTable[msgID.Table]

@@ -26,7 +26,7 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	return c.applicable(ctx, sql, conn, o, t, b)
 }
 
-// applicable is Boundary for a record that was read already.
+// applicable returns what still applies of a stored boundary, with the partitions that were attached since.
 func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (outboxsql.Boundary, error) {
 	b, err := t.Applicable(ctx, sql, stored)
 	if err != nil || b.Unproven.All {
@@ -55,8 +55,8 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	unproven := t.Unproven(b)
 	// The stream is searched only once for the same unproven rows.
 	hasUnproven := unproven != "false" // it is an SQL condition
-	proves := c.MayRecord && hasUnproven && unproven != last.searched
-	if len(notSent(t, b)) == 0 && !proves {
+	searchUnproven := c.MayRecord && hasUnproven && unproven != last.searched
+	if len(notSent(t, b)) == 0 && !searchUnproven {
 		last.found = nil
 		return c.noteLost(ctx, losses, verified, &missing.Keys{}, last)
 	}
@@ -77,16 +77,16 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return err
 	}
 
-	holds := last.holds(b, activity)
+	reusable := last.isReusable(b, activity)
 	changed := activity.Updates != last.updates
 	way := last.access
 	mayHaveNewIndex := changed && way == unindexed
-	if !holds || mayHaveNewIndex {
+	if !reusable || mayHaveNewIndex {
 		if way, err = c.chooseAccess(ctx, sql, t, b, activity.Bytes); err != nil {
 			return err
 		}
 	}
-	if holds && way == last.access {
+	if reusable && way == last.access {
 		switch {
 		case last.updates == unknownUpdates:
 			c.noteUncounted(t.Name, "are not counted, because the last attempt failed")
@@ -104,12 +104,12 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return nil
 	}
 	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b, access: way}
-	return x.recount(ctx, last, activity, verified, proves)
+	return x.recount(ctx, last, activity, verified, searchUnproven)
 }
 
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
-// With proves, it looks for the unproven rows too.
-func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, proves bool) error {
+// With searchUnproven, it looks for the unproven rows too.
+func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) error {
 	t := x.table
 	b := x.boundary
 	defer last.timed()()
@@ -130,9 +130,9 @@ func (x *examination) recount(ctx context.Context, last *counted, activity outbo
 		return err
 	case len(last.found) > 0:
 		return errors.Join(x.recordRequeued(ctx, lacking), x.dropFound(ctx, lacking))
-	case outdated || proves || !b.Missing.IsZero():
+	case outdated || searchUnproven || !b.Missing.IsZero():
 		last.searched = t.Unproven(b)
-		return x.settle(ctx, proves)
+		return x.settle(ctx, searchUnproven)
 	}
 	return nil
 }
@@ -141,11 +141,11 @@ func hasUnsentPart(b outboxsql.Boundary) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.Parts)), func(part outboxsql.Attached) bool { return part.Unsent && part.StaleUntil == 0 })
 }
 
-// holds reports whether a count is not to be repeated yet. Only an update can requeue a row, so a large table is not read without one.
-func (c *counted) holds(b outboxsql.Boundary, now outboxsql.Activity) bool {
+// isReusable reports whether a count is not to be repeated yet. Only an update can requeue a row, so a large table is not read without one.
+func (c *counted) isReusable(b outboxsql.Boundary, now outboxsql.Activity) bool {
 	largeAndUnchanged := now.Bytes > outboxsql.SmallTable && now.Updates == c.updates
 	quiet := len(c.found) == 0 && largeAndUnchanged && time.Since(c.at) < recountAfter
-	return reflect.DeepEqual(b, c.boundary) && (quiet || c.rests())
+	return reflect.DeepEqual(b, c.boundary) && (quiet || c.isThrottled())
 }
 
 // updateParts examines the partitions that were attached since the boundary was stored, and returns the boundary with them.

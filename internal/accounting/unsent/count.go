@@ -70,8 +70,9 @@ const (
 	unknownUpdates = -1
 )
 
-// rests reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time.
-func (c *counted) rests() bool {
+// isThrottled reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time:
+// a count of 2 s is repeated after 200 s, and one of 0.1 s after 0.5 s. A scan also waits for scanPause, and as long as scanRate demands.
+func (c *counted) isThrottled() bool {
 	pause := max(scanPause, time.Duration(c.bytes/scanRate)*time.Second)
 	if c.access.scans() && time.Since(c.at) < pause {
 		return true
@@ -106,36 +107,36 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		}
 
 		var verified records.Verified
-		var unread error
+		var recordErr error
 		if !c.Source.Polls() {
 			if o.Replayable() == nil {
-				verified, unread = records.Of(c.Source, conn).ReadVerified(ctx, o.Table.Name)
+				verified, recordErr = records.Of(c.Source, conn).ReadVerified(ctx, o.Table.Name)
 			}
-			if unread == nil {
+			if recordErr == nil {
 				last.lost = verified.Lost
 			}
-			c.Verified = append(c.Verified, c.verification(o, verified, unread))
+			c.Verified = append(c.Verified, c.verification(o, verified, recordErr))
 		}
 
-		t, failed := o.Fitting(ctx, sql)
+		t, countErr := o.Fitting(ctx, sql)
 		switch {
 		case t == nil:
 			all = append(all, unknownValue(ctx, sql, o)...)
 		case c.Source.Polls():
-			failed = c.countPolled(ctx, sql, conn, o, t, last)
-		case unread != nil:
-			failed = unread
+			countErr = c.countPolled(ctx, sql, conn, o, t, last)
+		case recordErr != nil:
+			countErr = recordErr
 		case o.Replayable() == nil:
-			failed = c.countBypassed(ctx, sql, conn, o, t, verified, last)
+			countErr = c.countBypassed(ctx, sql, conn, o, t, verified, last)
 		}
 
 		found := slices.Concat(last.found, deleted(o.Table.Name, last.lost))
-		if failed != nil {
+		if countErr != nil {
 			found = slotmonitor.Outdated(found)
 			if conn.Connected() { // an outage is reported as such
-				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(failed))
+				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(countErr))
 			}
-			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
+			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, countErr))
 		}
 		all = append(all, found...)
 	}

@@ -104,15 +104,15 @@ func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 	return records.Of(x.Source, x.conn).DropMissing(ctx, x.outbox, outboxsql.MissingRows{IDs: found})
 }
 
-// settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With proves, it also removes each
+// settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With searchUnproven, it also removes each
 // unproven row that the stream has.
-func (x *examination) settle(ctx context.Context, proves bool) error {
+func (x *examination) settle(ctx context.Context, searchUnproven bool) error {
 	s := outboxsql.Settlement{Unsent: true}
 	t := x.table
 	most := records.MostIDs(x.conn)
 	_, lacking, err := x.compare(ctx, func(tx pgx.Tx, keys *missing.Keys) error {
 		s.Examined = x.boundary
-		if proves {
+		if searchUnproven {
 			if err := keys.Read(ctx, tx, t, t.Unproven(x.boundary), rowstate.Unproven); err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 	}
 
 	switch ids := lacking.IDs(rowstate.Unproven); {
-	case !proves || lacking.Incomplete[rowstate.Unproven]:
+	case !searchUnproven || lacking.Incomplete[rowstate.Unproven]:
 	case len(ids) == 0:
 		s.Unproven = true
 	default:
@@ -133,7 +133,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 		}
 	}
 
-	if err := records.Of(x.Source, x.conn).Settle(ctx, x.outbox, s); err != nil || !proves {
+	if err := records.Of(x.Source, x.conn).Settle(ctx, x.outbox, s); err != nil || !searchUnproven {
 		return err
 	}
 	x.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])

@@ -242,11 +242,11 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	// A publication that was created with this table alone cannot have served a first start without it.
 	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
 		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
-	var alone bool
-	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&alone); err != nil {
+	var isOnlyTable bool
+	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&isOnlyTable); err != nil {
 		return all, k, err
 	}
-	if !alone && s.Source.Config.Slot.Snapshot != "skip" {
+	if !isOnlyTable && s.Source.Config.Slot.Snapshot != "skip" {
 		return all, k, nil
 	}
 	return t.PendingSince(k), k, nil
@@ -299,7 +299,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 		return sets, nil
 	}
 
-	may, err := t.MayRead(ctx, s.SQL)
+	readable, err := t.MayRead(ctx, s.SQL)
 	if err != nil {
 		return sets, err
 	}
@@ -314,17 +314,17 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 		if where == "false" || err != nil {
 			continue
 		}
-		if may {
+		if readable {
 			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(s.NATS))
 		}
-		if !may || outboxsql.TimedOut(err) {
+		if !readable || outboxsql.TimedOut(err) {
 			sets[i] = all
-			may = false // a timeout has aborted the transaction, so no further set can be read
+			readable = false // a timeout has aborted the transaction, so no further set can be read
 			err = nil
 		}
 	}
 
-	if may && err == nil {
+	if readable && err == nil {
 		err = t.RequireCurrent(ctx, tx)
 	}
 	return sets, err

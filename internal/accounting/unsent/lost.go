@@ -40,7 +40,8 @@ func (l Losses) Read(ctx context.Context, save bool) (records.Lost, error) {
 	return l.update(ctx, v, nil, save)
 }
 
-// update is Read for a record that was read already. present holds ids of rows that are known to exist.
+// update returns the losses in v, with its missing and watched rows that are deleted by now. With save, it records them.
+// present holds ids of rows that are known to exist.
 func (l Losses) update(ctx context.Context, v records.Verified, present map[string]bool, save bool) (records.Lost, error) {
 	ids := slices.DeleteFunc(slices.Concat(v.Missing.IDs, v.Watched.IDs), func(id string) bool { return present[id] })
 	gone, err := l.findGone(ctx, ids, v.Scope.Keys)

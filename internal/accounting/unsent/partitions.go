@@ -35,36 +35,36 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	if len(attached) == 0 {
 		return nil, nil
 	}
-	may, err := t.MayRead(ctx, tx)
+	mayRead, err := t.MayRead(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
 
 	parts := map[uint32]outboxsql.Attached{}
-	ignores := outboxsql.IgnoresAttach(tx.Conn())
+	ignoresAttach := outboxsql.IgnoresAttach(tx.Conn())
 	for _, a := range attached {
 		part := b.Parts[a.OID]
 		isNew := part.Token != a.Token
 		switch {
-		case isNew && !may:
+		case isNew && !mayRead:
 			var empty bool
 			empty, err = a.IsEmpty(ctx, tx)
-			sendsNewRows := !ignores || a.Fresh
+			sendsNewRows := !ignoresAttach || a.Fresh
 			if err == nil && !empty && sendsNewRows { // tidegate maintain examines it
 				continue
 			}
 			part = outboxsql.Attached{Token: a.Token, Unsent: !empty, PassedOver: !empty}
 		case part.StaleUntil != 0 && part.StaleUntil <= began: // the present walsender knows of the ATTACH
 			part.StaleUntil = 0
-			if may {
+			if mayRead {
 				part.Unsent, err = t.Examine(ctx, tx, a, true)
 				part.PassedOver = part.Unsent
 			}
 		default:
-			part, err = Judge(ctx, tx, t, b, a, ignores)
+			part, err = Judge(ctx, tx, t, b, a, ignoresAttach)
 		}
 
-		needsNewWalsender := ignores && (!a.Fresh || part.Unsent)
+		needsNewWalsender := ignoresAttach && (!a.Fresh || part.Unsent)
 		if err == nil && isNew && needsNewWalsender {
 			part.StaleUntil, err = outboxsql.InsertLSN(ctx, tx.Conn())
 		}

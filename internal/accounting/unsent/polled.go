@@ -23,7 +23,7 @@ const mostPolled = 1000
 // countPolled counts the new rows that are neither pending nor done. Of a large table it reads the newest rows, and those that it has
 // found before.
 func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
-	if len(t.Published.Pending) == 0 || last.rests() { // without such values, every row is one or the other
+	if len(t.Published.Pending) == 0 || last.isThrottled() { // without such values, every row is one or the other
 		return nil
 	}
 	takeover, err := records.Of(c.Source, conn).Takeover(ctx, o)
