@@ -21,9 +21,9 @@ const (
 	// slotLease and pollLease are how long a claim has to stay unchanged before its bridge counts as stopped.
 	slotLease = 4 * RenewEvery
 	pollLease = 15 * time.Second
-	// clockDoubt is by how much the clocks of two bridges may differ. A claim that seems expired by less is still watched briefly.
-	clockDoubt = time.Minute
-	watchEvery = 250 * time.Millisecond
+	// maxClockSkew is by how much the clocks of two bridges may differ. A claim that seems expired by less is still watched briefly.
+	maxClockSkew = time.Minute
+	watchEvery   = 250 * time.Millisecond
 	// shortestWatch is long enough for a running bridge to renew its claim once.
 	shortestWatch = RenewEvery * 3 / 2
 )
@@ -70,7 +70,8 @@ func (g *Guard) Reached(server *Server) bool {
 	return slices.ContainsFunc(g.seen, func(s Server) bool { return s.Is(server) })
 }
 
-func (g *Guard) knows(c *claim) bool { return c == nil || g.Reached(&c.Server) }
+// isNoRival reports whether there is no claim, or only one of a server that this process has reached itself.
+func (g *Guard) isNoRival(c *claim) bool { return c == nil || g.Reached(&c.Server) }
 
 // RivalError means that the source is being published from another server.
 type RivalError struct {
@@ -100,12 +101,12 @@ func (e *RivalError) Exit() error {
 func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, waits func(owner *Server)) (*RivalError, error) {
 	g.Saw(here)
 	first, err := g.read(ctx, conn)
-	if err != nil || g.knows(first) {
+	if err != nil || g.isNoRival(first) {
 		return nil, err
 	}
 	watch := g.watchFor(&first.Server, here, time.Since(first.At))
 	if watch == 0 {
-		g.outlive(first)
+		g.noteExpired(first)
 		return nil, nil
 	}
 	waits(&first.Server)
@@ -114,22 +115,23 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 			return nil, err
 		}
 		now, err := g.read(ctx, conn)
-		if err != nil || g.knows(now) {
+		if err != nil || g.isNoRival(now) {
 			return nil, err
 		}
 		if !now.At.Equal(first.At) {
 			return &RivalError{g.Source, now.Server, *here}, nil
 		}
 	}
-	g.outlive(first)
+	g.noteExpired(first)
 	return nil, nil
 }
 
 // watchFor returns how long the claim of another server has to stay unchanged before a bridge at here may start. 0 means at once.
+// With a lease of 8 s, a claim that is 2 s old is watched for 6 s, one of 30 s for shortestWatch, and one of more than 68 s not at all.
 func (g *Guard) watchFor(claimant, here *Server, age time.Duration) time.Duration {
 	lease := leaseOf(g.Polls)
 	left := min(lease, lease-age) // the age is negative if the claimant's clock is ahead
-	expiredByAnyClock := left < -clockDoubt
+	expiredByAnyClock := left < -maxClockSkew
 	if expiredByAnyClock || here.Succeeds(claimant) {
 		return 0
 	}
@@ -139,7 +141,7 @@ func (g *Guard) watchFor(claimant, here *Server, age time.Duration) time.Duratio
 // mayReplace reports whether this process may write its claim over a stored one, which is zero if there is none. Only polling
 // asks this, after Check has watched the claim expire. With a slot, Check and the relay's checkNoCopy decide alone.
 func (g *Guard) mayReplace(stored *claim) bool {
-	return stored.Started.IsZero() || g.knows(stored) || g.hasOutlived(stored)
+	return stored.Started.IsZero() || g.isNoRival(stored) || g.sawExpire(stored)
 }
 
 // read returns the claim, or nil if there is none.
@@ -204,14 +206,15 @@ func (g *Guard) Release(ctx context.Context, conn *publish.Conn) error {
 	return err
 }
 
-// hasOutlived reports whether Check has seen a claim expire.
-func (g *Guard) hasOutlived(c *claim) bool {
+// sawExpire reports whether Check has seen a claim expire.
+func (g *Guard) sawExpire(c *claim) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return c.At.Equal(g.expired)
 }
 
-func (g *Guard) outlive(c *claim) {
+// noteExpired remembers that a claim has expired, so that Renew may replace it.
+func (g *Guard) noteExpired(c *claim) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.expired = c.At
@@ -230,7 +233,7 @@ func (s *Server) Silence(claimedAt time.Time, polls bool) time.Duration {
 	lease := leaseOf(polls)
 	age := max(0, time.Since(claimedAt))
 	switch {
-	case age > lease+clockDoubt:
+	case age > lease+maxClockSkew:
 		return 0
 	case s.Stopped:
 		return shortestWatch

@@ -49,7 +49,7 @@ func TestWhichClaimsAPollerReplaces(t *testing.T) {
 	var g Guard
 	g.Saw(new(startedAt(1)))
 	g.Saw(new(startedAt(2)))
-	g.outlive(&claim{startedAt(3), expired})
+	g.noteExpired(&claim{startedAt(3), expired})
 	for _, tc := range []struct {
 		name   string
 		stored claim

@@ -16,6 +16,11 @@ import (
 // Sources that poll one table may share nothing but the database. They meet through shared advisory locks, which last for one
 // transaction, because a pooler would leak those of a session. A starting instance holds a lock that asks, and running instances answer.
 // Both hold a lock that describes their rows, and carry their source in application_name.
+//
+// Each lock has two keys. Instances of different releases must compute the same ones:
+//
+//	(askLock, tableKey)       "who polls this table?" Only an asking instance holds it as a shared lock.
+//	(tableKey, selectionKey)  "I take these rows of it." The others read that from pg_locks.
 
 // Polled is a table with the choice of its rows.
 type Polled struct {
@@ -54,66 +59,77 @@ const (
 	// answerFor is how long an answer stays visible, and readEvery how often an asking instance looks for one.
 	answerFor = 200 * time.Millisecond
 	readEvery = 40 * time.Millisecond
-	markBits  = 0xffff
+	// markBits is the part of a selection key that describes the mark.
+	markBits = 0xffff
 )
 
+// hash returns 31 bits of FNV-1a, so the result is never negative.
 func hash(text string) int32 {
 	h := fnv.New32a()
 	h.Write([]byte(text))
 	return int32(h.Sum32() >> 1)
 }
 
-func (t *Polled) key() int32 { return hash("tidegate poller of " + t.Table) }
+// tableKey identifies the table in an advisory lock.
+func (t *Polled) tableKey() int32 { return hash("tidegate poller of " + t.Table) }
 
-// rows has a hash of Only in its high bits, and one of Mark in its low bits, which are 0 if rows are deleted.
-func (t *Polled) rows() int32 {
+// selectionKey packs the choice of rows into one key of an advisory lock. The high 16 bits are a hash of Only. The low 16 are a hash of
+// Mark, from 1 to 0xffff, or 0 if rows are deleted. So 0x1234_0007 and 0x1234_0000 have the same filter, and the second deletes its rows.
+func (t *Polled) selectionKey() int32 {
+	filter := hash(t.Only) &^ markBits
 	if t.Mark == "" {
-		return hash(t.Only) &^ markBits
+		return filter
 	}
-	return hash(t.Only)&^markBits | hash(t.Mark)%markBits + 1
+	mark := hash(t.Mark)%markBits + 1
+	return filter | mark
 }
 
-// compete reports whether two values of rows mean the same rows.
-func compete(a, b int32) bool {
+// takeSameRows reports whether two sources with these selection keys take rows away from each other. With different mark columns each
+// gets every row, but a deleted row is gone for both. Filters that differ count as disjoint, because a hash cannot show an overlap.
+func takeSameRows(a, b int32) bool {
 	sameFilter := a&^markBits == b&^markBits
 	sameMark := a&markBits == b&markBits
 	oneDeletes := a&markBits == 0 || b&markBits == 0
 	return sameFilter && (sameMark || oneDeletes)
 }
 
-func (p *Poller) locks() (keys, rows []int32) {
+// lockKeys returns both keys of each table, in the order of p.Tables.
+func (p *Poller) lockKeys() (tableKeys, selectionKeys []int32) {
 	for i := range p.Tables {
-		keys = append(keys, p.Tables[i].key())
-		rows = append(rows, p.Tables[i].rows())
+		tableKeys = append(tableKeys, p.Tables[i].tableKey())
+		selectionKeys = append(selectionKeys, p.Tables[i].selectionKey())
 	}
-	return keys, rows
+	return tableKeys, selectionKeys
 }
 
 // Ask returns the instances that show themselves within a time. It returns early once one takes the same rows.
 func (p *Poller) Ask(ctx context.Context, sql *pgx.Conn, within time.Duration) ([]Peer, error) {
-	return p.appear(ctx, sql, true, within)
+	return p.announce(ctx, sql, true, within)
 }
 
 // Answer shows this instance to those that are asking, if there are any, and returns them.
 func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) ([]Peer, error) {
-	keys, _ := p.locks()
+	tableKeys, _ := p.lockKeys()
+	// The exclusive lock is refused while an asking instance holds the shared one.
+	const isAsked = "SELECT coalesce(bool_or(NOT pg_try_advisory_xact_lock($1, key)), false) FROM unnest($2::int[]) key"
 	var asked bool
-	if err := sql.QueryRow(ctx, "SELECT coalesce(bool_or(NOT pg_try_advisory_xact_lock($1, key)), false) FROM unnest($2::int[]) key", int32(askLock), keys).Scan(&asked); err != nil || !asked {
+	if err := sql.QueryRow(ctx, isAsked, int32(askLock), tableKeys).Scan(&asked); err != nil || !asked {
 		return nil, err
 	}
-	return p.appear(ctx, sql, false, answerFor)
+	return p.announce(ctx, sql, false, answerFor)
 }
 
-// appear holds the locks for a time, and returns the instances that hold theirs meanwhile.
-func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
-	keys, rows := p.locks()
+// announce holds the locks for a time, and returns the instances that hold theirs meanwhile. With asks, it holds askLock too, and
+// returns at the first decisive answer.
+func (p *Poller) announce(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
+	tableKeys, selectionKeys := p.lockKeys()
 	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) (err error) {
 		if peers, _, err = p.readPeers(ctx, tx, nil); err != nil { // an instance that asks leaves as soon as it has seen the answer
 			return err
 		}
 		_, err = tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
 			pg_advisory_xact_lock_shared(key, rows), CASE WHEN $4 THEN pg_advisory_xact_lock_shared($5, key) END
-			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
+			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, tableKeys, selectionKeys, asks, int32(askLock))
 		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, readEvery) {
 			var decided bool
 			peers, decided, err = p.readPeers(ctx, tx, peers)
@@ -132,19 +148,20 @@ func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts tim
 
 // readPeers adds the instances that are visible now. decided means that one of them has been polling, and takes the same rows.
 func (p *Poller) readPeers(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Peer, decided bool, err error) {
-	if _, err := tx.Exec(ctx, "SELECT pg_stat_clear_snapshot()"); err != nil {
+	if _, err := tx.Exec(ctx, "SELECT pg_stat_clear_snapshot()"); err != nil { // a transaction caches pg_stat_activity
 		return nil, false, err
 	}
-	keys, _ := p.locks()
+	tableKeys, _ := p.lockKeys()
+	// pg_locks shows the two keys of a lock as classid and objid, with objsubid 2. ForEachRow returns the error.
 	found, _ := tx.Query(ctx, `SELECT l.classid::int, l.objid::int, a.application_name, concat_ws(', ', 'pid ' || a.pid, 'role ' || a.usename, host(a.client_addr))
 		FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 		WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.database = a.datid AND a.datname = current_database() AND l.classid::int = ANY($1)
-			AND l.pid <> pg_backend_pid() AND starts_with(a.application_name, $2)`, keys, appPrefix)
-	var key, rows int32
+			AND l.pid <> pg_backend_pid() AND starts_with(a.application_name, $2)`, tableKeys, appPrefix)
+	var tableKey, selectionKey int32
 	var app, session string
-	_, err = pgx.ForEachRow(found, []any{&key, &rows, &app, &session}, func() error {
-		t := &p.Tables[slices.Index(keys, key)]
-		peer := Peer{Table: t.Table, Session: session, SameRows: compete(rows, t.rows())}
+	_, err = pgx.ForEachRow(found, []any{&tableKey, &selectionKey, &app, &session}, func() error {
+		t := &p.Tables[slices.Index(tableKeys, tableKey)]
+		peer := Peer{Table: t.Table, Session: session, SameRows: takeSameRows(selectionKey, t.selectionKey())}
 		peer.Token, peer.Source, _ = strings.Cut(strings.TrimPrefix(app, appPrefix), ":")
 		if !slices.Contains(peers, peer) {
 			peers = append(peers, peer)

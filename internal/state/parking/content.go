@@ -63,6 +63,7 @@ func (c *Content) encode() []byte {
 		return frame
 	}
 
+	// The first pass chooses text or base64 for each value, and adds up the size. The second one writes.
 	heads := make([][]byte, len(c.Values))
 	asBytes := make([]bool, len(c.Values))
 	size := len(`"columns":[],`) + len(frame)
