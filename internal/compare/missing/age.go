@@ -63,13 +63,13 @@ func (t *table) readAhead(ctx context.Context, tx pgx.Tx, now time.Time) (time.D
 	return max(0, t.roundUpToZone(newest.Sub(now))), nil
 }
 
-// roundUpToZone turns the lead of a row's time into the offset of a time zone, if that can explain it. A row is seen some time after its
-// insert, so a lead of 1 h 52 min means 2 h.
-func (t *table) roundUpToZone(lead time.Duration) time.Duration {
-	if t.sql.CreatedWithoutZone() && lead > clockSlack && lead <= zoneSlack {
-		return max(lead, (lead-clockSlack).Truncate(zoneStep)+zoneStep)
+// roundUpToZone takes how far a row's time is ahead of the clock, and rounds that up to the offset of a time zone, if one can explain it.
+// A row is seen some time after its insert, so 1 h 52 min means 2 h.
+func (t *table) roundUpToZone(ahead time.Duration) time.Duration {
+	if t.sql.CreatedWithoutZone() && ahead > clockSlack && ahead <= zoneSlack {
+		return max(ahead, (ahead-clockSlack).Truncate(zoneStep)+zoneStep)
 	}
-	return lead
+	return ahead
 }
 
 // dated returns the condition that compares a row's time with another. It is false if one of them is not known.
@@ -91,8 +91,8 @@ type start struct {
 	// rows holds the rows of those messages, and first the earliest of them that has a place in the order.
 	rows  []firstRow
 	first firstRow
-	// floor is the lowest transaction id of the rows. Some of them may have been updated.
-	floor uint64
+	// lowestXID is the lowest transaction id of the rows. Some of them may have been updated.
+	lowestXID uint64
 	// since is the time after which a row is dated if its message cannot have been removed.
 	since time.Time
 	// latestDate is the latest time that an existing row can have, unless it is dated in the future on purpose.
@@ -103,12 +103,12 @@ type start struct {
 // startAt returns the start that the first rows show. completeSince is a time since which the stream should have every row, or zero.
 func (f *facts) startAt(completeSince time.Time, atRisk rowsAtRisk) *start {
 	rows := f.stream.firstRows
-	floor := rows[0].xid
+	lowestXID := rows[0].xid
 	ahead := f.ahead
 	for i, row := range rows {
-		floor = min(floor, row.xid)
-		if lead := row.ready.Sub(row.at); i == 0 || lead <= f.timeSlack() { // a row that is dated after its own message is ahead
-			ahead = max(ahead, f.roundUpToZone(lead))
+		lowestXID = min(lowestXID, row.xid)
+		if rowAhead := row.ready.Sub(row.at); i == 0 || rowAhead <= f.timeSlack() { // a row that is dated after its own message is ahead
+			ahead = max(ahead, f.roundUpToZone(rowAhead))
 		}
 	}
 
@@ -117,14 +117,15 @@ func (f *facts) startAt(completeSince time.Time, atRisk rowsAtRisk) *start {
 		table:      f.table,
 		rows:       rows,
 		first:      rows[max(0, firstInOrder)],
-		floor:      floor,
+		lowestXID:  lowestXID,
 		since:      f.datedAfter(earliest(completeSince, rows[0].at), ahead),
 		latestDate: f.snapshot.at.Add(ahead + clockSlack),
 		atRisk:     atRisk,
 	}
 }
 
-// newer returns the condition for the rows that were published after the start, if at all. It may be NULL.
+// newer returns the condition for the rows that were published after the start, if at all. It may be NULL. Each of its terms
+// pairs one hint at the age with another, and is "false" if the table lacks that hint. A wider term risks a duplicate, a narrower one a loss.
 func (b *start) newer() string {
 	return outboxsql.Or(b.byClock(), b.byCounter(), b.byOrder(), b.byTransaction())
 }
@@ -132,7 +133,7 @@ func (b *start) newer() string {
 // byClock is for rows that are dated after the stream began. A row that is dated after the table's first message, but was written before that
 // message's row, has a wrong date and does not count.
 func (b *start) byClock() string {
-	dateIsConsistent := outboxsql.Or(written(">=", b.floor), b.dated("<=", b.rows[0].at))
+	dateIsConsistent := outboxsql.Or(written(">=", b.lowestXID), b.dated("<=", b.rows[0].at))
 	return all(b.dated(">", b.since), b.notInFuture(), dateIsConsistent)
 }
 
@@ -145,51 +146,53 @@ func (b *start) notInFuture() string {
 	return b.dated("<=", b.latestDate)
 }
 
-// byOrder is for rows that follow the first one in the table's order, if neither time nor transaction contradicts that.
+// byOrder is for rows that follow the first one in the table's order, if neither time nor transaction contradicts that. If the first row has
+// seq 40 and transaction 900, a row with seq 41 counts with transaction 901, but not with 899, nor with an earlier date than the first.
 func (b *start) byOrder() string {
 	if b.first.orderValues == nil {
 		return "false"
 	}
-	follows := all(b.order.Compare(">", b.first.orderValues), written(">=", b.floor), b.notBefore(b.first.ready))
+	follows := all(b.order.Compare(">", b.first.orderValues), written(">=", b.lowestXID), b.notBefore(b.first.ready))
 	if b.sql.Marks || b.first.copied {
 		return follows
 	}
 	// A slot sends the rows of a transaction in the order of their inserts.
-	return all(follows, outboxsql.Or(written(">", b.floor), b.dated(">", b.first.ready), "t.ctid > "+outboxsql.Literal(b.first.ctid)))
+	return all(follows, outboxsql.Or(written(">", b.lowestXID), b.dated(">", b.first.ready), "t.ctid > "+outboxsql.Literal(b.first.ctid)))
 }
 
+// notBefore returns the condition that a row is not dated before a time. A row without a date meets it.
 func (b *start) notBefore(at time.Time) string { return "(" + b.dated("<", at) + ") IS NOT TRUE" }
 
 // byTransaction is for rows that were both written and dated after a row that has a message. It finds those that were created shortly before the
 // stream began, or in a time zone that is behind.
 func (b *start) byTransaction() string {
 	// Only a row that was published at once, and is dated about then, links a transaction id to a time.
-	var floor uint64
-	var after time.Time
+	var afterXID uint64
+	var afterTime time.Time
 	for _, row := range b.rows {
 		if row.copied || row.at.Sub(row.ready).Abs() > b.timeSlack() {
 			continue
 		}
-		if after.IsZero() || row.xid < floor {
-			floor = row.xid
+		if afterTime.IsZero() || row.xid < afterXID {
+			afterXID = row.xid
 		}
-		if after.IsZero() || b.sql.CreatedWithoutZone() { // writers may be in different zones
-			after = earliest(after, row.ready)
+		if afterTime.IsZero() || b.sql.CreatedWithoutZone() { // writers may be in different zones
+			afterTime = earliest(afterTime, row.ready)
 		}
 	}
-	if after.IsZero() {
+	if afterTime.IsZero() {
 		return "false"
 	}
 
-	rows := all(written(">", floor), b.dated(">", latest(after, b.As.Redated)), b.notInFuture())
+	rows := all(written(">", afterXID), b.dated(">", latest(afterTime, b.As.Redated)), b.notInFuture())
 	if b.first.counter == "" {
 		return rows
 	}
-	return all(rows, b.counted(">="))
+	return all(rows, b.compareCounter(">="))
 }
 
-// counted compares a row's counter with that of the first row.
-func (b *start) counted(operator string) string {
+// compareCounter compares a row's counter with that of the first row.
+func (b *start) compareCounter(operator string) string {
 	return outboxsql.Column(b.counter()) + " " + operator + " " + outboxsql.Literal(b.first.counter)
 }
 
@@ -201,7 +204,7 @@ func (b *start) byCounter() string {
 		return "false"
 	}
 
-	hints := []string{written(">", b.floor), b.dated(">", b.since)}
+	hints := []string{written(">", b.lowestXID), b.dated(">", b.since)}
 	if b.atRisk.byTransaction {
 		hints = append(hints, b.atRisk.possible)
 	}
@@ -210,9 +213,9 @@ func (b *start) byCounter() string {
 		for _, row := range b.rows {
 			oldest = earliest(oldest, row.ready)
 		}
-		hints = append(hints, all(written("=", b.floor), b.notBefore(oldest)))
+		hints = append(hints, all(written("=", b.lowestXID), b.notBefore(oldest)))
 	}
-	return all(b.counted(">"), outboxsql.Or(hints...))
+	return all(b.compareCounter(">"), outboxsql.Or(hints...))
 }
 
 // isCounted reports whether the counter tells all older rows from newer ones. Rows from before the column have the value 0.

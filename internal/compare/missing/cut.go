@@ -122,21 +122,21 @@ const firstExtension = 500
 func (r *run) extendTails(ctx context.Context) error {
 	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
 		after := r.tails[st.Name]
-		earlier := after + 1 - max(state.First, 1)
-		left := min(earlier, max(firstExtension, state.Messages/4))
+		beforeCut := after + 1 - max(state.First, 1)
+		budget := min(beforeCut, max(firstExtension, state.Messages/4))
 		for span := uint64(firstExtension); ; span *= 4 {
 			doubtful, table, err := r.countDoubtful(st.Name)
 			if err != nil || doubtful == 0 {
 				return err
 			}
-			if doubtful > left {
+			if doubtful > budget {
 				return &NoProofError{table + " has rows that may be missing, and that are not certainly new, such as updated or backdated ones"}
 			}
 
-			span = min(span, left)
+			span = min(span, budget)
 			state.Last = after
 			after -= span
-			left -= span
+			budget -= span
 			if _, err := r.readMessages(ctx, st, state, after, sides); err != nil {
 				return err
 			}
@@ -148,7 +148,8 @@ func (r *run) extendTails(ctx context.Context) error {
 func (r *run) countDoubtful(stream string) (n uint64, table string, err error) {
 	err = r.eachPair(func(p *pair, key string) {
 		s := r.found.sides[p.side]
-		if s.Stream.Name == stream && p.doubt == inGap && p.seq == 0 && !r.isParked(p.side, key) {
+		undecided := p.doubt == inGap && p.seq == 0
+		if s.Stream.Name == stream && undecided && !r.isParked(p.side, key) {
 			n++
 			table = s.Table.Name
 		}

@@ -36,7 +36,7 @@ func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) 
 			return nil, err
 		}
 	}
-	r.suspectLosses()
+	r.noteUnexplainedRows()
 	r.found.Streams = r.states
 	r.Memory.complete = true
 	r.Memory.floor = r.floor

@@ -6,8 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// suspectLosses sets Counts.Suspect for each table whose rows of unknown age cannot all be skipped or expired.
-func (r *run) suspectLosses() {
+// noteUnexplainedRows sets Counts.Suspect for each table whose rows of unknown age cannot all be skipped or expired.
+func (r *run) noteUnexplainedRows() {
 	for i, s := range r.found.sides {
 		if counts := &r.found.Tables[i]; counts.UnknownAge > 0 && !s.keepsOnlyNewest() && !s.RemovesConsumed() {
 			counts.Suspect = r.evidenceOfLoss(s, s.stream.State, counts.UnknownAge-counts.Unproven)

@@ -128,7 +128,8 @@ func (r *run) idsWithoutRow(side int) (ids []string, err error) {
 		for _, m := range slices.Concat(b.extra, b.repeated) {
 			ignored := m.is(unchosen) && s.ignoresUnchosen()
 			ofNewRow := m.at.After(r.found.At) && !m.is(outOfTurn)
-			if m.side == side && !ignored && !ofNewRow && len(ids) <= mostExcepted {
+			needsRow := !ignored && !ofNewRow
+			if m.side == side && needsRow && len(ids) <= mostExcepted {
 				ids = append(ids, event.KeyID(m.key))
 			}
 		}
