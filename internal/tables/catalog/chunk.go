@@ -100,21 +100,23 @@ func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error
 	return c, nil
 }
 
+// read fills a chunk within the open transaction: first its snapshot, then the last key if that is needed, and then its rows.
 func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	var (
-		names, types []string
-		partitioned  bool
-		postgis      string
+		keyNames, keyTypes []string
+		partitioned        bool
+		postgis            string
 	)
 	s := q.Shape
 	for _, i := range s.Key {
-		names = append(names, s.Columns[i].Name)
+		keyNames = append(keyNames, s.Columns[i].Name)
 	}
-	err := conn.QueryRow(ctx, chunkCatalog, s.OID, outboxsql.Quote(s.Name), names).Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &types, &postgis, nil)
+	err := conn.QueryRow(ctx, chunkCatalog, s.OID, outboxsql.Quote(s.Name), keyNames).
+		Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &keyTypes, &postgis, nil)
 	if err != nil {
 		return err
 	}
-	if len(types) != len(names) {
+	if len(keyTypes) != len(keyNames) {
 		return errors.New("it was replaced, or has lost a column of its key")
 	}
 	if len(s.Only) > 0 {
@@ -125,8 +127,8 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	if !partitioned {
 		from = "ONLY " + from
 	}
-	key := outboxsql.List(names, outboxsql.Column)
-	descending := outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
+	key := outboxsql.List(keyNames, outboxsql.Column)
+	descending := outboxsql.List(keyNames, func(name string) string { return outboxsql.Column(name) + " DESC" })
 	selected, err := selectedByIndex(ctx, conn, s)
 	if err != nil {
 		return err
@@ -144,7 +146,7 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 		}
 	}
 
-	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, key, types, postgis) })
+	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, key, keyTypes, postgis) })
 }
 
 // scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.

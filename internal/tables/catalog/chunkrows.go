@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,17 @@ import (
 // A statement cannot end when its rows have reached a size. So that of a chunk sends the values of small rows only. Each larger row that
 // the chunk has room for is then read with a statement of its own, in the same snapshot.
 
-// spare is how many times ChunkQuery.Bytes the small rows may have together. With less, more rows would need their own statement.
-const spare = 16
+// smallRowsFactor is how many times ChunkQuery.Bytes the small rows may have together. With less, more rows would need their own statement.
+// In a chunk of 1,024 rows and 1 MiB, a row is small up to 16 KiB.
+const smallRowsFactor = 16
+
+// sizeLimit says which rows a statement sends with their values.
+type sizeLimit struct {
+	// text is the most bytes of a row's values as text.
+	text int
+	// stored is the most bytes that a value may take on disk to be converted to text. A larger one is not read, and counts with that size.
+	stored int
+}
 
 // scanned is a row of the statement of a chunk.
 type scanned struct {
@@ -37,19 +47,18 @@ type scanned struct {
 
 // readRows fills the chunk with the rows that scan selects.
 func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, scan func(*ChunkQuery) string) error {
-	most := q.MaxRow
-	if most == 0 {
-		most = math.MaxInt
-	}
-	rows, err := q.query(ctx, conn, scan(q), min(most, q.Bytes, spare*q.Bytes/max(q.Rows, 1)), true)
+	maxRow := cmp.Or(q.MaxRow, math.MaxInt)
+	smallRow := min(maxRow, q.Bytes, smallRowsFactor*q.Bytes/max(q.Rows, 1))
+	rows, err := q.query(ctx, conn, scan(q), sizeLimit{text: smallRow, stored: smallRow})
 	if err != nil {
 		return err
 	}
+
 	size := 0
 	for _, row := range rows {
-		if row.omitted {
+		if row.omitted { // not small, so it gets its own statement
 			one := &ChunkQuery{Shape: q.Shape, Keys: [][]string{q.Shape.KeyValues(row.values)}, Rows: 1}
-			again, err := one.query(ctx, conn, scan(one), most, false)
+			again, err := one.query(ctx, conn, scan(one), sizeLimit{text: maxRow, stored: math.MaxInt32})
 			if err != nil {
 				return err
 			}
@@ -58,7 +67,8 @@ func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, sca
 			}
 			row = again[0]
 		}
-		if row.omitted {
+
+		if row.omitted { // even above MaxRow
 			c.leaveOut(q, row)
 		}
 		if row.wanted {
@@ -70,6 +80,7 @@ func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, sca
 			break
 		}
 	}
+
 	if c.Scanned > 0 {
 		c.Last = q.Shape.KeyValues(rows[c.Scanned-1].values)
 		c.More = size > q.Bytes || c.Scanned == q.Rows
@@ -77,7 +88,7 @@ func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, sca
 	return nil
 }
 
-// leaveOut records that the next row is too large.
+// leaveOut records that the next row is too large. Its omitted values have arrived as NULL, and are marked as unknown instead.
 func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 	if c.TooLarge == nil {
 		c.TooLarge = map[int]error{}
@@ -90,11 +101,11 @@ func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 	}
 }
 
-// query returns the scanned rows until those with values exceed q.Bytes. For most and estimate see sql.
-func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, most int, estimate bool) (rows []scanned, err error) {
+// query returns the scanned rows until those with values exceed q.Bytes.
+func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, limit sizeLimit) (rows []scanned, err error) {
 	size := 0
 	rows = make([]scanned, 0, q.Rows)
-	err = outboxsql.Rows(ctx, conn, q.sql(scan, most, estimate), nil, func(row decoder.Tuple) (err error) {
+	err = outboxsql.Rows(ctx, conn, q.sql(scan, limit), nil, func(row decoder.Tuple) (err error) {
 		if size > q.Bytes {
 			return nil
 		}
@@ -128,54 +139,64 @@ func clone(row decoder.Tuple) decoder.Tuple {
 	return row
 }
 
-// sql selects whether a row is wanted, its size if its text has more than most bytes, and its columns. Of such a row only the key and a
-// small geometry are sent. With estimate, a row also counts as too large if a stored value is, and PostgreSQL then does not read that.
+// sql returns the statement for the rows of scan, a FROM list that defines t and wanted.yes. Its columns are:
 //
-// The stored size says little about the text, which may be hundreds of times longer. So values are converted, once, and then measured.
-// A string tells its length without being read. Keys and values of a fixed size are short, and do not count.
-func (q *ChunkQuery) sql(scan string, most int, estimate bool) string {
+//	wanted.yes  whether the row is in the box
+//	large.size  the row's bytes if they exceed limit.text, and otherwise NULL
+//	the values  in the order of Shape.Columns; of a large or unwanted row, all but the key and a small geometry are NULL
+//
+// OFFSET 0 keeps the planner from inlining a subquery, which would compute its expressions again at each use.
+func (q *ChunkQuery) sql(scan string, limit sizeLimit) string {
 	s := q.Shape
-	values := make([]string, len(s.Columns))
-	keys := make([]string, len(s.Key))
-	sizes := []string{"0::int8"}
-	var texts []string
-	// A value is converted to text only if it is stored in at most this many bytes.
-	stored := math.MaxInt32
-	if estimate {
-		stored = most
+	values, sizes, conversions := measureColumns(s, limit.stored)
+	if len(conversions) > 0 {
+		scan += ", LATERAL (SELECT " + strings.Join(conversions, ", ") + " OFFSET 0) AS texts"
 	}
-	for n, i := range s.Key {
-		keys[n] = outboxsql.Column(s.Columns[i].Name)
-	}
-	for i, c := range s.Columns {
-		column := outboxsql.Column(c.Name)
-		values[i] = column
-		switch {
-		case slices.Contains(s.Key, i) || slices.Contains(shortTypes, c.TypeOID):
-		case c.TypeOID == pgtype.TextOID || c.TypeOID == pgtype.VarcharOID:
-			sizes = append(sizes, "COALESCE(octet_length("+column+"::text), 0)")
-		default: // concat writes what the slot sends; a cast to text may not
-			texts = append(texts, fmt.Sprintf("CASE WHEN wanted.yes AND pg_column_size(%s) <= %d THEN concat(%[1]s) END AS v%[3]d", column, stored, i))
-			values[i] = "texts.v" + strconv.Itoa(i)
-			sizes = append(sizes, "COALESCE(octet_length("+values[i]+"), pg_column_size("+column+"), 0)")
-		}
-	}
-	if len(texts) > 0 {
-		scan += ", LATERAL (SELECT " + strings.Join(texts, ", ") + " OFFSET 0) AS texts"
-	}
+	sizeIfLarge := fmt.Sprintf("NULLIF(GREATEST(%s, %d), %[2]d)", strings.Join(sizes, " + "), limit.text)
+
 	for i, v := range values {
 		switch {
-		case slices.Contains(s.Key, i):
+		case slices.Contains(s.Key, i): // always sent
 		case i == s.Geometry:
-			values[i] = fmt.Sprintf("CASE WHEN large.size IS NULL OR octet_length(%s) <= %d THEN %[1]s END", v, min(most, changes.MaxPlace))
+			values[i] = fmt.Sprintf("CASE WHEN large.size IS NULL OR octet_length(%s) <= %d THEN %[1]s END", v, min(limit.text, changes.MaxPlace))
 		default:
 			values[i] = "CASE WHEN wanted.yes AND large.size IS NULL THEN " + v + " END"
 		}
 	}
-	return fmt.Sprintf("SELECT wanted.yes, large.size, %s FROM %s, LATERAL (SELECT NULLIF(GREATEST(%s, %d), %[4]d) OFFSET 0) AS large(size) ORDER BY %s",
-		strings.Join(values, ", "), scan, strings.Join(sizes, " + "), most, strings.Join(keys, ", "))
+
+	keys := make([]string, len(s.Key))
+	for n, i := range s.Key {
+		keys[n] = outboxsql.Column(s.Columns[i].Name)
+	}
+	return fmt.Sprintf("SELECT wanted.yes, large.size, %s FROM %s, LATERAL (SELECT %s OFFSET 0) AS large(size) ORDER BY %s",
+		strings.Join(values, ", "), scan, sizeIfLarge, strings.Join(keys, ", "))
 }
 
+// measureColumns returns SQL expressions: the value of each column, the terms that add up to a row's bytes, and the columns of the
+// subquery texts, to which both refer. maxStored is sizeLimit.stored.
+//
+// The stored size says little about the text, which may be hundreds of times longer. So values are converted, once, and then measured.
+func measureColumns(s *changes.Shape, maxStored int) (values, sizes, conversions []string) {
+	values = make([]string, len(s.Columns))
+	sizes = []string{"0::int8"}
+	for i, c := range s.Columns {
+		column := outboxsql.Column(c.Name)
+		values[i] = column
+		switch {
+		case slices.Contains(s.Key, i) || slices.Contains(shortTypes, c.TypeOID): // too short to count
+		case c.TypeOID == pgtype.TextOID || c.TypeOID == pgtype.VarcharOID: // a string tells its length without being read
+			sizes = append(sizes, "COALESCE(octet_length("+column+"::text), 0)")
+		default: // concat writes what the slot sends; a cast to text may not
+			const toText = "CASE WHEN wanted.yes AND pg_column_size(%s) <= %d THEN concat(%[1]s) END AS v%[3]d"
+			conversions = append(conversions, fmt.Sprintf(toText, column, maxStored, i))
+			values[i] = "texts.v" + strconv.Itoa(i)
+			sizes = append(sizes, "COALESCE(octet_length("+values[i]+"), pg_column_size("+column+"), 0)")
+		}
+	}
+	return values, sizes, conversions
+}
+
+// shortTypes lists types whose values have a fixed size.
 var shortTypes = []uint32{
 	pgtype.BoolOID, pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.Float4OID, pgtype.Float8OID,
 	pgtype.DateOID, pgtype.TimestampOID, pgtype.TimestamptzOID, pgtype.UUIDOID,

@@ -23,7 +23,7 @@ func TestWhichFixAPublicationNeeds(t *testing.T) {
 		},
 	} {
 		var m Membership
-		m.judge(tc.facts, "pub", "public.t", 17)
+		m.findProblem(tc.facts, "pub", "public.t", 17)
 		rightFix := strings.Contains(m.Fix, tc.fix) && (m.Fix == "") == (tc.fix == "")
 		if !rightFix || m.Remedy != tc.remedy || m.Absent != tc.absent || m.Overwrites != tc.overwrites {
 			t.Errorf("%s: got %+v", name, m)

@@ -109,7 +109,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	content, _ = json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
 
-	m.judge(facts, publication, shape.Name, major)
+	m.findProblem(facts, publication, shape.Name, major)
 	return m, err
 }
 
@@ -137,8 +137,8 @@ type publicationFacts struct {
 	endException string
 }
 
-// judge records the first problem that the facts show, and its fix.
-func (m *Membership) judge(facts publicationFacts, publication, table string, major int) {
+// findProblem records the first problem that the facts show, and its fix.
+func (m *Membership) findProblem(facts publicationFacts, publication, table string, major int) {
 	options := "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
 	if major >= 18 {
 		options += ", publish_generated_columns = stored"

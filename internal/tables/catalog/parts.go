@@ -32,10 +32,10 @@ SELECT oid, relfilenode, link, born AND relfilenode = oid, relpages = 0 AND relp
 // State.Checked. A partition that a migration has locked delays it only briefly.
 func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known changes.State) (parts map[uint32]changes.SeenPart, checked uint64, err error) {
 	var (
-		oid                 uint32
-		now                 changes.SeenPart
-		small               bool
-		perhapsEmpty, moved []uint32
+		oid                       uint32
+		now                       changes.SeenPart
+		small                     bool
+		perhapsEmpty, withNewFile []uint32
 	)
 	parts = map[uint32]changes.SeenPart{}
 	rows, _ := conn.Query(ctx, partsSQL, shape.OID) // ForEachRow returns the error
@@ -51,20 +51,20 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 		// Transaction ids wrap around, so readKept can compare ages only with a recent check.
 		checkedRecently := checked-known.Checked < 1<<30
 		if was.Link == now.Link && checkedRecently {
-			moved = append(moved, oid)
+			withNewFile = append(withNewFile, oid)
 		}
 		return nil
 	})
 
 	var (
 		empty, kept []uint32
-		at          decoder.LSN
+		emptyAt     decoder.LSN
 	)
 	if err == nil && perhapsEmpty != nil {
-		empty, at, err = readEmpty(ctx, conn, perhapsEmpty)
+		empty, emptyAt, err = readEmpty(ctx, conn, perhapsEmpty)
 	}
-	if err == nil && moved != nil {
-		kept, err = readKept(ctx, conn, shape, moved, known.Checked)
+	if err == nil && withNewFile != nil {
+		kept, err = readKept(ctx, conn, shape, withNewFile, known.Checked)
 	}
 
 	edit := func(oids []uint32, change func(*changes.SeenPart)) {
@@ -75,13 +75,13 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 		}
 	}
 	if isLocked(err) {
-		edit(append(perhapsEmpty, moved...), func(p *changes.SeenPart) { p.Locked = true })
+		edit(append(perhapsEmpty, withNewFile...), func(p *changes.SeenPart) { p.Locked = true })
 	} else if err != nil {
 		return nil, 0, fmt.Errorf("read partitions of %s: %w", shape.Name, err)
 	}
 	edit(kept, func(p *changes.SeenPart) { p.Kept = true })
 	edit(empty, func(p *changes.SeenPart) {
-		p.Empty = at
+		p.Empty = emptyAt
 		if p.Born {
 			p.Empty = changes.Always
 		}

@@ -209,6 +209,7 @@ func covers(all, names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
 }
 
+// checkKey refuses a key that does not identify one row at all times: it needs NOT NULL columns, and a unique index on exactly those.
 func (r *Relation) checkKey(key []string) error {
 	name := r.Parts[0].Name
 	hasDefaultIdentity := len(r.Keys) > 0 && r.Keys[0].Primary && !r.Keys[0].Deferrable
@@ -246,6 +247,8 @@ func (r *Relation) checkKey(key []string) error {
 		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
 }
 
+// checkIdentity refuses a table if the replica identity of a part leaves out old values that events need: the key, the geometry, or a
+// column of the filter. Of several such parts, it names the last.
 func (r *Relation) checkIdentity(s *changes.Shape) error {
 	var key []string
 	for _, i := range s.Key {

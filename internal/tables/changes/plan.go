@@ -71,15 +71,15 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 		next.Renumbered = 0
 	}
 
-	live := make(map[uint32]bool, len(s.Tables))
-	opened := make(map[uint32]bool, len(s.Tables))
+	publishable := make(map[uint32]bool, len(s.Tables))
+	hasOpenRange := make(map[uint32]bool, len(s.Tables))
 	for _, r := range next.Ranges {
-		opened[r.OID] = opened[r.OID] || r.To == 0
+		hasOpenRange[r.OID] = hasOpenRange[r.OID] || r.To == 0
 	}
 
 	for name, seen := range s.Tables {
 		state := l.Tables[name]
-		open := opened[seen.OID]
+		open := hasOpenRange[seen.OID]
 		problem := cmp.Or(seen.Problem, state.lostValue(seen))
 		if !open || state.Signature.Member != seen.Signature.Member {
 			// admit may set next.Publication, also for a table that has another problem.
@@ -100,14 +100,14 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 			if !open {
 				next.Ranges = append(next.Ranges, Range{OID: seen.OID, From: end})
 			}
-			live[seen.OID] = true
+			publishable[seen.OID] = true
 		}
 		state.Problem = problem
 		next.Tables[name] = state
 	}
 
 	for i, r := range next.Ranges {
-		if r.To == 0 && !live[r.OID] {
+		if r.To == 0 && !publishable[r.OID] {
 			next.Ranges[i].To = end
 		}
 	}

@@ -138,7 +138,8 @@ func pick(dst decoder.Tuple, columns []int, row decoder.Tuple, whole bool) {
 }
 
 // update appends the changes of an UPDATE to r.out. full means that the whole old row was sent. complete means that no value was left out
-// for its size, so that an unknown new value is an unchanged one.
+// for its size, so that an unknown new value is an unchanged one. was and is say on which side of the filter the old and the new row are.
+// A row that changes its key or its side is published as removed, created, or both.
 func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
 	pick(r.now, r.at, m.New, true)
 	if m.OldKind == decoder.OldNone {
