@@ -36,7 +36,7 @@ type Access struct {
 	Reads, Writes, RowSecurity, Indexed bool
 	// CreateIndex holds the statements that create the index.
 	CreateIndex []string
-	// AddIndex does the same at any later time: it lets PostgreSQL choose the name, and does not wait long for a lock.
+	// AddIndex holds statements that create the index at any later time: they let PostgreSQL choose the name, and do not wait long for a lock.
 	AddIndex []string
 }
 
@@ -76,7 +76,7 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 		a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
 		add := t.createIndex(keys, !partitioned, false)
 		if partitioned {
-			add = briefly(add)
+			add = withLockTimeout(add)
 		}
 		a.AddIndex = append(a.AddIndex, add)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// briefly returns one statement that runs several in a transaction. It fails if it has to wait for a lock, because the application's
+// withLockTimeout returns one statement that runs several in a transaction. It fails if it has to wait for a lock, because the application's
 // statements would queue behind it.
-func briefly(statements ...string) string {
+func withLockTimeout(statements ...string) string {
 	return "DO " + pgquote.Dollar("", " BEGIN SET LOCAL lock_timeout = '2s'; "+strings.Join(statements, "; ")+"; END ")
 }
 
@@ -19,7 +19,7 @@ func briefly(statements ...string) string {
 // identity needs no grant, while a default with nextval would fail the application's inserts. name must not need quotes.
 func AddColumn(table, name string) string {
 	alter := "ALTER TABLE " + Quote(table)
-	return briefly(
+	return withLockTimeout(
 		alter+" ADD COLUMN "+name+" bigint NOT NULL DEFAULT 0",
 		alter+" ALTER "+name+" DROP DEFAULT",
 		alter+" ALTER "+name+" ADD GENERATED ALWAYS AS IDENTITY",
@@ -30,7 +30,7 @@ func AddColumn(table, name string) string {
 // keep their message ids. name must not need quotes.
 func (t *Table) AddCreated(name string) string {
 	alter := "ALTER TABLE " + t.Quoted()
-	return briefly(
+	return withLockTimeout(
 		alter+" ADD COLUMN IF NOT EXISTS "+name+" timestamptz", // the fix for ids that can repeat adds it too
 		alter+" ALTER "+name+" SET DEFAULT now()",
 	)
@@ -53,16 +53,16 @@ func (t *Table) MakeGrow(column string) string {
 	switch g := t.GrowthOf(column); {
 	case g.Nullable:
 	case g.Filler == ByCachedSequence:
-		return briefly("ALTER SEQUENCE " + g.Sequence + " CACHE 1")
+		return withLockTimeout("ALTER SEQUENCE " + g.Sequence + " CACHE 1")
 	case g.Filler == ByTransactionStart:
-		return briefly("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " SET DEFAULT clock_timestamp()")
+		return withLockTimeout("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " SET DEFAULT clock_timestamp()")
 	}
 	return ""
 }
 
 // AllowNull returns the statement after which a column is NULL in a row whose insert leaves it out.
 func (t *Table) AllowNull(column string) string {
-	return briefly("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " DROP NOT NULL, ALTER " + ident(column) + " DROP DEFAULT")
+	return withLockTimeout("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " DROP NOT NULL, ALTER " + ident(column) + " DROP DEFAULT")
 }
 
 // IndexOn returns the statements that create an index on a column, which may be yet to be added, without blocking writers for long. A
@@ -85,5 +85,5 @@ func (t *Table) IndexOn(ctx context.Context, q Querier, column string) (statemen
 	for _, leaf := range lacking {
 		statements = append(statements, "CREATE INDEX CONCURRENTLY ON "+leaf+key)
 	}
-	return append(statements, briefly("CREATE INDEX ON "+t.Quoted()+key)), nil
+	return append(statements, withLockTimeout("CREATE INDEX ON "+t.Quoted()+key)), nil
 }

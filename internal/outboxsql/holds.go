@@ -17,7 +17,7 @@ import (
 // published. Open checks just the types. It needs USAGE on the schemas of the table and the types.
 func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
-		if err := t.holds(ctx, tx, "only", column, t.selected(column)); err != nil {
+		if err := t.checkCanHold(ctx, tx, "only", column, t.selected(column)); err != nil {
 			return err
 		}
 	}
@@ -27,18 +27,18 @@ func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	}
 	values := notNull(m.Pending)
 	if len(values) == 0 && len(m.Pending) > 0 { // only NULL
-		if err := t.holds(ctx, tx, "published", m.Column, nil); err != nil {
+		if err := t.checkCanHold(ctx, tx, "published", m.Column, nil); err != nil {
 			return err
 		}
 	}
 	if m.Done != "" {
 		values = append(values, m.Done)
 	}
-	return t.holds(ctx, tx, "published", m.Column, values)
+	return t.checkCanHold(ctx, tx, "published", m.Column, values)
 }
 
-// holds checks that a column can hold each value, or NULL if there is none. It ignores constraints on several columns.
-func (t *Table) holds(ctx context.Context, tx pgx.Tx, key, column string, values []string) error {
+// checkCanHold checks that a column can hold each value, or NULL if there is none. It ignores constraints on several columns.
+func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string, values []string) error {
 	const query = `SELECT format_type(a.atttypid, a.atttypmod), a.attnotnull,
  ARRAY(SELECT pg_get_expr(c.conbin, c.conrelid) FROM pg_constraint c WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum])
  FROM pg_attribute a WHERE a.attrelid = to_regclass($1) AND a.attname = $2`

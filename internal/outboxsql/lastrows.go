@@ -21,7 +21,7 @@ func (t *Table) LastRows(ctx context.Context, tx pgx.Tx, condition string, limit
 	}
 	typ, id := t.aggregateFields()
 	values := t.keyAnd(typ.Column, id.Column, t.Binding.Field("event_type").Column)
-	sql := "SELECT " + t.standing() + ", " + values + t.From() + " WHERE " + condition + " ORDER BY " + t.order.SQL()
+	sql := "SELECT " + t.stateColumns() + ", " + values + t.From() + " WHERE " + condition + " ORDER BY " + t.order.SQL()
 	err := t.Rows(ctx, tx, sql, nil, 4, func(row decoder.Tuple, omitted Omitted) error {
 		each(Row{t.Binding, row[4:], IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted})
 		return nil
@@ -32,8 +32,8 @@ func (t *Table) LastRows(ctx context.Context, tx pgx.Tx, condition string, limit
 	return nil
 }
 
-// standing returns the list for SELECT of a Row's Ours, Unpublished, Done and NotBefore.
-func (t *Table) standing() string {
+// stateColumns returns the list for SELECT of a Row's Ours, Unpublished, Done and NotBefore.
+func (t *Table) stateColumns() string {
 	return t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.notBefore()
 }
 

@@ -30,7 +30,7 @@ const (
 	// ColOrderValue is the first order column as a bigint: an integer or xid8 as it is, a time in microseconds, and 0 for other types.
 	// It never decreases in the table's order. Several rows may have the same.
 	ColOrderValue
-	// ColSecondOrderValue is the same for the second order column of a table with a due column, where it orders the rows that have one
+	// ColSecondOrderValue is the second order column as a bigint, in a table with a due column. There it orders the rows that have one
 	// due time. In other tables it is 0.
 	ColSecondOrderValue
 	// ColRowIdentity tells a row from a later one that reuses its id. It is the order value or, with ByID, a hash of the order columns.
@@ -70,11 +70,11 @@ type Polling struct {
 
 // Polling returns the statements for the table. indexed is Access.Indexed.
 func (t *Table) Polling(indexed bool) *Polling {
-	_, known := t.AggregateHash("")
+	_, aggregateInSQL := t.AggregateHash("")
 	p := &Polling{
-		ByID:             !t.order.Integer || !known,
-		Paged:            !known,
-		Whole:            !indexed || !known || !t.Partitioned(),
+		ByID:             !t.order.Integer || !aggregateInSQL,
+		Paged:            !aggregateInSQL,
+		Whole:            !indexed || !aggregateInSQL || !t.Partitioned(),
 		indexed:          indexed,
 		t:                t,
 		by:               t.order.Keys()[0],
@@ -86,7 +86,8 @@ func (t *Table) Polling(indexed bool) *Polling {
 		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
 	}
 
-	own := p.orderValue
+	// perRow stands in for an aggregate that is not known, so that no other row waits behind this one.
+	perRow := p.orderValue
 	p.rowIdentity = p.orderValue
 	if p.ByID {
 		columns := t.lasting(t.order.Columns)
@@ -94,12 +95,12 @@ func (t *Table) Polling(indexed bool) *Polling {
 			columns = append(t.Counters(), t.IDName())
 		}
 		p.rowIdentity = hashOf(List(columns, Column))
-		own = hashOf(t.ID() + ", " + List(columns, Column))
+		perRow = hashOf(t.ID() + ", " + List(columns, Column))
 	}
 
-	p.aggregate, _ = t.AggregateHash(own)
+	p.aggregate, _ = t.AggregateHash(perRow)
 	if p.Paged {
-		p.aggregate = own
+		p.aggregate = perRow
 		p.part = "0"
 	}
 	return p
@@ -176,6 +177,7 @@ func (p *Polling) due(part, within string) string {
 	return And(p.unpublished(part), within, "(cardinality($1::bigint[]) = 0 OR "+free+")")
 }
 
+// selectRows returns SELECT with the columns of the Col constants, in their order. version and rank are SQL expressions.
 func (p *Polling) selectRows(version, rank string) string {
 	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.orderValue + " AS row_place, " + p.secondOrderValue + ", " +
 		p.rowIdentity + ", " + p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
@@ -185,6 +187,7 @@ func everyPartition() string {
 	return "generate_series(0, " + strconv.Itoa(Partitions-1) + ") AS p(part)"
 }
 
+// tryLock returns the call that locks a polling partition. Its key is a hash of the table's name, with the partition in the low six bits.
 func tryLock(table, part string) string {
 	return "pg_try_advisory_xact_lock((hashtextextended('tidegate poll ' || " + table + "::text, 0) & -64) | " + part + ")"
 }
@@ -301,11 +304,12 @@ func (p *Polling) Listed(postponed bool) string {
 	if !postponed {
 		from = And(from, p.t.IsDue())
 	}
-	return p.selectRows(p.event(), "0") + from + " AND " +
+	return p.selectRows(p.eventHash(), "0") + from + " AND " +
 		among(p.t.IDHash()+" & 4294967295", "unnest($2::bigint[]) & 4294967295") + " ORDER BY " + p.t.order.SQL()
 }
 
-func (p *Polling) event() string {
+// eventHash returns the expression for a hash of the columns that order a row and make up its event.
+func (p *Polling) eventHash() string {
 	columns := p.t.lasting(p.t.order.Columns)
 	for key := range strings.FieldsSeq("id created_at aggregate_type aggregate_id feature_id event_type version feature_version payload") {
 		f := p.t.Binding.Field(key)
@@ -332,7 +336,7 @@ func (p *Polling) SharedCtid() string {
 // is in $2, and whose ColVersion, as Listed computes it, is in $3.
 func (p *Polling) FinishListed() string {
 	return p.t.Finish() + " WHERE " + p.t.Unpublished() + " AND " + p.part + " = ANY ($1::int[]) AND CASE WHEN " +
-		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.event(), "unnest($3::bigint[])") + " END"
+		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.eventHash(), "unnest($3::bigint[])") + " END"
 }
 
 // CountsCheaply reports whether Count can avoid the published rows of a large table.

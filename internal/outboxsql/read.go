@@ -64,7 +64,7 @@ type Row struct {
 // One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which
 // may be empty.
 func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Row, error) {
-	return one(ctx, conn, s, key, []any{string(id)}, func(t *Table) string {
+	return readOne(ctx, conn, s, key, []any{string(id)}, func(t *Table) string {
 		// The column itself is compared, so that its index can be used. PostgreSQL reads the text as a value of the column's type.
 		return " WHERE " + t.ID() + " = $1 ORDER BY 1 DESC NULLS LAST"
 	})
@@ -81,12 +81,14 @@ func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
 }
 
 func last(ctx context.Context, conn *pgx.Conn, s Spec, where func(*Table) string) (Row, error) {
-	return one(ctx, conn, s, "", nil, func(t *Table) string {
+	return readOne(ctx, conn, s, "", nil, func(t *Table) string {
 		return " WHERE " + where(t) + " ORDER BY " + t.lastFirst() + " LIMIT 1"
 	})
 }
 
-func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, where func(*Table) string) (r Row, err error) {
+// readOne returns a copy of one of the rows that a WHERE clause selects: the first if key is "", and otherwise the one with that key, or
+// else the last. args are the clause's parameters. Without any, the constraints of the order are read too, so that the clause can sort by it.
+func readOne(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, where func(*Table) string) (r Row, err error) {
 	err = Reading(ctx, conn, func(tx pgx.Tx) error {
 		columns, err := resultColumns(ctx, tx, s)
 		if err != nil {
@@ -102,14 +104,15 @@ func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, wh
 		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
 		r.Binding = t.Binding
 
+		const valuesAt = 4 // after the stateColumns
 		var found event.Event
-		sql := "SELECT " + t.standing() + ", " + t.All() + t.From() + where(t)
-		return t.Rows(ctx, tx, sql, args, 4, func(row decoder.Tuple, omitted Omitted) error {
+		sql := "SELECT " + t.stateColumns() + ", " + t.All() + t.From() + where(t)
+		return t.Rows(ctx, tx, sql, args, valuesAt, func(row decoder.Tuple, omitted Omitted) error {
 			if r.Values != nil && (key == "" || string(found.Key) == key) {
 				return nil
 			}
 			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted}
-			for _, v := range row[4:] {
+			for _, v := range row[valuesAt:] {
 				v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
 				r.Values = append(r.Values, v)
 			}

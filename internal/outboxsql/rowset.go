@@ -131,6 +131,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 		return few, err
 	}
 
+	// The rows cannot all be listed. Describe them by a bound, and list only those that it may miss.
 	s, err := OldRows(ctx, tx)
 	if err != nil {
 		return s, err

@@ -124,6 +124,7 @@ func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids
 	return ids, err
 }
 
+// upTo returns the condition for the rows that exceed none of the values in k.UpTo. A NULL exceeds nothing.
 func (t *Table) upTo(k Takeover) string {
 	var terms []string
 	for _, name := range slices.Sorted(maps.Keys(k.UpTo)) {
@@ -137,7 +138,8 @@ func (t *Table) upTo(k Takeover) string {
 	return And(terms...)
 }
 
-// upToRenamed is upTo for a table whose columns were renamed since. Without a bound, every later row would count as another relay's.
+// upToRenamed returns the condition for the rows up to k.UpTo, if all columns that it names were renamed. The form of a value, number or
+// time, then shows its column. Without a bound, every later row would count as another relay's.
 func (t *Table) upToRenamed(k Takeover) string {
 	byNumber, byTime := "true", "true"
 	for _, value := range slices.Sorted(maps.Values(k.UpTo)) { // of two times, the later one stays
@@ -185,7 +187,7 @@ func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (b
 	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
 		return false, nil
 	}
-	later, err := one(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
+	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
 		return " WHERE " + And(t.ID()+" = $1", t.Ours(), "("+t.Before(k)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err

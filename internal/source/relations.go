@@ -73,11 +73,11 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 
 	p.Counted = map[string]bool{}
 	var (
-		table           string
-		counted, others bool
+		table                string
+		counted, onlyInOther bool
 	)
-	_, err = pgx.ForEachRow(rows, []any{&table, &counted, &others}, func() error {
-		if others {
+	_, err = pgx.ForEachRow(rows, []any{&table, &counted, &onlyInOther}, func() error {
+		if onlyInOther {
 			p.Others[table] = true
 		} else {
 			p.Counted[table] = counted
