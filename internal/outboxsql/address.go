@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Address finds a row again within one snapshot. Its number in the table's order does not: cmin breaks ties, and changes when another
@@ -43,7 +44,7 @@ func (t *Table) At(ctx context.Context, tx pgx.Tx, addresses []Address, each fun
 		return each(Row{Binding: t.Binding, Values: row, Omitted: omitted})
 	})
 	if err == nil && found < len(addresses) {
-		err = fmt.Errorf("%d rows are no longer in the table", len(addresses)-found)
+		err = fmt.Errorf("%s no longer in the table", units.Count(len(addresses)-found, "row is", "rows are"))
 	}
 	return err
 }

@@ -281,7 +281,7 @@ func TestRefusedReplayHasChangedNothing(t *testing.T) {
 			p.wantPublishing()
 			env.Stop(p.T, bridge)
 			p.PG.FailOver(p.T)
-		}, 7, "events that this server does not have", "replay"},
+		}, 7, "that this server does not have", "replay"},
 		"purged stream": {func(p *production) {
 			if stream, err := p.JS.Stream(p.Context(), env.Stream); err != nil || stream.Purge(p.Context()) != nil {
 				p.Fatal("cannot purge the stream", err)

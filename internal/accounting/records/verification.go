@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Verification is what continuous verification has shown about an outbox.
@@ -81,10 +83,8 @@ func (v Verification) Because(reason string) Verification {
 func (v Verification) String() string {
 	var parts []string
 	switch upTo := v.UpTo.UTC().Format(time.RFC3339); {
-	case v.Rows == 1:
-		parts = append(parts, "1 new row was found in the stream, up to "+upTo)
-	case v.Rows > 1:
-		parts = append(parts, fmt.Sprintf("%d new rows were found in the stream, up to %s", v.Rows, upTo))
+	case v.Rows > 0:
+		parts = append(parts, units.Count(v.Rows, "new row was", "new rows were")+" found in the stream, up to "+upTo)
 	case v.Why == "":
 		parts = append(parts, "no new row was compared since "+v.Since.UTC().Format(time.RFC3339))
 	}
@@ -98,10 +98,6 @@ func (v Verification) String() string {
 }
 
 func (v Verification) shortfall() string {
-	verb := "were"
-	if v.NotCompared == 1 {
-		verb = "was"
-	}
 	return fmt.Sprintf("at least %d %s not compared, last noticed at %s (tidegate doctor checks the table)",
-		v.NotCompared, verb, v.NotComparedAt.UTC().Format(time.RFC3339))
+		v.NotCompared, units.Agree(v.NotCompared, "was", "were"), v.NotComparedAt.UTC().Format(time.RFC3339))
 }

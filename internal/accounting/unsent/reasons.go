@@ -14,14 +14,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // notPublished returns the beginning of a sentence about some rows.
 func notPublished(t *outboxsql.Table, rows int, more bool) string {
-	text := fmt.Sprintf("%d rows of %s are not published", rows, t.Name)
-	if rows == 1 {
-		text = "1 row of " + t.Name + " is not published"
-	}
+	text := fmt.Sprintf("%s of %s %s", units.Rows(rows), t.Name, units.Agree(rows, "is not published", "are not published"))
 	if more && rows == 0 {
 		return "rows of " + t.Name + " may not be published"
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -87,7 +88,9 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		if more := len(parked) - shown; more > 0 {
 			names += fmt.Sprintf(" and %d more", more)
 		}
-		p.addFinding("these parked rows; they are discarded", "%d parked rows belong to transactions that this server does not have: %s", len(parked), names)
+		rowsBelong := units.Count(len(parked), "parked row belongs to a transaction", "parked rows belong to transactions")
+		lost := units.Agree(len(parked), "this parked row; it is discarded", "these parked rows; they are discarded")
+		p.addFinding(lost, "%s that this server does not have: %s", rowsBelong, names)
 		p.ignoreOrder(streams)
 	}
 
@@ -190,8 +193,10 @@ func (p *Plan) sameDatabase(cp *publish.Checkpoint, s *Server, streams []Stream)
 	case diverged != nil:
 		p.diverged(cp, s, diverged, streams)
 	case p.newlyLacking(cp) > 0: // published after the checkpoint, which itself belongs to this history
+		n := p.newlyLacking(cp)
 		p.addFinding("published events that this server does not have: they stay in the streams, and consumers must handle them",
-			"%d events published after the checkpoint's position %s belong to transactions that this server does not have", p.newlyLacking(cp), cp.Position)
+			"%s published after the checkpoint's position %s %s that this server does not have",
+			units.Count(n, "event", "events"), cp.Position, units.Agree(n, "belongs to a transaction", "belong to transactions"))
 		p.ignoreOrder(streams)
 	case cp.Confirmable < s.Confirmed:
 		p.addFinding("rows committed in that range that are not in the streams: the slot does not send them again",
@@ -212,7 +217,10 @@ func (p *Plan) newlyLacking(cp *publish.Checkpoint) int {
 
 // diverged continues in the server's history. Rows that both histories share are stored or parked.
 func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, streams []Stream) {
-	p.addFinding(fmt.Sprintf("%d published events that this server does not have: they stay in the streams, and consumers must handle them", len(p.Events)), "%s", why.Why)
+	lost := units.Count(len(p.Events),
+		"published event that this server does not have: it stays in its stream, and consumers must handle it",
+		"published events that this server does not have: they stay in the streams, and consumers must handle them")
+	p.addFinding(lost, "%s", why.Why)
 	p.ignoreOrder(streams) // ids of lost rows may be used again
 	end, known := s.History.Switch(cp.Position.Timeline)
 	if known && s.Confirmed > end {

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -68,7 +69,7 @@ func (e *DivergedError) Error() string {
 	if e.Events == nil {
 		return text.String()
 	}
-	fmt.Fprintf(&text, "; the streams hold %d events that this server does not have", len(e.Events))
+	fmt.Fprintf(&text, "; the streams hold %s", units.Count(len(e.Events), "event that this server does not have", "events that this server does not have"))
 	for i, ev := range e.Events[:min(len(e.Events), shown)] {
 		text.WriteString([]string{": ", ", "}[min(i, 1)])
 		fmt.Fprintf(&text, "%s at sequence %d of %s", ev.MsgID, ev.Seq, ev.Stream)

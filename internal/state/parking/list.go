@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -60,9 +61,11 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 	}
 
 	if known < cp.Parked.Rows {
+		gone := cp.Parked.Rows - known
 		return nil, &publish.LostError{
 			Stream: bucket.Name, From: 1, To: cp.Parked.Upto,
-			Reason: fmt.Sprintf("%d of %d parked rows are gone: their keys were deleted or overwritten", cp.Parked.Rows-known, cp.Parked.Rows),
+			Reason: fmt.Sprintf("%d of %s %s deleted or overwritten",
+				gone, units.Count(cp.Parked.Rows, "parked row", "parked rows"), units.Agree(gone, "is gone: its key was", "are gone: their keys were")),
 		}
 	}
 	slices.SortFunc(rows, func(a, b *Row) int { return cmp.Compare(a.Queue, b.Queue) })

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // The states of a table, as operators see them.
@@ -84,11 +85,11 @@ func (r *Run) progress() *Progress {
 func (s *Status) Copied() string {
 	switch p := s.Copy; {
 	case p != nil && p.Estimate > p.Rows:
-		return fmt.Sprintf("%d of about %d rows read (%s)", p.Rows, p.Estimate, p.Why)
+		return fmt.Sprintf("%d of about %s read (%s)", p.Rows, units.Rows(p.Estimate), p.Why)
 	case p != nil:
-		return fmt.Sprintf("%d rows read (%s)", p.Rows, p.Why)
+		return fmt.Sprintf("%s read (%s)", units.Rows(p.Rows), p.Why)
 	case s.LastCopy != nil:
-		return fmt.Sprintf("the last copy read %d rows (%s)", s.LastCopy.Rows, s.LastCopy.Why)
+		return fmt.Sprintf("the last copy read %s (%s)", units.Rows(s.LastCopy.Rows), s.LastCopy.Why)
 	}
 	return ""
 }

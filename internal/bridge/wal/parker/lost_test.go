@@ -139,7 +139,7 @@ func TestBridgeResumesIfNoCheckpointCoversTheDiscardOfALostRow(t *testing.T) {
 	}
 	unsaved(func() { e.Insert("a", 2, 2000); e.WantStates("parked 1, parked 2") }, pg.FailOver)
 	inprocess.WantExit(t, inprocess.Start(t, e.Config), 30*time.Second, exitcode.Drift, "this server does not have those")
-	inprocess.AcceptAll(t, e.Config, "1 parked rows belong to transactions that this server does not have")
+	inprocess.AcceptAll(t, e.Config, "1 parked row belongs to a transaction that this server does not have")
 	unsaved(func() { e.WantStates("parked 1, discarded 2") }, pg.Restore)
 	b = e.StartStreaming(t)
 	e.Insert("a", 3, 10)
