@@ -14,18 +14,22 @@ import (
 // checkColumns drops the guesses about an event's columns that the table contradicts. Where the table shows nothing, they stay.
 func (g *guess) checkColumns(ctx context.Context, conn *pgx.Conn) {
 	g.checkEventType()
-	g.consult(ctx, conn, g.checkID, g.checkPayload, g.checkVersion, g.checkSeq)
+	g.runChecks(ctx, conn, g.checkID, g.checkPayload, g.checkVersion, g.checkSeq)
 }
 
-// consult runs checks. A check that cannot read the rows changes nothing, and remark reports that.
-func (g *guess) consult(ctx context.Context, conn *pgx.Conn, checks ...func(context.Context, *evidence.Table) error) {
-	table, err := evidence.Open(ctx, conn, g.Table)
-	if err != nil {
-		g.note("Its guesses were not checked: " + err.Error())
-		return
+// runChecks runs checks against the table. A check that cannot read the rows changes nothing, and remark reports that.
+func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(context.Context, *evidence.Table) error) {
+	if g.evidence == nil {
+		table, err := evidence.Open(ctx, conn, g.Table)
+		if err != nil {
+			g.note("Its guesses were not checked: " + err.Error())
+			return
+		}
+		g.evidence = table
 	}
+
 	for _, check := range checks {
-		if err := check(ctx, table); err != nil && g.t.isReadable() {
+		if err := check(ctx, g.evidence); err != nil && g.t.isReadable() {
 			g.t.unread = err
 		}
 	}

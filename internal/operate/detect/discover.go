@@ -157,7 +157,7 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 
 	g.finish(all)
 	g.delay()
-	g.consult(ctx, conn, g.checkTurnover)
+	g.runChecks(ctx, conn, g.checkTurnover)
 	g.order()
 	g.remark()
 

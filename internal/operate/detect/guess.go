@@ -1,6 +1,10 @@
 package detect
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
+)
 
 // guess holds what the columns of a table appear to mean. A column is nil if the table has none for that part.
 type guess struct {
@@ -9,6 +13,7 @@ type guess struct {
 	sample   sampler
 	tally    tally
 	isUnique func(columns ...string) bool
+	evidence *evidence.Table // nil until runChecks has opened it
 
 	id, payload, eventType, aggregateType, aggregateID, topic, headers, created, version *column
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -95,15 +96,7 @@ func (g *guess) count(where string) int { return g.total(where, nil).rows }
 
 // readRows runs a query with a time limit, in a transaction that cannot write.
 func readRows(ctx context.Context, conn *pgx.Conn, sql string, each func(decoder.Tuple)) error {
-	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'; SET LOCAL bytea_output = hex`); err != nil {
-			return err
-		}
-		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
-			each(row)
-			return nil
-		})
-	})
+	return evidence.ReadRows(ctx, conn, `SET LOCAL statement_timeout = '5s'; SET LOCAL bytea_output = hex`, sql, each)
 }
 
 // isOneOf returns the condition that a column has one of some values.

@@ -5,24 +5,20 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-const (
-	sampleRows    = 100
-	sampleTimeout = 2 * time.Second // of one statement
-	// sampleLimits ends the wait for a lock first, so that a locked table is told from a large one.
-	sampleLimits = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"
-)
+// sampleRows is how many rows of an outbox checkRows makes messages of.
+const sampleRows = 100
 
 // sample is what some rows of an outbox would become.
 type sample struct {
@@ -86,7 +82,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 
 	s.newest = newest
 	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
+		if _, err := tx.Exec(ctx, evidence.SampleLimits); err != nil {
 			return err
 		}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -172,7 +173,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 		return 0, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
-	if _, err := tx.Exec(ctx, sampleLimits+"; SET LOCAL row_security = off"); err != nil {
+	if _, err := tx.Exec(ctx, evidence.SampleLimits+"; SET LOCAL row_security = off"); err != nil {
 		return 0, err
 	}
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 )
 
 // SQLSTATEs of statement_timeout and lock_timeout.
@@ -54,8 +56,8 @@ func uncounted(what string, err error, right ...Step) Finding {
 	return unseen(what, err, right...)
 }
 
-// hasTime reports whether a statement can reach sampleTimeout before the check ends, which would close the connection of later checks.
+// hasTime reports whether a statement can reach evidence.SampleTimeout before the check ends, which would close the connection of later checks.
 func hasTime(ctx context.Context) bool {
 	end, _ := ctx.Deadline()
-	return time.Until(end) >= sampleTimeout+time.Second
+	return time.Until(end) >= evidence.SampleTimeout+time.Second
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -17,6 +18,13 @@ import (
 
 // sampleRows is the most rows that a check reads.
 const sampleRows = 10_000
+
+const (
+	// SampleLimits is the SQL that limits the time of a sample. The wait for a lock ends first, so that a locked table is told from a large one.
+	SampleLimits = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"
+	// SampleTimeout is the statement_timeout of SampleLimits.
+	SampleTimeout = 2 * time.Second
+)
 
 // Table is an outbox that can be asked for evidence.
 type Table struct {
@@ -72,10 +80,10 @@ func (t *Table) sample(values string, rows int) string {
 	return fmt.Sprintf("(SELECT %s FROM %s AS t%s LIMIT %d) AS s", values, outboxsql.Quote(t.name), order, rows)
 }
 
-// read runs a query for a limited time, in a transaction that cannot write.
-func (t *Table) read(ctx context.Context, sql string, each func(decoder.Tuple)) error {
-	err := pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"); err != nil {
+// ReadRows runs a query in a transaction that cannot write. settings are the SET LOCAL statements that limit its time.
+func ReadRows(ctx context.Context, conn *pgx.Conn, settings, sql string, each func(decoder.Tuple)) error {
+	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, settings); err != nil {
 			return err
 		}
 		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
@@ -83,7 +91,11 @@ func (t *Table) read(ctx context.Context, sql string, each func(decoder.Tuple)) 
 			return nil
 		})
 	})
-	if err != nil {
+}
+
+// read runs a query within SampleLimits.
+func (t *Table) read(ctx context.Context, sql string, each func(decoder.Tuple)) error {
+	if err := ReadRows(ctx, t.conn, SampleLimits, sql, each); err != nil {
 		return fmt.Errorf("sample the rows of %s: %w", t.name, err)
 	}
 	return nil
