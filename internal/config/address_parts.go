@@ -19,16 +19,16 @@ var (
 		`connect_timeout|target_session_attrs|channel_binding|require_auth|ssl(mode|cert|key|rootcert|sni|negotiation)?)$`)
 )
 
-// part is a setting in a PostgreSQL address. It begins at the byte offset start, and its value, which is as written, at at.
+// part is a setting in a PostgreSQL address. Its value is as written, with quotes and escapes.
 type part struct {
-	name, value string
-	start, at   int
+	name, value       string
+	start, valueStart int // byte offsets in the address: 0 and 5 for host=db
 }
 
 func (p part) isPassword() bool { return p.name == "password" || p.name == "sslpassword" }
 
 // end returns the byte offset after the value.
-func (p part) end() int { return p.at + len(p.value) }
+func (p part) end() int { return p.valueStart + len(p.value) }
 
 // namesTarget reports whether the value names the server, the user or the database.
 func (p part) namesTarget() bool {
@@ -68,9 +68,10 @@ func splitAddress(conn string) (parts []part, complete bool) {
 		return splitSettings(conn, 0, keywordPart)
 	}
 
+	// Group n of urlParts lies from m[2n] to m[2n+1]. A part begins at the separator before its value, such as the colon of the password.
 	for i, name := range []string{"user", "password", "host", "dbname"} {
 		if at, end := m[2*i+2], m[2*i+3]; at >= 0 {
-			parts = append(parts, part{name: name, value: conn[at:end], start: at - 1, at: at})
+			parts = append(parts, part{name: name, value: conn[at:end], start: at - 1, valueStart: at})
 		}
 	}
 
@@ -94,7 +95,7 @@ func splitSettings(conn string, start int, form *regexp.Regexp) (parts []part, c
 		if err != nil {
 			return parts, false
 		}
-		parts = append(parts, part{name: name, value: rest[m[4]:m[5]], start: start, at: start + m[4]})
+		parts = append(parts, part{name: name, value: rest[m[4]:m[5]], start: start, valueStart: start + m[4]})
 		start += m[1]
 	}
 	return parts, true

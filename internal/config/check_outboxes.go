@@ -138,10 +138,10 @@ func (l *loader) checkColumns(path string, o Outbox) {
 	}
 
 	eachKey(reflect.ValueOf(o.Columns), path, func(column string, name reflect.Value) {
-		_, isField := o.fields[last(column)]
+		_, isField := o.fields[lastName(column)]
 		isMapped := name.Len() > 0 || isField
-		l.require(isMapped || !slices.Contains(required, last(column)), column,
-			"is unmapped, but outboxes of kind "+o.Kind+" need it", "write the column's name, or remove the key for "+last(column))
+		l.require(isMapped || !slices.Contains(required, lastName(column)), column,
+			"is unmapped, but outboxes of kind "+o.Kind+" need it", "write the column's name, or remove the key for "+lastName(column))
 		l.require(name.Len() <= 63, column, "is longer than 63 bytes", "write the column's name as it is stored")
 	})
 }

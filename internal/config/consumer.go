@@ -39,7 +39,7 @@ func (l *loader) keepForConsumer(c *Consumer, inFile fileFacts) {
 
 	maps.DeleteFunc(l.values, func(path string, v value) bool {
 		group := path[:strings.IndexAny(path+".", ".[")]
-		isStreamName := path == "streams" || general(path) == "streams[]" || general(path) == "streams[].name"
+		isStreamName := path == "streams" || withoutIndex(path) == "streams[]" || withoutIndex(path) == "streams[].name"
 		isNeeded := slices.Contains(groups, group) || isStreamName
 
 		// The file's port is taken by the bridge, and its login is the bridge's.

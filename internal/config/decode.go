@@ -27,14 +27,14 @@ func (l *loader) decode() *Config {
 
 // set sets the field of the key at path.
 func (l *loader) set(path string, field reflect.Value) {
-	key, given := l.keys[general(path)], l.values[path]
+	key, given := l.keys[withoutIndex(path)], l.values[path]
 	if file := l.values[path+fileSuffix]; file.raw != nil {
 		switch {
 		case file.source > given.source:
 			given = l.readSecret(path, file)
 		case file.source == given.source:
 			l.values[path] = value{given.raw, file.origin, file.source}
-			l.problem(path, "is given twice, as "+last(path)+" and as "+last(path)+fileSuffix, "keep one of the two")
+			l.problem(path, "is given twice, as "+lastName(path)+" and as "+lastName(path)+fileSuffix, "keep one of the two")
 			return
 		}
 	}
@@ -206,10 +206,10 @@ func (l *loader) completeColumns(o *Outbox, path string) {
 	})
 
 	eachKey(columns, path, func(child string, column reflect.Value) {
-		isDetected := event.IsDetected(o.EventKind(), last(child))
+		isDetected := event.IsDetected(o.EventKind(), lastName(child))
 		if l.isGiven(child) {
 			if isDetected {
-				o.named = append(o.named, last(child))
+				o.named = append(o.named, lastName(child))
 			}
 			return
 		}
@@ -226,7 +226,7 @@ func (l *loader) dropOtherKind(o *Outbox, path string) {
 		return
 	}
 	eachKey(reflect.ValueOf(o).Elem(), strings.TrimSuffix(path, "."), func(child string, field reflect.Value) {
-		kind := l.keys[general(child)].Kind
+		kind := l.keys[withoutIndex(child)].Kind
 		if kind == "" || kind == o.Kind {
 			return
 		}

@@ -26,7 +26,7 @@ func (l *loader) checkDeprecated() (warnings []Problem) {
 	paths := slices.Sorted(maps.Keys(l.values))
 	for _, key := range DeprecatedKeys() {
 		for _, path := range paths {
-			if general(path) != key.Path {
+			if withoutIndex(path) != key.Path {
 				continue
 			}
 			var text string

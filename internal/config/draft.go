@@ -224,10 +224,10 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 			at += "#"
 		}
 		if shown {
-			fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
+			fmt.Fprintf(p, "%s%s: %s\n", at, lastName(k.Path), value)
 		}
 		if k.Secret && file != "" {
-			fmt.Fprintf(p, "%s%s: %s\n", indent, last(k.Path)+fileSuffix, InlineYAML(file))
+			fmt.Fprintf(p, "%s%s: %s\n", indent, lastName(k.Path)+fileSuffix, InlineYAML(file))
 		}
 	}
 }
@@ -264,7 +264,7 @@ func draftDoc(k Key) string {
 		doc += " One of " + strings.Join(k.Values, ", ") + "."
 	}
 	if k.Secret {
-		doc += " Or set " + last(k.Path) + fileSuffix + " to a file that contains it."
+		doc += " Or set " + lastName(k.Path) + fileSuffix + " to a file that contains it."
 	}
 	return doc
 }

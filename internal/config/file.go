@@ -44,7 +44,7 @@ func ReadText(r io.Reader, limit int64) ([]byte, error) {
 	return []byte(string(utf16.Decode(units))), nil
 }
 
-// ReadFile is ReadText for a file. Its error is an *fs.PathError.
+// ReadFile opens a file, and reads it with ReadText. Its error is an *fs.PathError.
 func ReadFile(name string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {

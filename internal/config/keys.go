@@ -273,7 +273,7 @@ func keysByPath() map[string]Key {
 	}
 	example := Config{Streams: make([]Stream, 1), Outboxes: make([]Outbox, 1), Tables: make([]Table, 1)}
 	eachKey(reflect.ValueOf(example), "", func(path string, field reflect.Value) {
-		k := keys[general(path)]
+		k := keys[withoutIndex(path)]
 		k.field = field.Type()
 		keys[k.Path] = k
 	})
@@ -312,11 +312,11 @@ func eachKey(v reflect.Value, path string, do func(path string, field reflect.Va
 
 func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
 
-// last returns the last name in a path.
-func last(path string) string { return path[strings.LastIndex(path, ".")+1:] }
+// lastName returns the last name in a path.
+func lastName(path string) string { return path[strings.LastIndex(path, ".")+1:] }
 
-// general returns a path in the form that Keys uses: "streams[].name" for "streams[2].name".
-func general(path string) string {
+// withoutIndex returns a path in the form that Keys uses: "streams[].name" for "streams[2].name".
+func withoutIndex(path string) string {
 	list, item, isItem := strings.Cut(path, "[")
 	if !isItem {
 		return path

@@ -25,7 +25,7 @@ func (k Key) isField() bool { return strings.HasPrefix(k.Path, "outboxes[].colum
 
 // isWholeColumn reports whether the key's field must be a column as it is, because SQL reads it too.
 func (k Key) isWholeColumn() bool {
-	return k.Kind == "feature" || last(k.Path) == "id" || last(k.Path) == "created_at"
+	return k.Kind == "feature" || lastName(k.Path) == "id" || lastName(k.Path) == "created_at"
 }
 
 // asText turns the numbers and booleans in raw into text.
@@ -164,7 +164,7 @@ func (l *loader) setFields(o *Outbox, path string) {
 			return
 		}
 
-		key, name := l.keys[general(child)], last(child)
+		key, name := l.keys[withoutIndex(child)], lastName(child)
 		switch {
 		case key.Kind != "" && key.Kind != o.Kind:
 			l.problem(child, "is not for kind "+o.Kind, "remove it")

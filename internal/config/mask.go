@@ -55,7 +55,7 @@ func maskPostgres(conn string) string {
 		followsPassword := first >= 0 && i > first
 		switch {
 		case p.isPassword():
-			conn = conn[:p.at] + mask + conn[p.end():]
+			conn = conn[:p.valueStart] + mask + conn[p.end():]
 		case p.mayHoldSecret():
 			return mask
 		case followsPassword && !commonName.MatchString(p.name): // it may be the rest of a password

@@ -76,7 +76,7 @@ func (l *loader) maskedValue(path string) string {
 	if raw == nil {
 		return ""
 	}
-	key, isKey := l.keys[general(path)]
+	key, isKey := l.keys[withoutIndex(path)]
 	if !isKey && l.hasSecrets(path) {
 		return mask
 	}
@@ -86,7 +86,7 @@ func (l *loader) maskedValue(path string) string {
 // hasSecrets reports whether a group has a secret key. A value in place of the group may then be a secret.
 func (l *loader) hasSecrets(group string) bool {
 	for path, key := range l.keys {
-		if key.Secret && strings.HasPrefix(path, general(group)+".") {
+		if key.Secret && strings.HasPrefix(path, withoutIndex(group)+".") {
 			return true
 		}
 	}
@@ -106,7 +106,7 @@ func (l *loader) unknown(name, origin string, known []string, note string) {
 	}
 
 	hint := "remove it; docs/configuration.md lists every key"
-	if near := nearest(general(name), known); near != "" {
+	if near := nearest(withoutIndex(name), known); near != "" {
 		hint = "did you mean " + near + "?"
 	}
 	l.problems = append(l.problems, Problem{Key: name, Origin: origin, Reason: "is not a configuration key", Hint: hint + note})
@@ -116,7 +116,7 @@ func (l *loader) unknown(name, origin string, known []string, note string) {
 func (l *loader) sorted() Problems {
 	keys := Keys()
 	place := func(p Problem) int {
-		return slices.IndexFunc(keys, func(k Key) bool { return k.Path == general(p.Key) })
+		return slices.IndexFunc(keys, func(k Key) bool { return k.Path == withoutIndex(p.Key) })
 	}
 	slices.SortStableFunc(l.problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a.Key, b.Key))
@@ -149,7 +149,7 @@ func nearest(word string, candidates []string) string {
 	best, bestDistance := "", len(word)/3+2
 	for _, c := range candidates {
 		d := spelling.Distance(word, c)
-		if name := spelling.Distance(last(word), last(c)); name <= len(c)/8 {
+		if name := spelling.Distance(lastName(word), lastName(c)); name <= len(c)/8 {
 			d = min(d, name+2)
 		}
 		if withoutGroup(c) == word {

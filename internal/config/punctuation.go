@@ -42,7 +42,7 @@ func (l *loader) punctuation(path string) (slips []Problem) {
 		})
 	}
 
-	if _, isKey := l.keys[general(path)]; isKey && strings.ContainsAny(fmt.Sprint(v.raw), curlyQuotes) {
+	if _, isKey := l.keys[withoutIndex(path)]; isKey && strings.ContainsAny(fmt.Sprint(v.raw), curlyQuotes) {
 		slips = append(slips, Problem{
 			Key: path, Origin: v.origin, Reason: "has curly quotes, which are read as a part of the value",
 			Hint: `unless they are meant literally, replace them with straight quotes (" or ')`,

@@ -61,7 +61,7 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 		}
 
 		// Some values are not written as their field holds them.
-		key, raw := keys[general(path)], o.values[path].raw
+		key, raw := keys[withoutIndex(path)], o.values[path].raw
 		group, isGroup := raw.(map[string]any)
 		switch {
 		case key.Secret:
@@ -137,7 +137,7 @@ func (t tree) add(path string, n *yaml.Node) {
 		t.add(parent, &yaml.Node{Kind: kind})
 	}
 	if !isItem {
-		t[parent].Content = append(t[parent].Content, &yaml.Node{Kind: yaml.ScalarNode, Value: last(path)})
+		t[parent].Content = append(t[parent].Content, &yaml.Node{Kind: yaml.ScalarNode, Value: lastName(path)})
 	}
 	t[parent].Content = append(t[parent].Content, n)
 	t[path] = n

@@ -153,7 +153,7 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 	}
 	l.values[path] = value{raw, origin(path), l.source}
 
-	key, isKey := l.keys[general(path)]
+	key, isKey := l.keys[withoutIndex(path)]
 	group, isGroup := raw.(map[string]any)
 	items, isList := raw.([]any)
 	switch {
@@ -165,7 +165,7 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 		l.problem(path, notAList, listForm)
 	case isGroup:
 		l.addGroup(path, group, origin)
-	case general(path) == "outboxes[].published": // short for published.column
+	case withoutIndex(path) == "outboxes[].published": // short for published.column
 		l.add(path+".column", raw, origin)
 	default:
 		l.problem(path, "is a value where keys are expected", "write keys below it, such as "+l.exampleBelow(path))
@@ -196,8 +196,8 @@ func (l *loader) addGroup(path string, group map[string]any, origin func(path st
 	known := keysAndGroups()
 	for _, name := range slices.Sorted(maps.Keys(group)) {
 		child := join(path, name)
-		_, isKey := l.keys[general(child)]
-		exists := isKey || slices.Contains(known, general(child))
+		_, isKey := l.keys[withoutIndex(child)]
+		exists := isKey || slices.Contains(known, withoutIndex(child))
 		if exists && !strings.Contains(name, ".") {
 			l.add(child, group[name], origin)
 			continue
@@ -230,8 +230,8 @@ func (l *loader) addList(path string, items []any, origin func(path string) stri
 // exampleBelow returns the name of a key in a group.
 func (l *loader) exampleBelow(group string) string {
 	keys := slices.Sorted(maps.Keys(l.keys))
-	i := slices.IndexFunc(keys, func(key string) bool { return strings.HasPrefix(key, general(group)+".") })
-	return last(keys[i])
+	i := slices.IndexFunc(keys, func(key string) bool { return strings.HasPrefix(key, withoutIndex(group)+".") })
+	return lastName(keys[i])
 }
 
 // parseFile returns the values of a YAML document, and fills in its outline.

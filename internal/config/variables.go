@@ -14,7 +14,7 @@ const notExpanded = "seems to name a variable, but variables are not expanded"
 
 // namesVariable reports whether the value of path looks like a variable. A password in a file of its own is meant literally.
 func (l *loader) namesVariable(path string) bool {
-	isAddress := l.keys[general(path)].isPostgresURL() || path == "nats.url"
+	isAddress := l.keys[withoutIndex(path)].isPostgresURL() || path == "nats.url"
 	if l.isFromFile(path) && !isAddress {
 		return false
 	}
@@ -33,7 +33,7 @@ func (l *loader) variableNote(path string) string {
 // warnOfVariables records a warning for each value that looks like a variable. It stays as it is: a password may contain $.
 func (l *loader) warnOfVariables() {
 	for _, path := range slices.Sorted(maps.Keys(l.values)) {
-		key, isKey := l.keys[general(path)]
+		key, isKey := l.keys[withoutIndex(path)]
 		if !isKey || !l.namesVariable(path) {
 			continue
 		}

@@ -89,7 +89,7 @@ func (o *outline) readValue(path string, n *yaml.Node, depth int) error {
 		n.Tag, n.Value = "!!null", ""
 	case isOmitted(n) && onlyPath.MatchString(path): // as billing in {queue: orders, billing}, which must not select NULL
 		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
-	case isNull && !isOmitted(n) && general(path) == pending:
+	case isNull && !isOmitted(n) && withoutIndex(path) == pending:
 		o.doubt(path, "is null, which is read as if the key was missing", "write [null] for NULL, or remove the key")
 
 	case isScalar && hasOwnTag && n.Value == "":
@@ -111,7 +111,7 @@ func (o *outline) readValue(path string, n *yaml.Node, depth int) error {
 	return nil
 }
 
-// readGroup is read for the keys and values of a group.
+// readGroup checks the keys of a YAML mapping, notes their lines, and reads their values.
 func (o *outline) readGroup(path string, group *yaml.Node, depth int) error {
 	for i := 0; i < len(group.Content); i += 2 {
 		key, value := group.Content[i], group.Content[i+1]

@@ -102,6 +102,7 @@ func (o *outbox) verification() Aspect {
 	case len(o.finders) == 0:
 		return lacking("none, because no column shows which rows are new")
 	}
+
 	best := o.finders[0]
 	grows := o.table.GrowthOf(best.Column).Grows()
 	indexed := slices.IndexFunc(o.finders, func(f outboxsql.Finder) bool { return f.Indexed })
@@ -120,7 +121,7 @@ func (o *outbox) recovery() Aspect {
 	switch created := o.table.CreatedName(); {
 	case !o.kept:
 		return allowed("none, because its rows are deleted")
-	case !o.unordered && o.isReliable(o.order.Lead()):
+	case !o.unordered && o.alwaysGrows(o.order.Lead()):
 		return allowed("tells lost events from expired ones")
 	case created != "":
 		return lacking("has only the time in " + created + " to tell lost events from expired ones")
@@ -128,8 +129,8 @@ func (o *outbox) recovery() Aspect {
 	return lacking("cannot tell lost events from expired ones")
 }
 
-// isReliable reports whether a column has a higher value in each new row.
-func (o *outbox) isReliable(column string) bool {
+// alwaysGrows reports whether a column has a higher value in each new row.
+func (o *outbox) alwaysGrows(column string) bool {
 	g := o.table.GrowthOf(column)
 	return g.Grows() && !g.Nullable
 }

@@ -32,7 +32,7 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 		column = t.FreeSeq()
 		c.SQL = []string{outboxsql.AddColumn(t.Name, column)}
 		c.Notes = []string{column + " costs 8 bytes and an index entry for each new row; the table is not rewritten"}
-	case !o.isReliable(column):
+	case !o.alwaysGrows(column):
 		c.SQL = []string{t.MakeGrow(column)}
 	}
 	if o.recoversGaps() && t.CreatedName() == "" {
@@ -100,7 +100,7 @@ func MapCreated(t *outboxsql.Table, column string) []string {
 func (o *outbox) curableColumn() string {
 	t, lead := o.table, o.order.Lead()
 	for _, name := range append([]string{lead}, t.GrowingColumns()...) {
-		if o.isReliable(name) && o.suffices(name) {
+		if o.alwaysGrows(name) && o.suffices(name) {
 			return name
 		}
 	}

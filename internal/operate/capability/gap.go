@@ -11,7 +11,7 @@ func (o *outbox) recoversGaps() bool { return !o.polled && o.kept }
 
 // isCounter reports whether a column shows which rows are new, independently of created_at.
 func (o *outbox) isCounter(column string) bool {
-	return o.isReliable(column) && column != o.table.CreatedName()
+	return o.alwaysGrows(column) && column != o.table.CreatedName()
 }
 
 // hasFullIndex reports whether an index of all rows begins with a column.

@@ -25,15 +25,15 @@ func (g *guess) askColumn(columns []*column) {
 	g.ask(q)
 }
 
-// askRival is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if rows have
+// askWhichMark is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if rows have
 // only the one that was not chosen.
-func (g *guess) askRival() {
+func (g *guess) askWhichMark() {
 	chosen := g.t.column(g.mark.Column)
 	if g.Framework != "" || g.isIndexed(chosen) || chosen.matches(outwardName) { // each of these decides
 		return
 	}
-	rival := g.t.find(func(c *column) bool { return c != chosen && g.isRival(c) })
-	if rival == nil {
+	other := g.t.find(func(c *column) bool { return c != chosen && g.isOtherMark(c) })
+	if other == nil {
 		return
 	}
 
@@ -41,13 +41,13 @@ func (g *guess) askRival() {
 	own.Value = g.mark
 	g.ask(config.Question{
 		Key:     "published",
-		Text:    whichColumn + "There are rows with " + rival.Name + ", but without " + chosen.Name + ".",
-		Answers: []config.Answer{own, g.answerColumn(rival)},
+		Text:    whichColumn + "There are rows with " + other.Name + ", but without " + chosen.Name + ".",
+		Answers: []config.Answer{own, g.answerColumn(other)},
 	})
 }
 
-// isRival reports whether a column is named like a mark, and is set in pending rows that show no failure.
-func (g *guess) isRival(c *column) bool {
+// isOtherMark reports whether a column is named like a mark, and is set in pending rows that show no failure.
+func (g *guess) isOtherMark(c *column) bool {
 	if c == g.created || !c.isSwitch() || !c.matches(markName) {
 		return false
 	}

@@ -19,6 +19,7 @@ func (g *guess) doubtExhausted() {
 		return
 	}
 
+	// outboxes[].only takes a list of values. If the exhausted rows have 3 or more attempts, [0, 1, 2] leaves them out.
 	lowest, rows := mostListed, 0
 	for _, r := range g.tally(outboxsql.Column(c.Name), outboxsql.And(g.pending(), condition), nil) {
 		n, _ := strconv.Atoi(r.value)

@@ -185,6 +185,7 @@ func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) erro
 	})
 }
 
+// read returns the tables that are searched, with their columns. The query has a row for each column, table by table.
 func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	var (
 		tables []*relation
@@ -208,6 +209,7 @@ func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	captures, err := capture.List(ctx, conn)
 	for _, c := range captures {
 		if i := slices.IndexFunc(tables, func(t *relation) bool { return t.Name == c.Table }); i >= 0 && c.Features {

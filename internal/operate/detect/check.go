@@ -17,7 +17,7 @@ func (g *guess) checkColumns(ctx context.Context, conn *pgx.Conn) {
 	g.runChecks(ctx, conn, g.checkID, g.checkPayload, g.checkVersion, g.checkSeq)
 }
 
-// runChecks runs checks against the table. A check that cannot read the rows changes nothing, and remark reports that.
+// runChecks runs checks against the table. A check that cannot read the rows changes nothing, and noteLimitations reports that.
 func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(context.Context, *evidence.Table) error) {
 	if g.evidence == nil {
 		table, err := evidence.Open(ctx, conn, g.Table)

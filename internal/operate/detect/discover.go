@@ -71,16 +71,18 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var taken, queues []*guess
 	for _, t := range tables {
 		g := newGuess(ctx, conn, t)
 		switch {
 		case g.recognize(ctx, conn, all, len(named) > 0):
 			taken = append(taken, g)
-		case len(named) > 0, !g.isOther() && (t.holdsEvents() || g.Framework != ""):
+		case len(named) > 0, !g.hasOtherPurpose() && (t.holdsEvents() || g.Framework != ""):
 			skipped = append(skipped, g.skip(all))
 		}
 	}
+
 	if len(named) == 0 {
 		taken, queues = withoutQueues(taken)
 	}
@@ -90,6 +92,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	taken = withoutChildren(taken, all)
 	tellApart(taken)
+
 	for _, g := range taken {
 		g.findZone(ctx, conn)
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // if that is unknown, init says more
@@ -150,16 +153,16 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 	case g.asEvent(requested):
 		g.suggestFeatures(all)
 		g.checkColumns(ctx, conn) // after asEvent, so that an event store stays one without its version
-		g.message()
+		g.mapMessage()
 	default:
 		return false
 	}
 
-	g.finish(all)
-	g.delay()
+	g.decidePublishing(all)
+	g.findWaitingRows()
 	g.runChecks(ctx, conn, g.checkTurnover)
-	g.order()
-	g.remark()
+	g.setOrder()
+	g.noteLimitations()
 
 	if g.reject != "" && requested {
 		g.note("Taken as requested, but " + g.reject + ".")
@@ -170,7 +173,7 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 // asEvent finds the parts of an outbox that carries its payload, and reports whether the table has the columns for that.
 func (g *guess) asEvent(requested bool) bool {
 	f := frameworkOf(g.t)
-	ofFramework := f != nil && !g.isOther()
+	ofFramework := f != nil && !g.hasOtherPurpose()
 	if !requested && !g.mayBeOutbox() && !ofFramework {
 		return false
 	}

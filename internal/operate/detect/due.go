@@ -47,8 +47,8 @@ func (g *guess) findDue() *column {
 	})
 }
 
-// delay records why the table's rows may have to wait, which only polling can make them do.
-func (g *guess) delay() {
+// findWaitingRows records why the table's rows may have to wait, which only polling can make them do.
+func (g *guess) findWaitingRows() {
 	markIsAsked := g.mark.Column == "" && slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
 	epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) })
 

@@ -94,7 +94,7 @@ func (g *guess) inside() {
 	} else if name := all.find(typeMembers, isTopic); name != "" {
 		g.propose("columns.event_type", g.payload.member(name, anyEvent))
 	}
-	g.unseen()
+	g.noteNoRowSampled()
 }
 
 // possibleBody returns the member with the body of the first object that looks like an envelope by itself, or "".
@@ -156,7 +156,7 @@ func (g *guess) unwrapBody(all objects, e envelope) {
 // forwarder unwraps the envelopes of Watermill's forwarder, if the table is one of its.
 func (g *guess) forwarder() {
 	if !g.isForwarder() {
-		g.unseen()
+		g.noteNoRowSampled()
 		return
 	}
 
@@ -182,8 +182,8 @@ func (g *guess) isForwarder() bool {
 	})
 }
 
-// unseen says so if there is no row that could show an envelope.
-func (g *guess) unseen() {
+// noteNoRowSampled says so if there is no row that could show an envelope.
+func (g *guess) noteNoRowSampled() {
 	if !g.seesNoRow() {
 		return
 	}

@@ -115,10 +115,11 @@ func (g *guess) featureVersion(stem string) string {
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
 // by its name, else the only candidate.
 func featuresFor(t *relation, id *column, stem string, all []*relation) *config.Feature {
-	var fit, plain []*config.Feature
+	var fit []*config.Feature   // the tables with a geometry, a version and a key that fits id
+	var plain []*config.Feature // those of them whose version is more than the lock counter of an ORM
 	var captured *config.Feature
 	for _, other := range all {
-		f := spatial(other, id)
+		f := completeFeature(other, id)
 		if other == t || f == nil {
 			continue
 		}
@@ -134,8 +135,8 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 		}
 	}
 
-	meant := func(other *relation) bool { return t.means(other, id, stem) }
-	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return t.calls(f.Table, stem) })
+	meant := func(other *relation) bool { return t.pointsToFeatures(other, id, stem) }
+	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return t.isRowNameOf(f.Table, stem) })
 	switch {
 	case captured != nil:
 		return captured
@@ -151,14 +152,14 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 	return nil
 }
 
-// means reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.
-func (t *relation) means(other *relation, id *column, stem string) bool {
-	refers := id.RefersTo == other.Name || t.calls(other.Name, stem)
-	return other != t && refers && lookUp(other, id).Geometry != ""
+// pointsToFeatures reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.
+func (t *relation) pointsToFeatures(other *relation, id *column, stem string) bool {
+	refers := id.RefersTo == other.Name || t.isRowNameOf(other.Name, stem)
+	return other != t && refers && partialFeature(other, id).Geometry != ""
 }
 
-// calls reports whether stem is what the table would call a row of another. Django puts the name of the app before those of its tables.
-func (t *relation) calls(other, stem string) bool {
+// isRowNameOf reports whether stem is what the table would call a row of another. Django puts the name of the app before those of its tables.
+func (t *relation) isRowNameOf(other, stem string) bool {
 	app, _, hasApp := strings.Cut(t.bareName(), "_")
 	return isPlural(other, stem) || (hasApp && isPlural(other, app+stem))
 }
@@ -173,17 +174,17 @@ func isPlural(qualified, stem string) bool {
 	return name == stem || name == stem+"s" || name == stem+"es"
 }
 
-// spatial returns how a table's rows are looked up by ids of a column's type; nil if they cannot be.
-func spatial(t *relation, id *column) *config.Feature {
-	f := lookUp(t, id)
+// completeFeature returns how a table's rows are looked up by ids of a column's type; nil if they cannot be.
+func completeFeature(t *relation, id *column) *config.Feature {
+	f := partialFeature(t, id)
 	if f.Geometry == "" || f.ID == nil || f.Version == "" {
 		return nil
 	}
 	return &f
 }
 
-// lookUp is spatial, but leaves empty what was not recognized.
-func lookUp(t *relation, id *column) config.Feature {
+// partialFeature returns the geometry, key and version of a table whose rows the column id refers to. What it does not recognize is empty.
+func partialFeature(t *relation, id *column) config.Feature {
 	f := config.Feature{Table: t.Name, Version: cmp.Or(plainVersion(t), lockVersion(t))}
 	for _, c := range t.columns {
 		bothIntegers := c.isInteger() && id.isInteger()
@@ -218,15 +219,15 @@ func lockVersion(t *relation) string {
 // unknownTable is the placeholder for a table of features that has to be named by hand.
 const unknownTable = "SCHEMA.TABLE"
 
-// someFeatures is refersTo for a table that has the columns feature_id and feature_version, and names no table. It returns the only table
-// with a geometry, or unknownTable if there are several.
+// someFeatures guesses the features of a table that has the columns feature_id and feature_version, and names no table. It returns feature_id
+// and the only table with a geometry, or unknownTable if there are several.
 func someFeatures(t *relation, all []*relation) (id *column, features *relation) {
 	id = t.column(t.first("feature_id"))
 	if id == nil || t.first("feature_version") == "" {
 		return nil, nil
 	}
 
-	candidates := slices.DeleteFunc(slices.Clone(all), func(other *relation) bool { return other == t || lookUp(other, id).Geometry == "" })
+	candidates := slices.DeleteFunc(slices.Clone(all), func(other *relation) bool { return other == t || partialFeature(other, id).Geometry == "" })
 	switch len(candidates) {
 	case 0:
 		return nil, nil

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// finish decides which rows go out, and what polling does with them afterwards.
-func (g *guess) finish(all []*relation) {
+// decidePublishing decides which rows go out, and what polling does with them afterwards.
+func (g *guess) decidePublishing(all []*relation) {
 	if g.store { // every row goes out, and none is changed
 		return
 	}
@@ -18,15 +18,15 @@ func (g *guess) finish(all []*relation) {
 		g.settleNull()
 	case g.mark.Column != "": // a time or a boolean
 		g.setMark()
-		g.askRival()
+		g.askWhichMark()
 	case !g.Deletes: // no mark, and no framework that is known to delete its rows
-		g.finishUnmarked(all)
+		g.decideUnmarked(all)
 	}
 	g.leaveOut()
 }
 
-// finishUnmarked is for a table in which no mark was recognized. Polling would delete its rows.
-func (g *guess) finishUnmarked(all []*relation) {
+// decideUnmarked is for a table in which no mark was recognized. Polling would delete its rows.
+func (g *guess) decideUnmarked(all []*relation) {
 	if unknown := those(g.t.columns, g.mayMark); len(unknown) > 0 && g.NotPolled == "" { // such as gesendet_am
 		g.askColumn(unknown)
 		return

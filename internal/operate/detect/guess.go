@@ -31,8 +31,8 @@ type guess struct {
 	seqFalls bool
 }
 
-// isOther reports whether the table's name or columns are those of an inbox, archive, job queue, audit log or the like.
-func (g *guess) isOther() bool {
+// hasOtherPurpose reports whether the table's name or columns are those of an inbox, archive, job queue, audit log or the like.
+func (g *guess) hasOtherPurpose() bool {
 	name := words(g.t.bareName())
 	switch {
 	case neverTable.MatchString(name): // such as outbox_archive
@@ -48,7 +48,7 @@ func (g *guess) isOther() bool {
 
 // mayBeOutbox reports whether the table is worth reading rows from.
 func (g *guess) mayBeOutbox() bool {
-	if g.id == nil || g.payload == nil || g.isOther() {
+	if g.id == nil || g.payload == nil || g.hasOtherPurpose() {
 		return false
 	}
 
@@ -93,8 +93,8 @@ func (g *guess) isStore() bool {
 	return storeTable.MatchString(words(g.t.Name)) || looksLikeStore
 }
 
-// remark notes what tidegate cannot do with the table.
-func (g *guess) remark() {
+// noteLimitations notes what tidegate cannot do with the table.
+func (g *guess) noteLimitations() {
 	t := g.t
 	g.Unlogged = t.Unlogged
 	if t.Unlogged {

@@ -79,7 +79,7 @@ func (g *guess) timeMark() *column {
 	return g.markColumn(func(c *column) bool { return c.isUnsetTime() && c != g.created })
 }
 
-// epochMark is timeMark for a table that keeps its times in a bigint.
+// epochMark returns a bigint column that is NULL until it gets the time of publication, or nil.
 func (g *guess) epochMark() *column {
 	c := g.markColumn(func(c *column) bool {
 		return c.Type == "int8" && c.startsUnset() && markName.MatchString(c.folded)

@@ -58,15 +58,15 @@ func (g *guess) propose(key string, value any) {
 	}
 }
 
-// message sets the keys that make a message of a row. It keeps those that a framework has set.
-func (g *guess) message() {
+// mapMessage sets the keys that make a message of a row. It keeps those that a framework has set.
+func (g *guess) mapMessage() {
 	// These steps may find a part inside a document, so they come before the columns are mapped.
-	g.entity()
+	g.assignAction()
 	g.rowHeaders()
 	g.body()
 	g.bodyHeaders()
 
-	g.epoch()
+	g.checkCreatedUnit()
 	g.columns()
 	g.subject()
 
@@ -77,8 +77,8 @@ func (g *guess) message() {
 	}
 }
 
-// entity is for a table that names an action, such as Create, and what it was done to.
-func (g *guess) entity() {
+// assignAction is for a table that names an action, such as Create, and what it was done to.
+func (g *guess) assignAction() {
 	if g.Framework != "" {
 		return
 	}
@@ -88,13 +88,14 @@ func (g *guess) entity() {
 	}
 }
 
-// epoch is for a table whose creation time is an integer. It unmaps one that is not in milliseconds.
-func (g *guess) epoch() {
+// checkCreatedUnit is for a table whose creation time is an integer. It unmaps one that is not in milliseconds.
+func (g *guess) checkCreatedUnit() {
 	if g.created != nil && g.created.isInteger() && !most(g.sample(g.created, documentRows), inMillis) {
 		g.Keys["columns.created_at"] = ""
 	}
 }
 
+// inMillis reports whether a time since 1970 is in milliseconds. The bounds are the years 1973 and 5138: seconds lie below, microseconds above.
 func inMillis(v string) bool {
 	n, err := strconv.ParseInt(v, 10, 64)
 	return err == nil && n > 1e11 && n < 1e14

@@ -133,7 +133,7 @@ func (t *relation) named(names string, fits func(*column) bool) *column {
 	return nil
 }
 
-// called is named for columns of any type.
+// called returns the column, of any type, that has the earliest of the folded names, or nil.
 func (t *relation) called(names string) *column {
 	return t.named(names, func(*column) bool { return true })
 }

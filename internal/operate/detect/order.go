@@ -6,8 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// order sets order_by, unless the default is right. Without any order, it proposes a column.
-func (g *guess) order() {
+// setOrder sets order_by, unless the default is right. Without any order, it proposes a column.
+func (g *guess) setOrder() {
 	if g.Keys["order_by"] != nil || g.hasDefaultOrder() {
 		return
 	}
@@ -30,13 +30,13 @@ func (g *guess) order() {
 // hasDefaultOrder reports whether the column that orders rows without order_by is the best: seq, or else an integer id.
 func (g *guess) hasDefaultOrder() bool {
 	counter := g.counter()
-	hasNoRival := func(c *column) bool { return counter == nil || counter == c }
+	noOtherCounter := func(c *column) bool { return counter == nil || counter == c }
 
 	if seq := g.t.column(outboxsql.Seq); seq != nil {
-		mayGrow := hasNoRival(seq) && !g.seqFalls
+		mayGrow := noOtherCounter(seq) && !g.seqFalls
 		return seq.Counted || mayGrow
 	}
-	return g.idOrders() && hasNoRival(g.id)
+	return g.idOrders() && noOtherCounter(g.id)
 }
 
 // counter returns the column that numbers all rows, or nil.

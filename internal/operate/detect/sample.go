@@ -87,8 +87,9 @@ func commonMembers(documents []string) (names []string) {
 
 // privateFormat returns the name of the language's own serialization format that a body has, or "".
 func privateFormat(body string) string {
+	beginsPickle := len(body) > 2 && body[0] == 0x80 && body[1] <= 5 // the opcode PROTO, and a version
 	switch {
-	case len(body) > 2 && body[0] == 0x80 && body[1] <= 5 && strings.HasSuffix(body, "."):
+	case beginsPickle && strings.HasSuffix(body, "."):
 		return "pickled Python objects"
 	case strings.HasPrefix(body, "\xac\xed\x00\x05"), strings.HasPrefix(body, "rO0AB"):
 		return "serialized Java objects"

@@ -57,6 +57,7 @@ func (p *Proposal) expand(ctx context.Context, conn *pgx.Conn, all []*relation, 
 	if err := readPublished(ctx, conn, all); err != nil {
 		return fmt.Errorf("look for outboxes: %w", err)
 	}
+
 	named = append(outboxes, named...)
 	for _, schema := range schemas {
 		var members []member
@@ -71,6 +72,7 @@ func (p *Proposal) expand(ctx context.Context, conn *pgx.Conn, all []*relation, 
 		if members == nil {
 			p.Empty = append(p.Empty, schema)
 		}
+
 		for _, m := range members {
 			rootSchema, _, _ := strings.Cut(m.root, ".")
 			if slices.Contains(named, m.table()) || slices.Contains(named, m.root) || slices.Contains(schemas, rootSchema) {
@@ -96,6 +98,7 @@ func schemasOf(ctx context.Context, conn *pgx.Conn, names []string) (schemas []s
 	if err != nil {
 		return nil, fmt.Errorf("list schemas: %w", err)
 	}
+
 	for _, pattern := range names {
 		if !IsPattern(pattern) {
 			continue
@@ -125,6 +128,7 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 		p.Omitted = append(p.Omitted, Omitted{m.table(), reason, fix})
 		return nil
 	}
+
 	switch word := shquote.Word(m.table()); {
 	case m.extension != "":
 		return omit("it belongs to extension "+m.extension, "")
@@ -137,6 +141,7 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 	case isOutbox(ctx, conn, all, m.table()):
 		return omit("it looks like an outbox", "add --outbox "+word+" to publish its rows as events, or --table "+word+" for its changes")
 	}
+
 	t, err := proposeTable(ctx, conn, m.table())
 	var refused *slot.RefusedError
 	switch {
@@ -158,6 +163,7 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 	if err := t.check(); err != nil {
 		return omit("its entry would not be valid: "+strings.Join(strings.Fields(err.Error()), " "), "rename it, or write its entry by hand")
 	}
+
 	t.Matched = true
 	p.Tables = append(p.Tables, t)
 	return nil

@@ -76,7 +76,7 @@ func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
 	c.EventType = l.need(c.EventType, "columns.event_type")
 	c.FeatureVersion = l.need(c.FeatureVersion, "columns.feature_version")
 
-	f := lookUp(features, id)
+	f := partialFeature(features, id)
 	f.Version = l.need(f.Version, "feature.version of "+features.Name)
 	if f.ID == nil {
 		f.ID = []string{l.need("", "feature.id of "+features.Name)}
@@ -99,7 +99,7 @@ func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 			continue
 		}
 		for _, other := range all {
-			if t.means(other, id, stem) {
+			if t.pointsToFeatures(other, id, stem) {
 				return id, other
 			}
 		}

@@ -36,8 +36,8 @@ func (d *ZoneDoubt) Value() string {
 // zoneOfDefault finds the zone in a default such as now() AT TIME ZONE 'utc', in both forms that PostgreSQL prints.
 var zoneOfDefault = regexp.MustCompile(`(?:timezone\(|AT TIME ZONE )'((?i:utc)|\w+/[\w/+-]+)'`)
 
-// timeFacts is what the catalog shows about Times.
-type timeFacts struct {
+// timeColumns is what the catalog shows about Times.
+type timeColumns struct {
 	zone                 string // in which tidegate reads them
 	dueType, createdType string
 	defaults             string // of those without a zone
@@ -54,14 +54,16 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 	SELECT coalesce(nullif($4, ''), ` + outboxsql.ServerZone + `), coalesce(min(type) FILTER (WHERE name = $2), ''), coalesce(min(type) FILTER (WHERE name = $3), ''),
 		coalesce(string_agg(given, ' ' ORDER BY name <> $2) FILTER (WHERE name IN ($2, $3) AND type = 'timestamp'), ''),
 		coalesce(min(name) FILTER (WHERE key AND type IN ('int4', 'int8')), '') FROM c`
-	var f timeFacts
+	var f timeColumns
 	if err := conn.QueryRow(ctx, query, t.Table, t.Due, t.Created, t.Zone).Scan(&f.zone, &f.dueType, &f.createdType, &f.defaults, &f.counter); err != nil {
 		return nil, fmt.Errorf("read the time columns of %s: %w", t.Table, err)
 	}
+
 	delays := f.dueType == "timestamp" || f.dueType == "date"
 	if !delays && f.createdType != "timestamp" {
 		return nil, nil
 	}
+
 	read := "times without a time zone are read in " + f.zone + ", but "
 	if m := zoneOfDefault.FindStringSubmatch(f.defaults); m != nil {
 		zone := m[1]
@@ -73,7 +75,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		}
 		return &ZoneDoubt{Seen: read + "a column's default writes them in " + zone, Zone: zone}, nil
 	}
-	if d := t.judgeRows(ctx, conn, f); d != nil {
+	if d := t.doubtFromRows(ctx, conn, f); d != nil {
 		d.Seen = read + d.Seen
 		return d, nil
 	}
@@ -94,7 +96,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 
 // isFreshInUTC reports whether the newest row was written just now if its time is UTC, but not in the assumed zone. East of UTC that is
 // the only sign, because such rows are never in the future. Rows that cannot be read show nothing.
-func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeFacts) (is bool) {
+func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeColumns) (is bool) {
 	if f.createdType != "timestamp" {
 		return false
 	}
@@ -114,7 +116,7 @@ func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeFacts) (i
 }
 
 // fromSample returns the FROM clause of a bounded sample. It has the newest rows if the table has a counter.
-func (t Times) fromSample(f timeFacts) string {
+func (t Times) fromSample(f timeColumns) string {
 	rows := fmt.Sprintf("LIMIT %d", labelRows)
 	if f.counter != "" {
 		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", outboxsql.Column(f.counter), documentRows)
@@ -122,12 +124,14 @@ func (t Times) fromSample(f timeFacts) string {
 	return " FROM (SELECT * FROM " + outboxsql.Quote(t.Table) + " AS t " + rows + ") AS t"
 }
 
-// judgeRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
-func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *ZoneDoubt) {
+// doubtFromRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
+func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns) (d *ZoneDoubt) {
 	in := func(column, zone string) string {
 		return "(" + outboxsql.Column(column) + " AT TIME ZONE " + outboxsql.Literal(zone) + ")"
 	}
-	var contradicts, fitsUTC, seen string
+
+	var contradicts, fitsUTC string // SQL conditions: the rows cannot be in f.zone, and they can be in UTC
+	var seen string
 	switch {
 	case f.createdType == "timestamp": // no two zones are more than 26 hours apart
 		ahead := func(zone string) string {
@@ -147,6 +151,7 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 	default:
 		return nil
 	}
+
 	sql := "SELECT " + contradicts + ", " + fitsUTC + t.fromSample(f)
 	_ = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 		if !outboxsql.IsTrue(row[0]) {
@@ -160,7 +165,7 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 	return d
 }
 
-// sameZone reports whether two zones have the same offsets in winter and in summer.
+// sameZone reports whether two zones have the same offset in each month of the coming year.
 func sameZone(a, b string) bool {
 	x, errA := time.LoadLocation(a)
 	y, errB := time.LoadLocation(b)

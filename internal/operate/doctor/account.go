@@ -56,7 +56,7 @@ func (f *Facts) readAccount(ctx context.Context) {
 func checkAccount(ctx context.Context, f *Facts) []Finding {
 	all := f.fullStorage(ctx)
 	if f.accountErr != nil {
-		return append(all, unseen("the account's limits", f.accountErr))
+		return append(all, couldNotCheck("the account's limits", f.accountErr))
 	}
 
 	account := &fitness.Account{Info: f.account}
@@ -108,7 +108,7 @@ func (s store) room() Finding {
 func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 	for _, s := range f.stores {
 		if s.info != nil && s.name != "KV_"+publish.Bucket {
-			all = append(all, f.reads(ctx, s).of(s.name))
+			all = append(all, f.readsFinding(ctx, s).of(s.name))
 		}
 	}
 	if all == nil {
@@ -117,14 +117,15 @@ func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
-func (f *Facts) reads(ctx context.Context, s store) Finding {
+// readsFinding checks that the end of a stream can be read, and that the stream has room for the consumer that reads it.
+func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 	c := s.info.Config
 	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)
-	crowded := limit > 0 && s.info.State.Consumers >= limit
-	direct := f.directGetFix(s)
+	atConsumerLimit := limit > 0 && s.info.State.Consumers >= limit
+	directFix := f.directGetFix(s)
 
-	if direct != nil && (crowded || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
-		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", direct...)
+	if directFix != nil && (atConsumerLimit || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
+		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", directFix...)
 	}
 
 	if err := f.refusals.ask(ctx, func(ctx context.Context) error { return readEnd(ctx, f.nats, s.info) }); err != nil {
@@ -132,13 +133,13 @@ func (f *Facts) reads(ctx context.Context, s store) Finding {
 	}
 
 	switch {
-	case direct != nil:
-		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", direct...)
-	case crowded && byDefault:
+	case directFix != nil:
+		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", directFix...)
+	case atConsumerLimit && byDefault:
 		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers, which is %d unless the server sets another default_max_consumers: "+
 			"no new consumer can be created, and after a crash it is read message by message", s.info.State.Consumers, limit),
 			step(Do, "delete unused consumers, or give the stream a higher max_consumers; -1 means the server's default"))
-	case crowded:
+	case atConsumerLimit:
 		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers: after a crash it is read message by message, which is slower", s.info.State.Consumers),
 			step(Do, "delete an unused consumer, or raise max_consumers"))
 	case s.info.State.Msgs == 0:

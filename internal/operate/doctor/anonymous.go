@@ -57,7 +57,7 @@ func checkAnonymous(ctx context.Context, f *Facts) []Finding {
 
 	switch {
 	case err != nil:
-		return one(unseen("who has privileges on the outboxes", err))
+		return one(couldNotCheck("who has privileges on the outboxes", err))
 	case len(all) == 0:
 		return one(ok("no outbox is open to anonymous roles or PUBLIC"))
 	}

@@ -10,7 +10,7 @@ func cutsSubjects(olderThan func(major, minor, patch int) bool) bool {
 
 // atSign returns a finding if the connected server cuts subjects, and gets messages from other servers.
 func (f *Facts) atSign() []Finding {
-	if f.natsIsAlone() || !cutsSubjects(f.nats.OlderThan) {
+	if f.natsIsStandalone() || !cutsSubjects(f.nats.OlderThan) {
 		return nil
 	}
 	finding := found(Warn, "in a cluster or as a leaf node, nats-server "+f.nats.ServerVersion()+" delivers a wrong subject if it contains @, as an e-mail address does",

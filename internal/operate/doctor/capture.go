@@ -11,11 +11,11 @@ import (
 func checkCapture(ctx context.Context, f *Facts) []Finding {
 	installed, err := capture.List(ctx, f.sql)
 	if err != nil {
-		return one(unseen("capture triggers", err))
+		return one(couldNotCheck("capture triggers", err))
 	}
 	faults, err := capture.Broken(ctx, f.sql, installed, source.Layers(f.config))
 	if err != nil {
-		return one(unseen("capture triggers", err))
+		return one(couldNotCheck("capture triggers", err))
 	}
 
 	all := olderPlace(ctx, f)
@@ -49,7 +49,7 @@ func olderPlace(ctx context.Context, f *Facts) []Finding {
 	update := step(Do, "run tidegate migrate up --url … as the owner of the function")
 	switch {
 	case err != nil:
-		return one(unseen("the function tidegate.place", err))
+		return one(couldNotCheck("the function tidegate.place", err))
 	case unprojected:
 		return one(found(Warn, "tidegate.place is of 0.3.0 or earlier: outside EPSG:4326, consumers of an area may not be told that a feature has left", update))
 	case indirect:

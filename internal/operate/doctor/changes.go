@@ -35,7 +35,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 		return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(o.Refused))...)
 	}
 	if o.Shape == nil {
-		return unseen("the table", f.tablesErr)
+		return couldNotCheck("the table", f.tablesErr)
 	}
 
 	published := f.changesPublished(ctx, o)
@@ -44,7 +44,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 		return published
 	}
 	if err != nil {
-		return unseen("the table", err)
+		return couldNotCheck("the table", err)
 	}
 
 	hasGeometry := o.Places != nil
@@ -91,7 +91,7 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 		LATERAL (` + pgcatalog.Parts("c.oid") + `) t WHERE n.nspname = $1 AND c.relname = $2`
 	schema, name, _ := strings.Cut(table, ".")
 	if err := f.sql.QueryRow(ctx, query, schema, name).Scan(&column); err != nil {
-		return one(unseen("its generated columns", err).of(table))
+		return one(couldNotCheck("its generated columns", err).of(table))
 	}
 	if column == "" {
 		return nil
@@ -108,7 +108,7 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding {
 	in, err := catalog.ReadMembership(ctx, f.sql, o.Shape, f.config.Slot.TablesPublication, f.slot.Publication, f.slot.Features)
 	if err != nil {
-		return unseen("whether the publication includes the table", err)
+		return couldNotCheck("whether the publication includes the table", err)
 	}
 	if in.Seen == "" {
 		return ok("every change is published")
@@ -116,7 +116,7 @@ func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding 
 
 	fix := stepsOf(in.Fix, in.Remedy != catalog.Advice)
 	if in.Absent {
-		why := f.mayNotPublish([]string{o.Changes.Table})
+		why := f.whyCannotPublish([]string{o.Changes.Table})
 		if why == "" {
 			return ok("%s: the next start of tidegate run adds it", in.Seen)
 		}

@@ -10,20 +10,20 @@ import (
 const maxSkew = 2 * time.Second
 
 func checkClocks(_ context.Context, f *Facts) []Finding {
-	all := []Finding{judgeClock(f.skew).of("postgres")}
+	all := []Finding{clockFinding(f.skew).of("postgres")}
 	for _, s := range f.streams {
 		if s.review != nil && s.review.Exists {
-			return append(all, judgeClock(s.skew).of("nats"))
+			return append(all, clockFinding(s.skew).of("nats"))
 		}
 	}
 	return all
 }
 
-func judgeClock(c clock) Finding {
+func clockFinding(c clock) Finding {
 	off := c.ahead.Abs().Round(time.Millisecond)
 	switch {
 	case !c.known:
-		return unseen("the clock difference", nil)
+		return couldNotCheck("the clock difference", nil)
 	case c.ahead.Abs()-c.within > maxSkew:
 		direction := "behind"
 		if c.ahead > 0 {

@@ -27,7 +27,7 @@ func checkConnection(_ context.Context, f *Facts) []Finding {
 		return one(found(Fail, cause(f.serverErr), step(Do, "%s", slot.Explain(f.serverErr))))
 	}
 	if f.sqlLate != nil {
-		return one(unseen("the settings and tables", f.sqlLate))
+		return one(couldNotCheck("the settings and tables", f.sqlLate))
 	}
 	c := f.sql.Config()
 	return one(ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User))
@@ -82,7 +82,8 @@ func (f *Facts) isPooler(err error) bool {
 func checkSame(_ context.Context, f *Facts) []Finding {
 	here, there := f.server, f.walsender
 	if here.SystemID == "" {
-		return one(unseen("the system identifier, which the role may not read by SQL", nil, step(SQL, "GRANT EXECUTE ON FUNCTION pg_control_system(), pg_control_checkpoint() TO %s", pgquote.Ident(f.database.role))))
+		return one(couldNotCheck("the system identifier, which the role may not read by SQL", nil,
+			step(SQL, "GRANT EXECUTE ON FUNCTION pg_control_system(), pg_control_checkpoint() TO %s", pgquote.Ident(f.database.role))))
 	}
 	if here.SystemID != there.Identity.SystemID || here.Database != there.Identity.Database {
 		return one(found(Fail, fmt.Sprintf("postgres.url leads to system %s, database %s; postgres.replication_url to system %s, database %s",
@@ -95,7 +96,7 @@ func checkSame(_ context.Context, f *Facts) []Finding {
 // checkPooler detects a pooler by the process id of the session: a pooler reports ids of its own.
 func checkPooler(ctx context.Context, f *Facts) []Finding {
 	if f.databaseErr != nil {
-		return one(unseen("whether there is a pooler", f.databaseErr))
+		return one(couldNotCheck("whether there is a pooler", f.databaseErr))
 	}
 	if err := f.findBalancer(ctx); err != nil {
 		return one(found(Fail, cause(err), step(Do, "%s", slot.Explain(err))))
@@ -178,7 +179,7 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 		return []Step{step(SQL, "ALTER ROLE %s LOGIN", pgquote.Ident(at.User))}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "does not exist"):
 		script := "tidegate init --sql" + grants.RoleFlag(url)
-		if f.provider != "" && f.provider != own {
+		if f.provider != "" && f.provider != selfHosted {
 			script += " --provider " + f.provider
 		}
 		return []Step{step(Do, "run the SQL that this command prints, which creates the role"), step(Command, "%s", script)}

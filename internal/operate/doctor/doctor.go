@@ -113,13 +113,13 @@ func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) 
 	defer f.close()
 	var all []Finding
 	for _, c := range checks() {
-		all = append(all, c.made(ctx, f)...)
+		all = append(all, c.runIfReady(ctx, f)...)
 	}
 	return all, nil
 }
 
-// made runs the check. If a precondition is not met, it returns a finding that names it.
-func (c check) made(ctx context.Context, f *Facts) []Finding {
+// runIfReady runs the check. If a precondition is not met, it returns a finding that names it.
+func (c check) runIfReady(ctx context.Context, f *Facts) []Finding {
 	for _, n := range c.needs {
 		if n.met(f) {
 			continue
@@ -136,7 +136,7 @@ func (c check) made(ctx context.Context, f *Facts) []Finding {
 	defer cancel()
 	all := c.run(ctx, f)
 	if isTimeout(ctx.Err()) && TimedOut(all)+Failed(all) == 0 { // the check has passed over the error
-		all = append(all, unseen("all of it", ctx.Err()))
+		all = append(all, couldNotCheck("all of it", ctx.Err()))
 	}
 
 	for i := range all {
@@ -183,8 +183,8 @@ func notChecked(why string) Finding {
 	return Finding{Level: Unknown, Seen: "not checked: " + why, skipped: true}
 }
 
-// unseen returns a finding for something that the connection may not read. The steps in right grant access to it.
-func unseen(what string, err error, right ...Step) Finding {
+// couldNotCheck returns a finding for something that the connection may not read. The steps in right grant access to it.
+func couldNotCheck(what string, err error, right ...Step) Finding {
 	if err != nil {
 		what += " (" + oneLine(err) + ")"
 	}

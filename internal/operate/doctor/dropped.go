@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// drops returns a finding if a stream with retention interest may lack a consumer for some events.
-func (f *Facts) drops(ctx context.Context, s *stream) (Finding, bool) {
+// uncoveredEvents returns a finding if a stream with retention interest may lack a consumer for some events.
+func (f *Facts) uncoveredEvents(ctx context.Context, s *stream) (Finding, bool) {
 	if s.info.Config.Retention != jetstream.InterestPolicy {
 		return Finding{}, false
 	}
@@ -25,7 +25,7 @@ func (f *Facts) drops(ctx context.Context, s *stream) (Finding, bool) {
 	fix := step(Do, "give %s a consumer for every subject, or publish to a stream with retention limits", s.name)
 	switch {
 	case err != nil:
-		return unseen("the stream's consumers", err), true
+		return couldNotCheck("the stream's consumers", err), true
 	case len(in.Filters) == 0:
 		return found(Fail, "Interest, and no consumer: the stream would drop every event, so the rows wait", fix), true
 	case in.Unknown != "":

@@ -13,8 +13,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// hearing is an outbox whose mapping is checked against its table.
-type hearing struct {
+// mappingCheck is an outbox whose mapping is checked against its table.
+type mappingCheck struct {
 	*Facts
 	table    *outboxsql.Table
 	evidence *evidence.Table
@@ -30,35 +30,35 @@ func checkEvidence(ctx context.Context, f *Facts) (all []Finding) {
 		if !t.readable() || t.outbox == nil {
 			continue // other checks report these
 		}
-		h := &hearing{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
-		for _, finding := range h.findings(ctx) {
+		m := &mappingCheck{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
+		for _, finding := range m.findings(ctx) {
 			all = append(all, finding.of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (h *hearing) findings(ctx context.Context) (all []Finding) {
-	unknown := func(err error) []Finding { return append(all, uncounted("whether its rows fit the mapping", err)) }
+func (m *mappingCheck) findings(ctx context.Context) (all []Finding) {
+	unknown := func(err error) []Finding { return append(all, couldNotSample("whether its rows fit the mapping", err)) }
 	if !hasTime(ctx) {
 		return unknown(context.DeadlineExceeded)
 	}
 
 	var err error
-	if h.evidence, err = evidence.Open(ctx, h.sql, h.table.Name); err != nil {
+	if m.evidence, err = evidence.Open(ctx, m.sql, m.table.Name); err != nil {
 		return unknown(err)
 	}
 
-	repeats, rows, err := h.evidence.Repeats(ctx, h.table.IDName())
+	repeats, rows, err := m.evidence.Repeats(ctx, m.table.IDName())
 	if err != nil {
 		return unknown(err)
 	}
 	if repeats > 0 {
-		seen := fmt.Sprintf("column %s repeats in %d of %d sampled rows, and a second event with an id is taken for a duplicate", h.table.IDName(), repeats, rows)
-		all = one(found(Warn, seen, step(Do, "let the application write a new id to each row; before the first start, %s.columns.id can name another column", h.key)))
+		seen := fmt.Sprintf("column %s repeats in %d of %d sampled rows, and a second event with an id is taken for a duplicate", m.table.IDName(), repeats, rows)
+		all = one(found(Warn, seen, step(Do, "let the application write a new id to each row; before the first start, %s.columns.id can name another column", m.key)))
 	}
 
-	for _, check := range []func(context.Context) ([]Finding, error){h.payload, h.version, h.order, h.referrers, h.turnover} {
+	for _, check := range []func(context.Context) ([]Finding, error){m.payload, m.version, m.order, m.referrers, m.turnover} {
 		if !hasTime(ctx) {
 			return unknown(context.DeadlineExceeded)
 		}
@@ -75,21 +75,21 @@ func (h *hearing) findings(ctx context.Context) (all []Finding) {
 }
 
 // column returns the column that a part of the event is taken from as it is, or "".
-func (h *hearing) column(key string) string {
-	f := h.table.Binding.Field(key)
-	if f.Path+f.Before+f.After != "" || !h.table.Has(f.Column) {
+func (m *mappingCheck) column(key string) string {
+	f := m.table.Binding.Field(key)
+	if f.Path+f.Before+f.After != "" || !m.table.Has(f.Column) {
 		return ""
 	}
 	return f.Column
 }
 
-func (h *hearing) payload(ctx context.Context) ([]Finding, error) {
-	column := h.column("payload")
+func (m *mappingCheck) payload(ctx context.Context) ([]Finding, error) {
+	column := m.column("payload")
 	documents := []uint32{pgtype.JSONOID, pgtype.JSONBOID, pgtype.ByteaOID}
-	if column == "" || slices.Contains(documents, h.table.TypeOf(column)) {
+	if column == "" || slices.Contains(documents, m.table.TypeOf(column)) {
 		return nil, nil
 	}
-	if refers, err := h.evidence.HasLargeObjects(ctx, column); !refers {
+	if refers, err := m.evidence.HasLargeObjects(ctx, column); !refers {
 		return nil, err
 	}
 	return one(found(Warn, "column "+column+" refers to large objects, so their numbers are published instead of their contents",
@@ -97,30 +97,30 @@ func (h *hearing) payload(ctx context.Context) ([]Finding, error) {
 }
 
 // numbering samples a column, if it is an integer and the aggregate has columns of its own.
-func (h *hearing) numbering(ctx context.Context, column string) (evidence.Numbering, error) {
-	isInteger := slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, h.table.TypeOf(column))
-	if h.table.Kind != event.KindEvent || !isInteger {
+func (m *mappingCheck) numbering(ctx context.Context, column string) (evidence.Numbering, error) {
+	isInteger := slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, m.table.TypeOf(column))
+	if m.table.Kind != event.KindEvent || !isInteger {
 		return evidence.Numbering{}, nil
 	}
 
-	a := evidence.Aggregate{Type: h.column("aggregate_type"), ID: h.column("aggregate_id"), Created: h.table.CreatedName()}
-	typeIsInside := a.Type == "" && h.table.Has(h.table.Binding.Field("aggregate_type").Column)
+	a := evidence.Aggregate{Type: m.column("aggregate_type"), ID: m.column("aggregate_id"), Created: m.table.CreatedName()}
+	typeIsInside := a.Type == "" && m.table.Has(m.table.Binding.Field("aggregate_type").Column)
 	if a.ID == "" || typeIsInside {
 		return evidence.Numbering{}, nil
 	}
-	return h.evidence.Numbering(ctx, column, a)
+	return m.evidence.Numbering(ctx, column, a)
 }
 
-func (h *hearing) version(ctx context.Context) ([]Finding, error) {
-	column := h.column("version")
-	n, err := h.numbering(ctx, column)
+func (m *mappingCheck) version(ctx context.Context) ([]Finding, error) {
+	column := m.column("version")
+	n, err := m.numbering(ctx, column)
 	if err != nil || n.Doubt() == "" {
 		return nil, err
 	}
 
-	fix := []Step{step(Config, `%s.columns.version: ""`, h.key)}
-	if slices.Contains(h.table.OrderBy, column) {
-		fix = append(fix, step(Do, "remove %s from %s.order_by", column, h.key))
+	fix := []Step{step(Config, `%s.columns.version: ""`, m.key)}
+	if slices.Contains(m.table.OrderBy, column) {
+		fix = append(fix, step(Do, "remove %s from %s.order_by", column, m.key))
 	}
 	finding := found(Warn, "column "+column+" is published as the aggregate's version, but "+n.Doubt(), fix...)
 	finding.Why = "consumers skip an event with a lower version"
@@ -128,25 +128,25 @@ func (h *hearing) version(ctx context.Context) ([]Finding, error) {
 }
 
 // order judges a first order column that the application fills.
-func (h *hearing) order(ctx context.Context) ([]Finding, error) {
-	order, _ := h.table.Order() // the best guess is used too
+func (m *mappingCheck) order(ctx context.Context) ([]Finding, error) {
+	order, _ := m.table.Order() // the best guess is used too
 	lead := order.Lead()
-	if h.table.GrowthOf(lead).Grows() || lead == h.column("version") || lead == h.table.CreatedName() {
+	if m.table.GrowthOf(lead).Grows() || lead == m.column("version") || lead == m.table.CreatedName() {
 		return nil, nil
 	}
-	n, err := h.numbering(ctx, lead)
+	n, err := m.numbering(ctx, lead)
 	if err != nil || n.Falls == 0 || n.Doubt() == "" {
 		return nil, err
 	}
 	return one(found(Warn, "column "+lead+" puts events out of order, because "+n.Doubt(),
-		step(Do, "apply the fix of the check order, or set %s.order_by to a column that grows", h.key))), nil
+		step(Do, "apply the fix of the check order, or set %s.order_by to a column that grows", m.key))), nil
 }
 
-func (h *hearing) referrers(ctx context.Context) ([]Finding, error) {
-	if !h.table.Deletes {
+func (m *mappingCheck) referrers(ctx context.Context) ([]Finding, error) {
+	if !m.table.Deletes {
 		return nil, nil
 	}
-	referrers, err := h.evidence.Referrers(ctx)
+	referrers, err := m.evidence.Referrers(ctx)
 	if len(referrers) == 0 {
 		return nil, err
 	}
@@ -154,26 +154,26 @@ func (h *hearing) referrers(ctx context.Context) ([]Finding, error) {
 		step(Do, "unless that is meant, add a column published_at timestamptz, and set poll.published: mark"))), nil
 }
 
-func (h *hearing) turnover(ctx context.Context) ([]Finding, error) {
-	if !h.polls() {
+func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
+	if !m.polls() {
 		return nil, nil
 	}
-	if h.table.Deletes && h.mayHavePublished(ctx) { // polling then leaves the same statistics
+	if m.table.Deletes && m.mayHavePublished(ctx) { // polling then leaves the same statistics
 		return nil, nil
 	}
 
-	turnover, err := h.evidence.Turnover(ctx)
+	turnover, err := m.evidence.Turnover(ctx)
 	if err != nil || turnover.Hint() == "" {
 		return nil, err
 	}
 	finding := found(Warn, "the application may delete each row in the transaction that inserts it: "+turnover.Hint(),
-		step(Do, "if it does, let it keep the rows, or use source.kind: wal with %s.rows: deleted", h.key))
+		step(Do, "if it does, let it keep the rows, or use source.kind: wal with %s.rows: deleted", m.key))
 	finding.Why = "polling never sees such a row"
 	return one(finding), nil
 }
 
 // mayHavePublished reports whether the source has started, and its stream is not known to have stayed empty.
-func (h *hearing) mayHavePublished(ctx context.Context) bool {
-	stayedEmpty := func(s *stream) bool { return s.name == h.stream && s.info != nil && s.info.State.LastSeq == 0 }
-	return !h.isBeforeFirstStart(ctx) && !slices.ContainsFunc(h.streams, stayedEmpty)
+func (m *mappingCheck) mayHavePublished(ctx context.Context) bool {
+	stayedEmpty := func(s *stream) bool { return s.name == m.stream && s.info != nil && s.info.State.LastSeq == 0 }
+	return !m.isBeforeFirstStart(ctx) && !slices.ContainsFunc(m.streams, stayedEmpty)
 }

@@ -87,7 +87,7 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 		f.readReplication(ctx)
 	}
 	if f.provider == "" {
-		f.provider = own
+		f.provider = selfHosted
 	}
 	return f, nil
 }

@@ -29,7 +29,7 @@ type refusals struct {
 	refused []error
 }
 
-func (r *refusals) hear(err error) {
+func (r *refusals) record(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refused = append(r.refused, err)
@@ -64,7 +64,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 func (f *Facts) readNATSFacts(ctx context.Context) {
 	connect, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	f.nats, f.natsErr = f.bridge.Resources.Source.DialNATS(connect, publish.Hooks{Refused: f.refusals.hear})
+	f.nats, f.natsErr = f.bridge.Resources.Source.DialNATS(connect, publish.Hooks{Refused: f.refusals.record})
 	if f.natsErr != nil {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return

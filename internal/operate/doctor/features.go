@@ -42,13 +42,13 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	case err == nil && away != "":
 		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
 			step(Do, "restore that server, correct postgres.lookup_url, or look up on the primary only"), step(Config, `postgres.lookup_url: ""`))
-	case err == nil && f.slow(t, o.Features.ID):
+	case err == nil && f.lacksIndexOn(t, o.Features.ID):
 		return found(Warn, fmt.Sprintf("no index begins with %s: every look-up scans the whole table", strings.Join(o.Features.ID, " or ")),
 			step(SQL, "CREATE INDEX ON %s (%s)", pgquote.Table(name), pgquote.Idents(o.Features.ID...)))
 	case err == nil:
 		return ok("geometry can be looked up")
 	case exitcode.Code(err) == exitcode.Unexpected: // no answer in time
-		return unseen("whether geometry can be looked up", err)
+		return couldNotCheck("whether geometry can be looked up", err)
 	case t.rowSecurity:
 		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
 			seeEverything(f.database.role))
@@ -74,6 +74,6 @@ func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 	return []Step{step(Do, "%s", hint)}
 }
 
-func (f *Facts) slow(t *tableFacts, key []string) bool {
+func (f *Facts) lacksIndexOn(t *tableFacts, key []string) bool {
 	return t.exists && !slices.ContainsFunc(key, func(column string) bool { return slices.Contains(t.leading, column) })
 }

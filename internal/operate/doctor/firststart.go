@@ -18,7 +18,7 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Outboxes {
 		p, err := f.plan(ctx, o.Table.Name)
 		if err != nil {
-			all = append(all, uncounted("what the first start does with its rows", err).of(o.Table.Name))
+			all = append(all, couldNotSample("what the first start does with its rows", err).of(o.Table.Name))
 		} else if p != nil {
 			own, _ := outboxsql.MadeByMigrate(ctx, f.sql, o.Table.Name) // if that is unknown, the finding says more
 			all = append(all, planFinding(p, i, own).of(o.Table.Name))
@@ -86,7 +86,7 @@ func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
 		times := detect.Times{Table: o.Table.Name, Due: t.outbox.Due, Created: t.outbox.CreatedName(), Zone: t.outbox.TimeZone}
 		switch d, err := times.Doubt(ctx, f.sql); {
 		case err != nil:
-			all = append(all, unseen("the zone of its times", err).of(o.Table.Name))
+			all = append(all, couldNotCheck("the zone of its times", err).of(o.Table.Name))
 		case d == nil:
 			continue
 		case d.Minor:

@@ -36,23 +36,23 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	case err == nil:
 		return one(ok("publication %s includes all changes of the feature tables", name))
 	case errors.As(err, &refused):
-		return one(found(Fail, refused.Seen, identify(err, refused.Fix)...).of(cmp.Or(errkind.Table(err), refused.Check)))
+		return one(found(Fail, refused.Seen, followingFix(err, refused.Fix)...).of(cmp.Or(errkind.Table(err), refused.Check)))
 	case !errors.As(err, &drift):
-		return one(unseen("publication "+name, err))
+		return one(couldNotCheck("publication "+name, err))
 	}
 
 	p, err := readPublication(ctx, f.sql, name)
 	absent := err == nil && !p.exists
-	runMayCreate := f.server.Slot == nil && f.mayNotPublish(f.slot.FeatureTables) == ""
+	runMayCreate := f.server.Slot == nil && f.whyCannotPublish(f.slot.FeatureTables) == ""
 	if absent && runMayCreate {
 		return one(ok("publication %s does not exist yet: tidegate run creates it, before the slot", name))
 	}
 	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), f.driftFix("slot.features_publication", drift)...))
 }
 
-// identify returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be
+// followingFix returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be
 // fixed at once.
-func identify(refusal error, fix string) []Step {
+func followingFix(refusal error, fix string) []Step {
 	if !errkind.NoReplicaIdentity.Is(refusal) {
 		return stepsOf(fix, errkind.FixIsSQL.Is(refusal))
 	}

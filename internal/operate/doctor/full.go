@@ -23,11 +23,13 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 			continue
 		}
 		judged[name] = true
-		all = append(all, judgeStorage("the account's", int64(tier.Store), tier.Limits.MaxStore, "raise the account's storage, or lower the max_age of its streams")...)
+		all = append(all, storageFindings("the account's", int64(tier.Store), tier.Limits.MaxStore,
+			"raise the account's storage, or lower the max_age of its streams")...)
 	}
 
 	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
-	all = append(all, judgeStorage("the server's", server.Storage, server.Config.MaxStorage, "raise max_file_store, or lower the max_age of the server's streams")...)
+	all = append(all, storageFindings("the server's", server.Storage, server.Config.MaxStorage,
+		"raise max_file_store, or lower the max_age of the server's streams")...)
 	all = append(all, f.reservedStorage(server)...)
 
 	running, err := relay.Ask(ctx, f.config.HTTP.Listen)
@@ -40,8 +42,8 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 	return all
 }
 
-// judgeStorage returns a finding if more than three quarters of a limit are used.
-func judgeStorage(whose string, used, limit int64, fix string) []Finding {
+// storageFindings returns a finding if more than three quarters of a limit are used.
+func storageFindings(whose string, used, limit int64, fix string) []Finding {
 	if limit <= 0 || used <= limit/4*3 {
 		return nil
 	}

@@ -14,7 +14,7 @@ func (f *Facts) generated(ctx context.Context, i int, t *event.Table) (all []Fin
 	}
 	unsent, err := source.UnsentColumns(ctx, f.sql, f.slot.Publication, t)
 	if err != nil {
-		return one(unseen("the generated columns", err).of(t.Name))
+		return one(couldNotCheck("the generated columns", err).of(t.Name))
 	}
 	for _, c := range unsent {
 		if !c.Generated { // the check of the publication reports it

@@ -37,7 +37,7 @@ type growth struct {
 // checkGrowth finds outboxes from which nothing removes rows. It reads no table.
 func checkGrowth(ctx context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
-		return one(unseen("the tables", f.tablesErr))
+		return one(couldNotCheck("the tables", f.tablesErr))
 	}
 	var all []Finding
 	for _, o := range f.bridge.Resources.Source.Kept() {
@@ -47,14 +47,15 @@ func checkGrowth(ctx context.Context, f *Facts) []Finding {
 		}
 		g, err := readGrowth(ctx, f.sql, t.outbox)
 		if err != nil {
-			all = append(all, unseen("the table's statistics", err).of(o.Table.Name))
+			all = append(all, couldNotCheck("the table's statistics", err).of(o.Table.Name))
 			continue
 		}
-		all = append(all, f.judgeGrowth(o, t.outbox, g).of(o.Table.Name))
+		all = append(all, f.growthFinding(o, t.outbox, g).of(o.Table.Name))
 	}
 	return all
 }
 
+// readGrowth sums the statistics of a table. Of its partitions, it follows only those that stay: the default one, and those by hash.
 func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growth, err error) {
 	oldest := "NULL::timestamptz"
 	if name := t.CreatedName(); name != "" {
@@ -91,7 +92,7 @@ func (f *Facts) leastKeep() time.Duration {
 	return least
 }
 
-func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
+func (f *Facts) growthFinding(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
 	keep := f.config.Retention.Keep
 	least := f.leastKeep()
 	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, units.Size(g.bytes))

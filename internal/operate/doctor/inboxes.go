@@ -14,7 +14,7 @@ func checkInboxes(ctx context.Context, f *Facts) []Finding {
 	exist, readable, err := consumers.InboxTables(ctx, f.sql)
 	switch {
 	case err != nil:
-		return one(unseen("whether tidegate_inbox can be read", err))
+		return one(couldNotCheck("whether tidegate_inbox can be read", err))
 	case !exist:
 		return nil
 	case readable:

@@ -32,7 +32,7 @@ func TestStepsFollowTheKindOfARefusal(t *testing.T) {
 		"no replica identity": {errkind.NoReplicaIdentity.Mark(refusal()), []Kind{Do, SQL}},
 	} {
 		var got []Kind
-		for _, s := range identify(c.err, "SELECT 1; SELECT 2") {
+		for _, s := range followingFix(c.err, "SELECT 1; SELECT 2") {
 			got = append(got, s.Kind)
 		}
 		if !slices.Equal(got, c.want) {

@@ -17,7 +17,7 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 		FROM pg_proc AS p WHERE p.proname = 'pg_logical_emit_message' AND p.pronamespace = 'pg_catalog'::regnamespace ORDER BY 1`
 	rows, err := f.sql.Query(ctx, query)
 	if err != nil {
-		return one(unseen("who may write logical messages", err))
+		return one(couldNotCheck("who may write logical messages", err))
 	}
 
 	var (
@@ -33,7 +33,7 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 		return nil
 	})
 	if err != nil {
-		return one(unseen("who may write logical messages", err))
+		return one(couldNotCheck("who may write logical messages", err))
 	}
 
 	list := strings.Join(functions, ", ")
@@ -41,7 +41,7 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 	switch {
 	case !ours:
 		return one(found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), grant))
-	case anybody && f.provider != own:
+	case anybody && f.provider != selfHosted:
 		return one(ok("every role may write logical messages, and this service does not allow changing that"))
 	case anybody:
 		return one(found(Warn, "every role can write logical messages",

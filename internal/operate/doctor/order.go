@@ -19,7 +19,7 @@ func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
 		}
 		r, err := capability.Read(ctx, f.sql, o, t.outbox)
 		if err != nil {
-			all = append(all, unseen("what its table allows", err).of(o.Table.Name))
+			all = append(all, couldNotCheck("what its table allows", err).of(o.Table.Name))
 			continue
 		}
 		all = append(all, orderFinding(r, i).of(o.Table.Name))

@@ -19,7 +19,7 @@ func checkOwner(ctx context.Context, f *Facts) []Finding {
 	case errorpolicy.IsCoded(err):
 		return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))
 	case err != nil:
-		return one(unseen("whether the source has another owner", err))
+		return one(couldNotCheck("whether the source has another owner", err))
 	}
 	return one(ok("no other environment was found"))
 }

@@ -61,7 +61,7 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	removals, placed, err := countRemovals(ctx, f.sql, t.outbox, isGone(o, t, features))
 	switch {
 	case err != nil:
-		return unseen("whether the events of deleted features say where they were", err)
+		return couldNotCheck("whether the events of deleted features say where they were", err)
 	case removals > 0 && placed == 0:
 		return found(Warn, fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals), fix...)
 	}

@@ -33,7 +33,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 
 	described, _, problems, err := poller.Examine(ctx, f.sql, o)
 	if isTimeout(err) {
-		return one(unseen("whether it can be polled", err))
+		return one(couldNotCheck("whether it can be polled", err))
 	}
 	if err != nil {
 		return one(notChecked(oneLine(err)))
@@ -88,13 +88,13 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 	names, problem, err := poller.ExamineForeign(ctx, f.sql, t)
 	switch {
 	case err != nil:
-		return one(unseen("whether a foreign table of it reads a table with partitions", err))
+		return one(couldNotCheck("whether a foreign table of it reads a table with partitions", err))
 	case problem != nil:
 		finding := found(Fail, problem.Seen, step(Do, "%s", problem.Or))
 		finding.Why = "the bridge stops this outbox before that happens, and goes on with the others"
 		return one(finding)
 	case len(names) > 0:
-		return one(unseen("whether foreign table "+strings.Join(names, " or ")+" reads a table with partitions, which would stop this outbox", nil,
+		return one(couldNotCheck("whether foreign table "+strings.Join(names, " or ")+" reads a table with partitions, which would stop this outbox", nil,
 			step(Do, "look on the remote server; if the table has partitions there, %s", poller.ForeignFix)))
 	}
 	return nil
@@ -110,7 +110,7 @@ func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 
 	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", name)
 	if err != nil {
-		return one(unseen("publications", err))
+		return one(couldNotCheck("publications", err))
 	}
 	publications, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || len(publications) == 0 {
@@ -135,5 +135,5 @@ func checkKind(_ context.Context, f *Facts) []Finding {
 	case exitcode.Code(f.kindErr) == exitcode.Usage:
 		return one(found(Fail, oneLine(f.kindErr), step(Config, "source.kind: %s", former), step(Do, "%s", exitcode.Hint(f.kindErr))))
 	}
-	return one(unseen("how the source was published before", f.kindErr))
+	return one(couldNotCheck("how the source was published before", f.kindErr))
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// own is the provider of a self-hosted PostgreSQL.
-const own = "self"
+// selfHosted is the provider of a self-hosted PostgreSQL.
+const selfHosted = "self"
 
 // Providers returns the valid values of Options.Provider.
 func Providers() []string { return grants.Providers() }
@@ -26,7 +26,7 @@ func checkProvider(_ context.Context, f *Facts) []Finding {
 		how = "detected; --provider overrides it"
 	}
 	seen := title + " (" + how + ")"
-	if mind := grants.Mind(f.provider); f.provider != own && len(mind) > 0 && !f.polls() {
+	if mind := grants.Mind(f.provider); f.provider != selfHosted && len(mind) > 0 && !f.polls() {
 		seen += ": " + strings.Join(mind, " ")
 	}
 	return one(ok("%s", seen))
@@ -34,10 +34,10 @@ func checkProvider(_ context.Context, f *Facts) []Finding {
 
 // setting returns the steps that change a server setting.
 func (f *Facts) setting(name, value string, restart bool) []Step {
-	if f.database.patroni && f.provider == own {
+	if f.database.patroni && f.provider == selfHosted {
 		return patroniSetting(name, value, restart)
 	}
-	if f.provider != own {
+	if f.provider != selfHosted {
 		fix := step(Do, "set the parameter %s = %s in the managed service's settings", name, value)
 		if restart {
 			return []Step{fix, step(Restart, "restart PostgreSQL")}

@@ -50,7 +50,7 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		have := s.info.Config.Replicas
 		want := f.config.Streams[f.streamAt(s.name)].Replicas
-		if want > 1 && f.natsIsAlone() {
+		if want > 1 && f.natsIsStandalone() {
 			return f.noCluster(s, want)
 		}
 		if have < want {
@@ -68,8 +68,8 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	})
 }
 
-// natsIsAlone reports whether the connected server is neither in a cluster nor a leaf node.
-func (f *Facts) natsIsAlone() bool { return f.nats.StandsAlone() && !f.nats.BehindLeaf() }
+// natsIsStandalone reports whether the connected server is neither in a cluster nor a leaf node.
+func (f *Facts) natsIsStandalone() bool { return f.nats.StandsAlone() && !f.nats.BehindLeaf() }
 
 // noCluster returns the finding for a stream that is configured with several replicas on a single server.
 func (f *Facts) noCluster(s *stream, replicas int) Finding {
@@ -147,7 +147,7 @@ func checkPubAck(ctx context.Context, f *Facts) []Finding {
 		case c.Storage == jetstream.MemoryStorage:
 			return ok("%s in memory: see stream-storage", copies(c.Replicas))
 		case err != nil:
-			finding := unseen("sync_interval", err)
+			finding := couldNotCheck("sync_interval", err)
 			finding.Why = fmt.Sprintf("with %s in files, an acknowledged message survives a killed server. Whether it survives a power failure depends on sync_interval, 2 minutes by default", copies(c.Replicas))
 			finding.Fix = []Step{
 				step(Do, "pass the URL of the server's monitoring port: tidegate doctor --nats-monitor http://HOST:8222"),

@@ -19,7 +19,7 @@ import (
 func checkPublication(ctx context.Context, f *Facts) []Finding {
 	name, p := f.slot.Publication, f.publication
 	if f.pubErr != nil {
-		return one(unseen("publication "+name, f.pubErr))
+		return one(couldNotCheck("publication "+name, f.pubErr))
 	}
 	if !p.exists {
 		return one(f.noPublication())
@@ -31,17 +31,17 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 			all = append(all, notChecked("the table does not exist (table)").of(table))
 			continue
 		}
-		all = append(all, f.yields(ctx, table).of(table))
+		all = append(all, f.insertsFinding(ctx, table).of(table))
 	}
-	return append(f.leftRowsOut(ctx, all), f.others(ctx)...)
+	return append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
 }
 
-// leftRowsOut adds the steps that accept a gap: rows may have been left out since the checkpoint, and run refuses to
+// withDriftRecovery adds the steps that accept a gap: rows may have been left out since the checkpoint, and run refuses to
 // start until an operator accepts that. The steps come last, because accepting is possible only after every row is
 // published again.
-func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
+func (f *Facts) withDriftRecovery(ctx context.Context, tables []Finding) []Finding {
 	drifted := f.bridge.DriftError(ctx, f.sql, f.server, f.checkpoint)
-	if drifted == nil || f.server.Slot == nil || f.lost() != nil {
+	if drifted == nil || f.server.Slot == nil || f.lostSlot() != nil {
 		return tables
 	}
 
@@ -66,13 +66,14 @@ func (f *Facts) noPublication() Finding {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot use one that is created after it", name, f.slot.Slot),
 			append([]Step{statement}, f.replaceSlot()...)...)
 	}
-	if why := f.mayNotPublish(f.slot.Tables); why != "" {
+	if why := f.whyCannotPublish(f.slot.Tables); why != "" {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and %s", name, why), statement)
 	}
 	return ok("publication %s does not exist yet: tidegate run creates it, before the slot", name)
 }
 
-func (f *Facts) mayNotPublish(tables []string) string {
+// whyCannotPublish returns why run could not create a publication of the tables, or "".
+func (f *Facts) whyCannotPublish(tables []string) string {
 	d := f.database
 	if !f.config.Slot.Create {
 		return "slot.create is false"
@@ -88,9 +89,9 @@ func (f *Facts) mayNotPublish(tables []string) string {
 	return ""
 }
 
-// yields checks with run's own code that every insert into the table reaches the replication stream under the table's
+// insertsFinding checks with run's own code that every insert into the table reaches the replication stream under the table's
 // name. It then checks that every needed column does.
-func (f *Facts) yields(ctx context.Context, table string) Finding {
+func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{table}, false)
 	if drift, is := errors.AsType[*slot.DriftError](err); is {
 		if errkind.Excepted.Is(err) {
@@ -102,10 +103,10 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 		return notChecked(refused.Seen + " (table)")
 	}
 	if err != nil {
-		return unseen("whether the publication includes the table", err)
+		return couldNotCheck("whether the publication includes the table", err)
 	}
 
-	missing, needed := f.leftOut(table)
+	missing, needed := f.unpublishedColumns(table)
 	if len(missing) == 0 {
 		return ok("every insert is published")
 	}
@@ -158,8 +159,8 @@ func (f *Facts) unlessShared(key string, fix []Step) []Step {
 		strings.Join(readers, " or "), key, strings.Join(texts, "; "))}
 }
 
-// leftOut returns the mapped columns that the publication omits, and whether the outbox needs one of them.
-func (f *Facts) leftOut(name string) (missing []string, needed bool) {
+// unpublishedColumns returns the mapped columns that the publication omits, and whether the outbox needs one of them.
+func (f *Facts) unpublishedColumns(name string) (missing []string, needed bool) {
 	columns, t := f.publication.tables[name], f.tables[name]
 	if len(columns) == 0 {
 		return nil, false
@@ -194,8 +195,8 @@ func statements(sql string) (steps []Step) {
 	return steps
 }
 
-// others checks for changes that the publication sends and the bridge does not need.
-func (f *Facts) others(ctx context.Context) (all []Finding) {
+// unneededChanges checks for changes that the publication sends and the bridge does not need.
+func (f *Facts) unneededChanges(ctx context.Context) (all []Finding) {
 	p := f.publication
 	if p.update || p.delete || p.truncate {
 		all = append(all, f.moreThanInserts())

@@ -28,12 +28,12 @@ func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
 
 	t, err := o.Fitting(ctx, f.sql)
 	if t == nil {
-		return unseen("its indexes", err)
+		return couldNotCheck("its indexes", err)
 	}
 	counter := unsent.Counter{Source: f.bridge.Resources.Source, Timeout: gatherTimeout}
 	create, err := counter.LackingIndexes(ctx, f.sql, f.nats, o, t)
 	if err != nil {
-		return unseen("its indexes", err)
+		return couldNotCheck("its indexes", err)
 	}
 	if len(create) == 0 {
 		return ok("it needs no further index")

@@ -9,7 +9,7 @@ import (
 
 func checkRole(_ context.Context, f *Facts) []Finding {
 	if f.databaseErr != nil {
-		return one(unseen("the role's attributes", f.databaseErr))
+		return one(couldNotCheck("the role's attributes", f.databaseErr))
 	}
 	d := f.database
 	switch {
@@ -30,5 +30,5 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 		const seen = "synchronous_standby_names is set, and without pg_monitor the bridge cannot see commits that wait for a standby"
 		return one(found(Warn, seen, grant).of(f.database.role))
 	}
-	return one(unseen("what other sessions do: alerts name a process, but not what it is waiting for", nil, grant))
+	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, grant))
 }

@@ -43,7 +43,7 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 			s, err = f.sample(ctx, o, t.outbox, false)
 		}
 		if err != nil {
-			all = append(all, uncounted("its rows", err).of(o.Table.Name))
+			all = append(all, couldNotSample("its rows", err).of(o.Table.Name))
 			continue
 		}
 		all = append(all, s.finding(i, t.outbox).of(o.Table.Name))

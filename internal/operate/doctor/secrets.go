@@ -39,7 +39,7 @@ func (f *Facts) secrets(ctx context.Context, table, key string, published []stri
 	}
 	columns, err := outboxsql.Columns(ctx, f.sql, table)
 	if err != nil {
-		all = one(unseen("its columns", err).of(table))
+		all = one(couldNotCheck("its columns", err).of(table))
 	}
 
 	var secrets []string

@@ -59,7 +59,7 @@ func checkWALLevel(_ context.Context, f *Facts) []Finding {
 	switch {
 	case r == nil:
 		return one(ok("%s", f.server.WALLevel))
-	case f.provider == own:
+	case f.provider == selfHosted:
 		return one(found(Fail, r.Seen, f.setting("wal_level", "logical", true)...))
 	}
 	return one(found(Fail, r.Seen, step(Do, "%s", strings.Join(grants.Prepare(f.provider), " "))))
@@ -111,7 +111,7 @@ const keptAtLeast = 1 << 30
 func checkKeepSize(_ context.Context, f *Facts) []Finding {
 	mebibytes, err := strconv.ParseInt(f.database.settings["max_slot_wal_keep_size"], 10, 64)
 	if err != nil {
-		return one(unseen("max_slot_wal_keep_size", err))
+		return one(couldNotCheck("max_slot_wal_keep_size", err))
 	}
 
 	size := mebibytes << 20
@@ -136,7 +136,7 @@ func checkKeepSize(_ context.Context, f *Facts) []Finding {
 func checkSenderTimeout(_ context.Context, f *Facts) []Finding {
 	ms, err := strconv.ParseInt(f.database.settings["wal_sender_timeout"], 10, 64)
 	if err != nil {
-		return one(unseen("wal_sender_timeout", err))
+		return one(couldNotCheck("wal_sender_timeout", err))
 	}
 
 	timeout := time.Duration(ms) * time.Millisecond
@@ -169,7 +169,7 @@ func checkPlugins(_ context.Context, f *Facts) []Finding {
 	names = append(names, slot.Plugin)
 	names = slices.DeleteFunc(names, func(n string) bool { return n == "" })
 	fix := []Step{step(SQL, "ALTER SYSTEM SET output_plugin_libraries = %s", strings.Join(names, ", ")), reload()}
-	if f.provider != own {
+	if f.provider != selfHosted {
 		fix = f.setting("output_plugin_libraries", strings.Join(names, ", "), false)
 	}
 	return one(found(Fail, fmt.Sprintf("%q does not include %s", list, slot.Plugin), fix...))
@@ -197,7 +197,7 @@ func checkCapacity(_ context.Context, f *Facts) []Finding {
 func (f *Facts) room(setting string, used int, have bool) Finding {
 	limit, err := strconv.Atoi(f.database.settings[setting])
 	if err != nil {
-		return unseen(setting, err)
+		return couldNotCheck(setting, err)
 	}
 
 	seen := fmt.Sprintf("%d of %d in use (%s)", used, limit, setting)
@@ -228,7 +228,7 @@ func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {
 		all = checkFailover(ctx, f)
 	}
 	for _, err := range errs {
-		all = append(all, unseen("whether a standby has a slot "+f.slot.Slot+" of its own", err))
+		all = append(all, couldNotCheck("whether a standby has a slot "+f.slot.Slot+" of its own", err))
 	}
 	return all
 }

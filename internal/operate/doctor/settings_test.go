@@ -17,29 +17,29 @@ func TestSettingsOfOtherPostgresVersionsAreChecked(t *testing.T) {
 			database: database{settings: settings}, slot: slot.Config{Slot: "tidegate"},
 		}
 	}
-	standbys := facts(own, 170006, map[string]string{"synchronized_standby_slots": ""})
+	standbys := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": ""})
 	standbys.database.standbys = []string{"far"}
 	standbys.database.slots = []slotRow{{Name: "tidegate"}}
 	synchronized := func(copied bool, waitsFor string) *Facts {
-		f := facts(own, 170006, map[string]string{"synchronized_standby_slots": waitsFor})
+		f := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": waitsFor})
 		f.database.standbys, f.database.slotsync = []string{"far"}, copied
 		f.database.slots = []slotRow{{Name: "tidegate", Failover: true}, {Name: "far", Active: true}}
 		return f
 	}
-	waits := facts(own, 170006, map[string]string{"synchronized_standby_slots": "far"})
+	waits := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": "far"})
 	waits.database.slots = []slotRow{{Name: "tidegate", Failover: true}}
 	for name, tc := range map[string]struct {
 		found []Finding
 		level Level
 		fix   string
 	}{
-		"plug-in refused":        {found: checkPlugins(t.Context(), facts(own, 150019, map[string]string{"output_plugin_libraries": "test_decoding"})), level: Fail, fix: "ALTER SYSTEM SET output_plugin_libraries = test_decoding, pgoutput"},
-		"plug-in listed":         {found: checkPlugins(t.Context(), facts(own, 150019, map[string]string{"output_plugin_libraries": "pgoutput, test_decoding"})), level: OK},
-		"no such setting":        {found: checkPlugins(t.Context(), facts(own, 150018, nil)), level: OK},
-		"idle slots invalidated": {found: checkIdleTimeout(t.Context(), facts(own, 180000, map[string]string{"idle_replication_slot_timeout": "3600"})), level: Warn, fix: "ALTER SYSTEM SET idle_replication_slot_timeout = '0'"},
-		"no idle timeout":        {found: checkIdleTimeout(t.Context(), facts(own, 180000, map[string]string{"idle_replication_slot_timeout": "0"})), level: OK},
-		"old minor release":      {found: checkVersion(t.Context(), facts(own, 150013, nil)), level: Warn, fix: "install PostgreSQL 15.14"},
-		"too old":                {found: checkVersion(t.Context(), facts(own, 120022, nil)), level: Fail, fix: "upgrade"},
+		"plug-in refused":        {found: checkPlugins(t.Context(), facts(selfHosted, 150019, map[string]string{"output_plugin_libraries": "test_decoding"})), level: Fail, fix: "ALTER SYSTEM SET output_plugin_libraries = test_decoding, pgoutput"},
+		"plug-in listed":         {found: checkPlugins(t.Context(), facts(selfHosted, 150019, map[string]string{"output_plugin_libraries": "pgoutput, test_decoding"})), level: OK},
+		"no such setting":        {found: checkPlugins(t.Context(), facts(selfHosted, 150018, nil)), level: OK},
+		"idle slots invalidated": {found: checkIdleTimeout(t.Context(), facts(selfHosted, 180000, map[string]string{"idle_replication_slot_timeout": "3600"})), level: Warn, fix: "ALTER SYSTEM SET idle_replication_slot_timeout = '0'"},
+		"no idle timeout":        {found: checkIdleTimeout(t.Context(), facts(selfHosted, 180000, map[string]string{"idle_replication_slot_timeout": "0"})), level: OK},
+		"old minor release":      {found: checkVersion(t.Context(), facts(selfHosted, 150013, nil)), level: Warn, fix: "install PostgreSQL 15.14"},
+		"too old":                {found: checkVersion(t.Context(), facts(selfHosted, 120022, nil)), level: Fail, fix: "upgrade"},
 		"azure has no setting":   {found: checkKeepSize(t.Context(), facts("azure", 150014, map[string]string{"max_slot_wal_keep_size": "-1"})), level: Warn, fix: "monitor.wal_limit: 10GiB"},
 		"rds has a parameter":    {found: checkKeepSize(t.Context(), facts("rds", 150014, map[string]string{"max_slot_wal_keep_size": "-1"})), level: Warn, fix: "set the parameter max_slot_wal_keep_size"},
 		"slot not synchronized":  {found: checkFailover(t.Context(), standbys), level: Warn, fix: "ALTER_REPLICATION_SLOT tidegate (FAILOVER true)"},
@@ -69,7 +69,7 @@ func TestUnencryptedPasswordIsReportedUnlessLocal(t *testing.T) {
 		{login{asked: true, server: "192.0.2.1:4222"}, OK}, // a signature: nkey or credentials file
 		{login{server: "127.0.0.1:4222"}, Warn},
 	} {
-		if f := tc.l.judge(); f.Level != tc.want {
+		if f := tc.l.finding(); f.Level != tc.want {
 			t.Errorf("%+v: %+v", tc.l, f)
 		}
 	}
@@ -87,11 +87,11 @@ func TestClockDifferenceIsReportedUnlessTheReplyWasSlow(t *testing.T) {
 		{-10 * time.Second, time.Millisecond, Warn},
 		{10 * time.Second, 20 * time.Second, OK}, // the slow answer may explain the difference
 	} {
-		if f := judgeClock(clockOf(at, at.Add(tc.there), at.Add(tc.took))); f.Level != tc.want {
+		if f := clockFinding(clockOf(at, at.Add(tc.there), at.Add(tc.took))); f.Level != tc.want {
 			t.Errorf("%+v: %+v", tc, f)
 		}
 	}
-	if f := judgeClock(clock{}); f.Level != Unknown {
+	if f := clockFinding(clock{}); f.Level != Unknown {
 		t.Errorf("unknown difference: %+v", f)
 	}
 }

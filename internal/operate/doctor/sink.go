@@ -46,7 +46,7 @@ func checkLogin(_ context.Context, f *Facts) []Finding {
 	}
 	_, err := conn.TLSConnectionState()
 	l.encrypted = err == nil
-	all := one(l.judge())
+	all := one(l.finding())
 
 	g := f.grants
 	unrestricted := g != nil && g.Publish.Everything && len(g.Publish.Deny) == 0
@@ -66,7 +66,7 @@ type login struct {
 	server    string // address and port
 }
 
-func (l login) judge() Finding {
+func (l login) finding() Finding {
 	host, _, _ := net.SplitHostPort(l.server)
 	switch {
 	case !l.asked:
@@ -89,7 +89,7 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(), step(NATSConf, "jetstream: enabled"), step(Do, "or start nats-server with -js")))
 		}
 	}
-	return one(unseen("whether JetStream is enabled", f.streams[0].err))
+	return one(couldNotCheck("whether JetStream is enabled", f.streams[0].err))
 }
 
 func (f *Facts) inDomain() string {
@@ -104,7 +104,7 @@ func (f *Facts) inDomain() string {
 func checkPermissions(_ context.Context, f *Facts) []Finding {
 	need, err := grants.NATSAt(f.config, source.API(f.nats))
 	if err != nil {
-		return one(unseen("which permissions the bridge needs", err))
+		return one(couldNotCheck("which permissions the bridge needs", err))
 	}
 	if f.grants != nil {
 		return one(f.compareGrants(need))
@@ -116,7 +116,8 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 		}
 		return one(found(Fail, oneLine(refused), permissions(need)))
 	}
-	return one(unseen("whether the user may publish: nats-server before 2.10 does not report permissions, and later versions only to users that may request them", nil,
+	return one(couldNotCheck("whether the user may publish: nats-server before 2.10 does not report permissions, "+
+		"and later versions only to users that may request them", nil,
 		step(Do, "also allow the user to publish to %s", publish.InfoSubject)))
 }
 
@@ -155,7 +156,7 @@ func checkCheckpoint(_ context.Context, f *Facts) []Finding {
 	case errors.As(f.checkpointErr, &broken):
 		return one(found(Fail, oneLine(f.checkpointErr), step(Do, "%s", broken.Hint())))
 	case f.checkpointErr != nil:
-		return one(unseen("the checkpoint", f.checkpointErr))
+		return one(couldNotCheck("the checkpoint", f.checkpointErr))
 	}
 
 	all := f.bucketLimits()

@@ -27,7 +27,7 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 		return one(ok("slot %s does not exist yet", name)) // the check "start" finds out whether it can be created
 	}
 
-	if lost := f.lost(); lost != nil {
+	if lost := f.lostSlot(); lost != nil {
 		prevent := step(Do, "%s, so that it does not happen again", invalidation.Advice(lost.Reason, lost.Err))
 		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), prevent)...))
 	}
@@ -44,7 +44,7 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 	return one(ok("slot %s is free, confirmed up to LSN %s", name, f.server.Slot.Confirmed))
 }
 
-func (f *Facts) lost() *slot.LostError {
+func (f *Facts) lostSlot() *slot.LostError {
 	for _, err := range f.server.Problems(f.slot) {
 		var lost *slot.LostError
 		if errors.As(err, &lost) {
@@ -84,7 +84,8 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	pid := f.server.Slot.ActivePID
 	var app *string
 	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
-		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
+		return couldNotCheck(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil,
+			step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
 	}
 
 	if *app == slot.AppName(f.slot.Slot) {
@@ -103,7 +104,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 func checkRetained(ctx context.Context, f *Facts) []Finding {
 	v, err := slotmonitor.ReadView(ctx, f.sql)
 	if err != nil {
-		return one(unseen("how much WAL the slot retains", err))
+		return one(couldNotCheck("how much WAL the slot retains", err))
 	}
 	s := v.Slot(f.slot.Slot)
 	if s == nil {
@@ -142,7 +143,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 	case errors.As(f.sourceNameErr, &renamed):
 		return one(found(Fail, oneLine(renamed), step(Config, "source.name: %s", renamed.Former), step(Do, "%s", renamed.Hint())))
 	case f.sourceNameErr != nil:
-		return one(unseen("whether the slot was used under another source name", f.sourceNameErr))
+		return one(couldNotCheck("whether the slot was used under another source name", f.sourceNameErr))
 	case cp == nil:
 		return one(ok("no checkpoint of source %s yet", f.config.Source.Name))
 	case cp.Phase != "":

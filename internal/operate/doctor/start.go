@@ -20,7 +20,7 @@ func checkStart(ctx context.Context, f *Facts) []Finding {
 
 // start uses run's own code.
 func (f *Facts) start(ctx context.Context) []Finding {
-	if f.lost() != nil {
+	if f.lostSlot() != nil {
 		return one(notChecked("the slot is lost (slot)"))
 	}
 	if f.server.Slot != nil && !f.usableSlot() {
@@ -48,7 +48,7 @@ func (f *Facts) refusedStart(err error) []Finding {
 	var missing *slot.MissingSlotError
 	switch {
 	case isTimeout(err):
-		return one(unseen("how tidegate run would start", err))
+		return one(couldNotCheck("how tidegate run would start", err))
 	case slices.ContainsFunc(f.bridge.Resources.Source.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
 		return one(notChecked("a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:

@@ -18,7 +18,7 @@ import (
 )
 
 // eachStream runs a check on every stream, as it is or as run would create it.
-func (f *Facts) eachStream(judge func(*stream) Finding) (all []Finding) {
+func (f *Facts) eachStream(findingOf func(*stream) Finding) (all []Finding) {
 	for _, s := range f.streams {
 		switch {
 		case s.err != nil:
@@ -26,7 +26,7 @@ func (f *Facts) eachStream(judge func(*stream) Finding) (all []Finding) {
 		case s.info == nil:
 			all = append(all, notChecked("the stream does not exist (stream)").of(s.name))
 		default:
-			all = append(all, judge(s).of(s.name))
+			all = append(all, findingOf(s).of(s.name))
 		}
 	}
 	return all
@@ -42,7 +42,7 @@ func checkStream(ctx context.Context, f *Facts) (all []Finding) {
 
 func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	if s.err != nil {
-		return unseen("the stream", s.err)
+		return couldNotCheck("the stream", s.err)
 	}
 	r := s.review
 	if lost, is := errors.AsType[*publish.LostError](r.Refused); is {
@@ -86,7 +86,7 @@ func (f *Facts) refusedStream(s *stream) Finding {
 		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
 	}
 
-	wider := s.wider()
+	wider := s.withMissingSubjects()
 	widen := edit(s.name, "subjects", shquote.Quoted(strings.Join(wider, ",")))
 	return found(Fail, cause(r.Refused), withSubjects(wider, widen))
 }
@@ -107,8 +107,8 @@ func (s *stream) covers() bool {
 	return !slices.ContainsFunc(s.subjects, func(subject string) bool { return !has.Covers(subject) })
 }
 
-// wider returns the stream's subjects, and those that it lacks.
-func (s *stream) wider() []string {
+// withMissingSubjects returns the stream's subjects, and those that it lacks.
+func (s *stream) withMissingSubjects() []string {
 	has := publish.Stream{Subjects: slices.Clone(s.review.Config.Subjects)}
 	for _, subject := range s.subjects {
 		if !has.Covers(subject) {
@@ -202,7 +202,7 @@ func checkMaxAge(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		age := s.info.Config.MaxAge
 		if age <= 0 {
-			return ok("max_age %s", forever(age))
+			return ok("max_age %s", durationOrUnlimited(age))
 		}
 
 		keep := f.config.Retention.Keep
@@ -213,13 +213,14 @@ func checkMaxAge(_ context.Context, f *Facts) []Finding {
 
 		want := f.config.Streams[f.streamAt(s.name)].MaxAge
 		if want == 0 || age < want {
-			return found(Warn, fmt.Sprintf("max_age is %s, but the configuration says %s: tidegate run does not change the limits of existing streams", age, forever(want)), edit(s.name, "max-age", want))
+			return found(Warn, fmt.Sprintf("max_age is %s, but the configuration says %s: tidegate run does not change the limits of existing streams",
+				age, durationOrUnlimited(want)), edit(s.name, "max-age", want))
 		}
-		return ok("max_age %s", forever(age))
+		return ok("max_age %s", durationOrUnlimited(age))
 	})
 }
 
-func forever(d time.Duration) string {
+func durationOrUnlimited(d time.Duration) string {
 	if d == 0 {
 		return "unlimited"
 	}
@@ -229,7 +230,7 @@ func forever(d time.Duration) string {
 func checkRetention(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		c := s.info.Config
-		if finding, drops := f.drops(ctx, s); drops {
+		if finding, drops := f.uncoveredEvents(ctx, s); drops {
 			return finding
 		}
 		switch c.Retention {

@@ -83,7 +83,7 @@ func (f *Facts) fewerSubjects(i int, o *source.Outbox) Step {
 			partitions = partitionsWithin(s.info.State.Consumers, limit)
 		}
 	}
-	return step(Config, "outboxes[%d].subject: %q", i, fewer(f.config.Outboxes[i].Subject, o.Table.Collection, partitions))
+	return step(Config, "outboxes[%d].subject: %q", i, partitionedSubject(f.config.Outboxes[i].Subject, o.Table.Collection, partitions))
 }
 
 // partitionsWithin returns how many partitions can have a consumer each, beside the existing consumers. A limit of 0 is none.
@@ -97,17 +97,17 @@ func partitionsWithin(existing, limit int) int {
 
 func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	template := f.config.Outboxes[i].Subject
-	columns, known := columnsOf(template, t.outbox.Binding)
+	columns, partitions := columnsOf(template, t.outbox.Binding)
 	if !strings.Contains(template, "{") {
 		return ok("one subject: %s", template)
 	}
 
-	count, err := f.distinct(ctx, o.Table.Name, columns, t)
+	count, err := f.countDistinct(ctx, o.Table.Name, columns, t)
 	if err != nil {
-		return uncounted("how many subjects its rows produce", err, f.letReadAll(o.Table.Name, t)...)
+		return couldNotSample("how many subjects its rows produce", err, f.letReadAll(o.Table.Name, t)...)
 	}
 
-	count *= math.Max(known, 1)
+	count *= math.Max(partitions, 1)
 	seen := fmt.Sprintf("its present rows produce about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
 	if count > f.options.maxSubjects() {
 		return found(Warn, seen+tooManySubjects, f.fewerSubjects(i, o))
@@ -115,8 +115,8 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 	return ok("%s", seen)
 }
 
-// fewer returns a template with a bounded number of subjects: all aggregates share the partitions.
-func fewer(template, collection string, partitions int) string {
+// partitionedSubject returns a template with a bounded number of subjects: all aggregates share the partitions.
+func partitionedSubject(template, collection string, partitions int) string {
 	prefix, _, _ := strings.Cut(template, "{")
 	if collection != "" {
 		return fmt.Sprintf("%s{collection}.{partition:%d}", prefix, partitions)
@@ -125,7 +125,7 @@ func fewer(template, collection string, partitions int) string {
 }
 
 // columnsOf returns the columns that a template's tokens stand for, and the N of {partition:N}, or 0.
-func columnsOf(template string, b *event.Binding) (columns []string, known float64) {
+func columnsOf(template string, b *event.Binding) (columns []string, partitions float64) {
 	columns = router.Columns(template)
 	for token, key := range map[string]string{
 		"aggregate_type": "aggregate_type", "aggregate_id": "aggregate_id", "event_type": "event_type", "feature_id": "feature_id", "routing_key": "routing_key",
@@ -144,18 +144,18 @@ func columnsOf(template string, b *event.Binding) (columns []string, known float
 	}
 
 	if _, rest, ok := strings.Cut(template, "{partition:"); ok {
-		_, _ = fmt.Sscanf(rest, "%f", &known)
+		_, _ = fmt.Sscanf(rest, "%f", &partitions)
 	}
-	return columns, known
+	return columns, partitions
 }
 
-// distinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
+// countDistinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
 // most two seconds.
-func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
+func (f *Facts) countDistinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
 	if len(columns) == 0 {
 		return 1, nil
 	}
-	planned, err := f.planned(ctx, name, columns, t)
+	planned, err := f.estimateDistinct(ctx, name, columns, t)
 	if err != nil || planned > 0 {
 		return planned, err
 	}
@@ -182,8 +182,9 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	return n, err
 }
 
-// planned returns the planner's estimate of distinct values, or 0 if a column has no statistics.
-func (f *Facts) planned(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
+// estimateDistinct returns the planner's estimate of distinct values, or 0 if a column has no statistics.
+func (f *Facts) estimateDistinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
+	// exp(sum(ln(x))) is the product over the columns. A negative n_distinct is a share of the rows: -0.5 of 1,000 rows means 500 values.
 	const query = `SELECT count(*)::int, coalesce(exp(sum(ln(greatest(CASE WHEN n_distinct < 0 THEN -n_distinct * greatest($4::float8, 1) ELSE n_distinct END, 1)))), 0)::float8
 		FROM pg_stats WHERE schemaname = $1 AND tablename = $2 AND attname = ANY($3::text[]) AND NOT inherited`
 	schema, table, _ := strings.Cut(name, ".")

@@ -24,7 +24,7 @@ import (
 // checkTables checks with run's own code whether each outbox can be published at all.
 func checkTables(ctx context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
-		return one(unseen("the tables", f.tablesErr))
+		return one(couldNotCheck("the tables", f.tablesErr))
 	}
 	var all []Finding
 	for _, o := range f.outboxes {
@@ -60,7 +60,7 @@ func noTable(name, seen, key string) Finding {
 // checkColumns binds the configured columns to those in the catalog, as run binds them to those in the replication stream.
 func checkColumns(ctx context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
-		return one(unseen("the tables", f.tablesErr))
+		return one(couldNotCheck("the tables", f.tablesErr))
 	}
 	var all []Finding
 	for i, o := range f.outboxes {
@@ -69,13 +69,13 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 			all = append(all, notChecked("the table does not exist (table)").of(o.Table.Name))
 			continue
 		}
-		all = append(all, f.shape(ctx, i, o, t).of(o.Table.Name))
+		all = append(all, f.columnsFinding(ctx, i, o, t).of(o.Table.Name))
 		all = append(all, f.generated(ctx, i, o.Table)...)
 	}
 	return all
 }
 
-func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
+func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	err := t.outboxErr
 	if err == nil && t.usage {
 		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
@@ -93,7 +93,7 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	case errors.As(err, &schema):
 		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(schema), schema.Column, t))
 	case err != nil:
-		return unseen("the columns", err)
+		return couldNotCheck("the columns", err)
 	}
 
 	binding := t.outbox.Binding

@@ -47,13 +47,13 @@ func hasState(err error, code string) bool {
 	return errors.As(err, &refusal) && refusal.Code == code
 }
 
-// uncounted is unseen for reading that stops on purpose when a table is large. That is no timeout, unless the table is locked. If
-// the server does not answer at all, the check's own time ends.
-func uncounted(what string, err error, right ...Step) Finding {
+// couldNotSample returns the finding for a failed read that stops on purpose when a table is large. That is no timeout, unless the table is
+// locked. If the server does not answer at all, the check's own time ends. The steps in right grant access to the table.
+func couldNotSample(what string, err error, right ...Step) Finding {
 	if isTimeout(err) && !hasState(err, locked) {
-		return unseen(what+" in the time allowed for it", nil)
+		return couldNotCheck(what+" in the time allowed for it", nil)
 	}
-	return unseen(what, err, right...)
+	return couldNotCheck(what, err, right...)
 }
 
 // hasTime reports whether a statement can reach evidence.SampleTimeout before the check ends, which would close the connection of later checks.

@@ -14,7 +14,7 @@ import (
 func checkTransactions(ctx context.Context, f *Facts) []Finding {
 	open, err := slot.Blockers(ctx, f.sql, 0)
 	if err != nil {
-		return one(unseen("open transactions", err))
+		return one(couldNotCheck("open transactions", err))
 	}
 
 	var all []Finding
@@ -37,7 +37,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		if n := len(hidden) - 1; n > 0 {
 			what += fmt.Sprintf(" (and %d younger ones)", n)
 		}
-		all = append(all, unseen(what, nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
+		all = append(all, couldNotCheck(what, nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
 	}
 
 	if len(all) > 0 {

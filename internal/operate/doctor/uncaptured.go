@@ -37,7 +37,7 @@ func checkUncaptured(ctx context.Context, f *Facts) []Finding {
 	case errors.As(err, &pg) && pg.Code == "42P01": // the database has no capture triggers
 		return nil
 	case err != nil:
-		return one(unseen("tidegate.uncaptured", err))
+		return one(couldNotCheck("tidegate.uncaptured", err))
 	case len(all) == 0:
 		return one(ok("every captured change has its event"))
 	}

@@ -63,8 +63,8 @@ type Count struct {
 const (
 	// wholeBytes is the size up to which a table is read whole. Of a larger one, about this much is read.
 	wholeBytes = 32 << 20
-	// longest bounds each statement.
-	longest = 2 * time.Second
+	// statementTimeout bounds each statement.
+	statementTimeout = 2 * time.Second
 	// mostValues is the number of values of the mark that are listed.
 	mostValues = 8
 )
@@ -74,6 +74,7 @@ func Read(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, skips bool) (
 	own := *t
 	own.Marks = t.Marks && t.Has(t.MarkColumn()) // the rows can be counted before the column is added
 	t = &own
+
 	p := &Plan{Others: []Count{}, Unused: unused(t), Writes: writes(t), mark: t.MarkColumn(), at: t.Published.At}
 	p.only = slices.Sorted(maps.Keys(t.Only))
 	err := reading(ctx, conn, func(tx pgx.Tx) error { return p.count(ctx, tx, t) })
@@ -83,15 +84,16 @@ func Read(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, skips bool) (
 	if err != nil {
 		return nil, fmt.Errorf("count the rows of %s: %w", t.Name, err)
 	}
+
 	if skips {
 		p.Skipped, p.Publish, p.Disagree, p.Early = p.Publish, 0, []Count{}, []Count{}
 	}
 	return p, nil
 }
 
-// reading is outboxsql.Reading for up to three statements that end before ctx does, because its end would close the connection.
+// reading runs up to three statements in a read-only transaction. They time out a second before ctx ends, which would close the connection.
 func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
-	limit := longest
+	limit := statementTimeout
 	if end, ok := ctx.Deadline(); ok {
 		limit = min(limit, (time.Until(end)-time.Second)/3)
 	}
@@ -106,64 +108,104 @@ func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error
 	})
 }
 
+// sample is the part of a table that is counted.
+type sample struct {
+	from  string  // the FROM clause; every query with it reads the same pages
+	scale float64 // 1 for the whole table, 10 for a tenth of it
+}
+
+// estimate returns the number of rows in the table for n rows in the sample.
+func (s sample) estimate(n int64) int64 { return int64(math.Round(float64(n) * s.scale)) }
+
+// count fills in the plan's numbers, from a sample if the table is large.
 func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) error {
 	const size = `SELECT coalesce((SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree($1::text::regclass)), pg_relation_size($1::text::regclass))::float8`
 	var bytes float64
 	if err := tx.QueryRow(ctx, size, t.Quoted()).Scan(&bytes); err != nil {
 		return err
 	}
-	from, scale := t.From(), 1.0
+
+	s := sample{from: t.From(), scale: 1}
 	if bytes > wholeBytes {
-		scale = bytes / wholeBytes
-		p.Sample = 100 / scale
-		from += " TABLESAMPLE SYSTEM (" + strconv.FormatFloat(p.Sample, 'f', -1, 64) + ") REPEATABLE (0)"
+		s.scale = bytes / wholeBytes
+		p.Sample = 100 / s.scale
+		s.from += " TABLESAMPLE SYSTEM (" + strconv.FormatFloat(p.Sample, 'f', -1, 64) + ") REPEATABLE (0)"
 	}
-	publish, done := outboxsql.And(t.Unpublished(), t.IsDue()), t.Done()
+
+	if err := p.countStates(ctx, tx, t, s); err != nil {
+		return err
+	}
+	if p.mark == "" {
+		return nil
+	}
+	return p.countOthers(ctx, tx, t, s)
+}
+
+// knownDone returns the condition for rows that the mark shows as published.
+func knownDone(t *outboxsql.Table) string {
 	if t.Published.Pending != nil && t.Published.Done == "" { // the other values may as well mean failed
-		done = "false"
+		return "false"
 	}
-	conditions := []string{publish, outboxsql.And(t.Unpublished(), "NOT "+t.IsDue()), done, "(" + t.Ours() + ") IS NOT TRUE"}
-	counts := []*int64{&p.Publish, &p.NotDue, &p.Done, &p.LeftOut}
+	return t.Done()
+}
+
+// countStates counts, in one query, the rows in each state and those whose other columns contradict it.
+func (p *Plan) countStates(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, s sample) error {
+	var aggregates []string
+	var counts []*int64
+	countInto := func(n *int64, condition string) {
+		aggregates = append(aggregates, "count(*) FILTER (WHERE "+condition+")")
+		counts = append(counts, n)
+	}
+
+	publish := outboxsql.And(t.Unpublished(), t.IsDue())
+	countInto(&p.Publish, publish)
+	countInto(&p.NotDue, outboxsql.And(t.Unpublished(), "NOT "+t.IsDue()))
+	countInto(&p.Done, knownDone(t))
+	countInto(&p.LeftOut, "("+t.Ours()+") IS NOT TRUE")
 	if p.at != "" {
-		conditions, counts = append(conditions, outboxsql.And(done, outboxsql.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
+		countInto(&p.Untimed, outboxsql.And(knownDone(t), outboxsql.Column(p.at)+" IS NULL"))
 	}
-	rivals, delays := suspects(t)
-	p.Disagree, p.Early = make([]Count, len(rivals)), make([]Count, len(delays))
-	for i, c := range rivals {
+
+	marks, delays := otherMarksAndDelays(t)
+	p.Disagree, p.Early = make([]Count, len(marks)), make([]Count, len(delays))
+	for i, c := range marks {
 		set := " IS NOT NULL"
 		if c.TypeOID == pgtype.BoolOID {
 			set = " IS TRUE"
 		}
 		p.Disagree[i].Column = c.Name
-		conditions, counts = append(conditions, outboxsql.And(publish, outboxsql.Column(c.Name)+set)), append(counts, &p.Disagree[i].Rows)
+		countInto(&p.Disagree[i].Rows, outboxsql.And(publish, outboxsql.Column(c.Name)+set))
 	}
 	for i, c := range delays {
 		p.Early[i].Column = c.Name
-		conditions, counts = append(conditions, outboxsql.And(publish, later(t, c))), append(counts, &p.Early[i].Rows)
+		countInto(&p.Early[i].Rows, outboxsql.And(publish, notYetDue(t, c)))
 	}
+
 	targets := make([]any, len(counts))
 	for i, n := range counts {
 		targets[i] = n
 	}
-	sql := "SELECT count(*) FILTER (WHERE " + strings.Join(conditions, "), count(*) FILTER (WHERE ") + ")" + from
-	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(targets...); err != nil {
+	if err := tx.QueryRow(ctx, "SELECT "+strings.Join(aggregates, ", ")+s.from, pgx.QueryExecModeExec).Scan(targets...); err != nil {
 		return err
 	}
-	estimate := func(n int64) int64 { return int64(math.Round(float64(n) * scale)) }
+
 	for _, n := range counts {
-		*n = estimate(*n)
+		*n = s.estimate(*n)
 	}
 	isZero := func(c Count) bool { return c.Rows == 0 }
 	p.Disagree, p.Early = slices.DeleteFunc(p.Disagree, isZero), slices.DeleteFunc(p.Early, isZero)
-	if p.mark == "" {
-		return nil
-	}
-	sql = "SELECT coalesce(left(" + outboxsql.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + from + " WHERE " +
-		outboxsql.And(t.Ours(), "("+t.Unpublished()+" OR "+done+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
+	return nil
+}
+
+// countOthers sets Others, the most frequent value first. If several values follow the first mostValues, they share one entry.
+func (p *Plan) countOthers(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, s sample) error {
+	sql := "SELECT coalesce(left(" + outboxsql.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + s.from + " WHERE " +
+		outboxsql.And(t.Ours(), "("+t.Unpublished()+" OR "+knownDone(t)+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
 	other := Count{Column: p.mark}
 	return charset.ForEachRow(ctx, tx.Conn(), sql, nil, []any{&other.Value, &other.Rows}, func() error {
 		other.Value = string(stray.Replace([]byte(other.Value)))
-		if other.Rows = estimate(other.Rows); len(p.Others) <= mostValues {
+		if other.Rows = s.estimate(other.Rows); len(p.Others) <= mostValues {
 			p.Others = append(p.Others, other)
 		} else {
 			p.Others[mostValues].Value = "another value"
@@ -188,13 +230,14 @@ func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *outboxsql.Ta
 	return err
 }
 
-// suspects returns the columns that could also show a row as published, and those that could delay it.
-func suspects(t *outboxsql.Table) (marks, delays []event.Column) {
+// otherMarksAndDelays returns the columns that could also show a row as published, and those that could delay it.
+func otherMarksAndDelays(t *outboxsql.Table) (marks, delays []event.Column) {
 	for _, c := range t.Binding.Columns() {
 		isTime := c.TypeOID == pgtype.TimestampOID || c.TypeOID == pgtype.TimestamptzOID
+		isTimeOrFlag := isTime || c.TypeOID == pgtype.BoolOID
 		switch {
-		case c.Name == t.MarkColumn() || c.Name == t.Due || c.Name == t.CreatedName():
-		case (isTime || c.TypeOID == pgtype.BoolOID) && (c.Name == t.Published.At || detect.IsMark(c.Name)):
+		case c.Name == t.MarkColumn() || c.Name == t.Due || c.Name == t.CreatedName(): // its purpose is known
+		case isTimeOrFlag && (c.Name == t.Published.At || detect.IsMark(c.Name)):
 			marks = append(marks, c)
 		case isTime && detect.MayDelay(c.Name):
 			delays = append(delays, c)
@@ -205,7 +248,7 @@ func suspects(t *outboxsql.Table) (marks, delays []event.Column) {
 
 // Delays returns the columns that are named like the time at which a row is due, and that the configuration does not use as that.
 func Delays(t *outboxsql.Table) (names []string) {
-	_, delays := suspects(t)
+	_, delays := otherMarksAndDelays(t)
 	for _, c := range delays {
 		if detect.IsDelay(c.Name) {
 			names = append(names, c.Name)
@@ -214,8 +257,8 @@ func Delays(t *outboxsql.Table) (names []string) {
 	return names
 }
 
-// later returns the condition that a column's time has not come.
-func later(t *outboxsql.Table, c event.Column) string {
+// notYetDue returns the condition that a column's time has not come.
+func notYetDue(t *outboxsql.Table, c event.Column) string {
 	if !detect.IsDelay(c.Name) {
 		return detect.IsFarAhead(c)
 	}

@@ -16,17 +16,17 @@ func Title(name string) (title string, slots bool) {
 }
 
 // OnRequest reports whether only the service's support can enable slots. Then only the server can say whether it has them.
-func OnRequest(name string) bool { return of(name).role == bySupport }
+func OnRequest(name string) bool { return providerNamed(name).role == bySupport }
 
 // Prepare returns how to enable logical decoding, line by line.
-func Prepare(name string) []string { return of(name).prepare }
+func Prepare(name string) []string { return providerNamed(name).prepare }
 
 // Mind returns what else to consider when running a slot on the service.
-func Mind(name string) []string { return of(name).mind }
+func Mind(name string) []string { return providerNamed(name).mind }
 
 // LetReplicate returns the statement that allows an existing role to read slots; "" if SQL cannot do that.
 func LetReplicate(name, role string) string {
-	switch of(name).role {
+	switch providerNamed(name).role {
 	case byMembership:
 		return "GRANT rds_replication TO " + pgquote.Ident(role)
 	case byConsole, bySupport:
@@ -36,8 +36,8 @@ func LetReplicate(name, role string) string {
 	return "ALTER ROLE " + pgquote.Ident(role) + " LOGIN REPLICATION"
 }
 
-// of returns a service. An unknown name counts as a self-managed server.
-func of(name string) provider {
+// providerNamed returns a service. An unknown name counts as a self-managed server.
+func providerNamed(name string) provider {
 	if i := slices.IndexFunc(providers, func(p provider) bool { return p.name == name }); i >= 0 {
 		return providers[i]
 	}

@@ -47,7 +47,7 @@ func NATS(c *config.Config) (*Permissions, error) {
 	return NATSAt(c, api)
 }
 
-// NATSAt is NATS for the prefix of JetStream's API that a connection uses.
+// NATSAt returns the permissions that the bridge needs if JetStream's API has the prefix api, such as "$JS.hub.API.".
 func NATSAt(c *config.Config, api string) (*Permissions, error) {
 	p := &Permissions{User: User{Name: cmp.Or(c.NATS.User, DefaultName)}}
 	for _, s := range c.Streams {
@@ -55,6 +55,7 @@ func NATSAt(c *config.Config, api string) (*Permissions, error) {
 			return nil, err
 		}
 	}
+
 	if c.Polls() {
 		p.publish(api+"STREAM.MSG.GET.KV_"+publish.Bucket, "checks that no slot publishes the source")
 		p.publish(api+"INFO", "checks first that JetStream is enabled")
@@ -66,6 +67,7 @@ func NATSAt(c *config.Config, api string) (*Permissions, error) {
 	p.publish(api+"STREAM.NAMES", "tidegate doctor: finds streams with overlapping subjects")
 	p.publish(publish.InfoSubject, "tidegate doctor: reads this user's permissions")
 	p.Subscribe = []Subject{{Name: cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", For: "acknowledgements and API replies"}}
+
 	p.denyOthers(c, api)
 	p.Operator = operator(c, api)
 	return p, nil
@@ -124,14 +126,16 @@ func (p *Permissions) denyOthers(c *config.Config, api string) {
 			deny(s.Name, s.For)
 		}
 	}
+
 	apis := []string{source.LocalAPI}
 	if api != source.LocalAPI {
 		apis = append(apis, api)
-		deny(apis[1]+"$KV."+publish.Bucket+".>", "checkpoints")
-		deny(apis[1]+"$KV."+publish.ParkedBucket+".>", "parked rows and requests about them")
+		deny(api+"$KV."+publish.Bucket+".>", "checkpoints")
+		deny(api+"$KV."+publish.ParkedBucket+".>", "parked rows and requests about them")
 	}
 	deny("$KV."+publish.Bucket+".>", "checkpoints")
 	deny("$KV."+publish.ParkedBucket+".>", "parked rows and requests about them")
+
 	streams := []string{"KV_" + publish.Bucket, "KV_" + publish.ParkedBucket}
 	for _, s := range c.Streams {
 		streams = append(streams, s.Name)
@@ -150,6 +154,7 @@ func (p *Permissions) denyOthers(c *config.Config, api string) {
 			deny(api+reads, "reads parked rows")
 		}
 	}
+
 	p.OthersSubscribe = []Subject{{Name: "$KV." + publish.ParkedBucket + ".>", For: "parked rows"}}
 	if inbox := p.Subscribe[0].Name; inbox != sharedInbox+".>" {
 		deny(inbox, "replies to the bridge")
@@ -174,6 +179,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 			}
 		}
 	}
+
 	p.publish(api+"STREAM.INFO."+s.Name, "checks the stream's configuration and state")
 	p.publish(api+"STREAM.MSG.GET."+s.Name, "checks that acknowledged messages still exist")
 	p.publish(api+"CONSUMER.CREATE."+s.Name+".>", "reads the last messages after a restart or an outage, with an ephemeral consumer")

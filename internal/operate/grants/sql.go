@@ -29,6 +29,7 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	s := &script{
 		cfg: c, provider: p, role: o.Role, database: databaseOf(c.Postgres.URL),
 		outboxes: outboxesOf(c), features: featuresOf(c),
@@ -39,11 +40,13 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	if s.password, err = passwordClause(c, s.role); err != nil {
 		return "", err
 	}
+
 	next := "tidegate doctor" + o.Flags
 	if c.Polls() {
 		s.polling()
 		return s.end(next), nil
 	}
+
 	s.head(append(slices.Clone(p.prepare), p.mind...))
 	s.login()
 	s.maintenanceRole()
