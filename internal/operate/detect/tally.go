@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // group is the sampled rows that have one value.
@@ -125,11 +126,8 @@ func isSet(c *column) string {
 
 // rowsHave returns "1 row has", or the like.
 func rowsHave(n int) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no row has"
-	case 1:
-		return "1 row has"
 	}
-	return fmt.Sprintf("%d rows have", n)
+	return units.Count(n, "row has", "rows have")
 }

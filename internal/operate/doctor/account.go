@@ -132,15 +132,16 @@ func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 		return found(Fail, oneLine(err), step(Do, "check the user's permissions (tidegate init --nats) and the account's limits (nats account info)"))
 	}
 
+	reached := "its " + units.Count(s.info.State.Consumers, "consumer reaches", "consumers reach") + " max_consumers"
 	switch {
 	case directFix != nil:
 		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", directFix...)
 	case atConsumerLimit && byDefault:
-		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers, which is %d unless the server sets another default_max_consumers: "+
-			"no new consumer can be created, and after a crash it is read message by message", s.info.State.Consumers, limit),
+		return found(Warn, fmt.Sprintf("%s, which is %d unless the server sets another default_max_consumers: "+
+			"no new consumer can be created, and after a crash it is read message by message", reached, limit),
 			step(Do, "delete unused consumers, or give the stream a higher max_consumers; -1 means the server's default"))
 	case atConsumerLimit:
-		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers: after a crash it is read message by message, which is slower", s.info.State.Consumers),
+		return found(Warn, reached+": after a crash it is read message by message, which is slower",
 			step(Do, "delete an unused consumer, or raise max_consumers"))
 	case s.info.State.Msgs == 0:
 		return ok("no messages to read")

@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // checkDue warns about a column that delays rows, and that the configuration does not wait for.
@@ -29,7 +30,8 @@ func (f *Facts) unusedDue(ctx context.Context, outbox int, t *outboxsql.Table, c
 	d, err := f.delays(ctx, t, column)
 	noneWaits := err == nil && d.Waiting == 0
 	if noneWaits && (d.FillsEveryRow() || t.GrowthOf(column).AlwaysFilled()) {
-		assumed := ok("every row is published at once, whatever its %s; none of %d sampled rows is due later, and none must ever be", column, d.Rows)
+		assumed := ok("every row is published at once, whatever its %s; none of %s is due later, and none must ever be",
+			column, units.Count(d.Rows, "sampled row", "sampled rows"))
 		assumed.notable = true
 		return assumed
 	}

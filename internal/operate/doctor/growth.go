@@ -95,7 +95,7 @@ func (f *Facts) leastKeep() time.Duration {
 func (f *Facts) growthFinding(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
 	keep := f.config.Retention.Keep
 	least := f.leastKeep()
-	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, units.Size(g.bytes))
+	size := fmt.Sprintf("about %s (%s)", units.Rows(int64(g.rows)), units.Size(g.bytes))
 	if g.leftOut {
 		size += " outside partitions that can be dropped"
 	}

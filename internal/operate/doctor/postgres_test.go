@@ -174,7 +174,7 @@ func TestNoFixHarmsOtherReadersOrTheApplication(t *testing.T) {
 		s.exec("SELECT pg_create_logical_replication_slot('s_neighbour', 'pgoutput')")
 		s.Cleanup(func() { s.admin("SELECT pg_drop_replication_slot('s_neighbour')") })
 		all := s.runDoctor()
-		for _, seen := range []string{"shared.other): the bridge receives their rows and ignores them; slot s_neighbour may read them", "more than inserts"} {
+		for _, seen := range []string{"shared.other): the bridge receives its rows and ignores them; slot s_neighbour may read them", "more than inserts"} {
 			f := s.find(all, expected{check: "publication", level: doctor.Warn, seen: seen})
 			if sql := sqlOf(f); len(sql) > 0 || len(f.Fix) == 0 {
 				t.Errorf("%s: fix %+v", f.Seen, f.Fix)

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -217,14 +218,17 @@ func (f *Facts) unneededChanges(ctx context.Context) (all []Finding) {
 // moreThanOutboxes returns the finding for a publication that has other tables too.
 func (f *Facts) moreThanOutboxes(ctx context.Context, tables []string) Finding {
 	slices.Sort(tables)
-	shown := tables[:min(len(tables), 5)]
-	finding := found(Warn, fmt.Sprintf("%d tables in it are not outboxes (%s): the bridge receives their rows and ignores them", len(tables), strings.Join(shown, ", ")))
+	n := len(tables)
+	shown := tables[:min(n, 5)]
+	finding := found(Warn, fmt.Sprintf("%s (%s): the bridge receives %s rows and ignores them",
+		units.Count(n, "table in it is not an outbox", "tables in it are not outboxes"), strings.Join(shown, ", "), units.Agree(n, "its", "their")))
 	finding.Why = "both sides do useless work, and the index in Tidegate-Position counts these rows too"
 
 	readers := f.otherReaders()
 	switch {
 	case len(readers) > 0:
-		finding.Seen += fmt.Sprintf("; slot %s may read them through this publication, so they must stay in it", strings.Join(readers, ", "))
+		finding.Seen += fmt.Sprintf("; slot %s may read them through this publication, so %s must stay in it",
+			strings.Join(readers, ", "), units.Agree(n, "the table", "they"))
 		finding.Fix = f.ownPublication()
 	case f.publication.all:
 		finding.Fix = f.ownPublication()

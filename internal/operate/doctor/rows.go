@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -52,21 +53,24 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 }
 
 func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
+	sampled := units.Count(s.rows, "sampled row", "sampled rows")
 	switch {
 	case s.refused > 0 && s.refused == s.rows && s.newest:
 		return found(Fail, fmt.Sprintf("all of the newest rows (%d sampled) would be parked: %s", s.rows, s.reasonText()),
 			fixOfRefusal(s.reason, outbox, t.Table, t.Binding))
 	case s.refused > 0:
-		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, s.reasonText()),
+		return found(Warn, fmt.Sprintf("%d of %s would be parked: %s", s.refused, sampled, s.reasonText()),
 			step(Do, "remove the cause, or leave such rows out with outboxes[%d].only; tidegate explain shows the message of a row", outbox))
 	case s.leftOut.Stopped:
-		finding := found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %d rows; one has %s", outbox, s.leftOut.Newest, s.leftOut.Example),
+		finding := found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %s; one has %s", outbox, units.Rows(s.leftOut.Newest), s.leftOut.Example),
 			step(Do, "if such rows are to be published, add their value to outboxes[%d].only; case matters", outbox))
 		finding.Why = "other rows are never published"
 		return finding
 	case s.pending == 0 && s.done < s.rows:
-		finding := found(Warn, fmt.Sprintf("%d of %d sampled rows are neither pending nor done, and none is pending", s.rows-s.done, s.rows),
-			step(Do, "if they are to be published, add their value to outboxes[%d].published.pending; case matters", outbox))
+		others := s.rows - s.done
+		finding := found(Warn, fmt.Sprintf("%d of %s %s neither pending nor done, and none is pending", others, sampled, units.Agree(others, "is", "are")),
+			step(Do, "if %s to be published, add %s value to outboxes[%d].published.pending; case matters",
+				units.Agree(others, "it is", "they are"), units.Agree(others, "its", "their"), outbox))
 		finding.Why = "polling and the first copy publish only pending rows"
 		return finding
 	}

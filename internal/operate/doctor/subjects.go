@@ -53,7 +53,8 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 // storedSubjects judges the subjects that a stream has, including those of deleted rows and of other writers.
 func (f *Facts) storedSubjects(s *stream) Finding {
 	count := float64(s.info.State.NumSubjects)
-	seen := fmt.Sprintf("subjects in the stream: %.0f, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
+	seen := fmt.Sprintf("subjects in the stream: %.0f, which %s about %s of server memory",
+		count, units.Agree(s.info.State.NumSubjects, "takes", "take"), units.Size(count*bytesPerSubject))
 	if count <= f.options.maxSubjects() {
 		return ok("%s", seen)
 	}
@@ -108,7 +109,8 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 	}
 
 	count *= math.Max(partitions, 1)
-	seen := fmt.Sprintf("its present rows produce about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
+	subjectsTake := units.Agree(int64(math.RoundToEven(count)), "subject, which takes", "subjects, which take")
+	seen := fmt.Sprintf("its present rows produce about %.0f %s about %s of server memory", count, subjectsTake, units.Size(count*bytesPerSubject))
 	if count > f.options.maxSubjects() {
 		return found(Warn, seen+tooManySubjects, f.fewerSubjects(i, o))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -107,7 +108,7 @@ func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *
 		finding.Why = "if an id is reused, for example after a restore or TRUNCATE … RESTART IDENTITY, consumers ignore the new event as a duplicate"
 		return finding
 	}
-	return ok("%d columns, including all that are mapped%s", len(t.columns), unnamed)
+	return ok("%s, including all that are mapped%s", units.Count(len(t.columns), "column", "columns"), unnamed)
 }
 
 // dateRows returns the fix for outbox i if its rows have no time. The default follows the column, so old rows stay NULL and keep their message ids.

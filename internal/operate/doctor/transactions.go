@@ -2,10 +2,10 @@ package doctor
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -35,7 +35,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 	if len(hidden) > 0 {
 		what := "how long the transaction of " + hidden[0].String() + " has been open"
 		if n := len(hidden) - 1; n > 0 {
-			what += fmt.Sprintf(" (and %d younger ones)", n)
+			what += " (and " + units.Count(n, "younger one", "younger ones") + ")"
 		}
 		all = append(all, couldNotCheck(what, nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
 	}

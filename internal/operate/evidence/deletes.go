@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Turnover is what shows whether the rows of a table outlive their transaction. Nothing proves that they do not: a relay that deletes
@@ -25,7 +26,7 @@ func (o Turnover) Hint() string {
 	case o.HasRows, o.Updated > 0:
 		return ""
 	case o.Inserted > 0 && o.Deleted > 0:
-		return fmt.Sprintf("the table is empty after %d inserts, and no row was ever updated", o.Inserted)
+		return fmt.Sprintf("the table is empty after %s, and no row was ever updated", units.Count(o.Inserted, "insert", "inserts"))
 	case o.Debezium:
 		return "the table is empty, and has the columns of Debezium's outbox"
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Numbering counts how an integer column changes from one write of an aggregate to the next, which is a step. A write is the rows that may
@@ -43,7 +44,7 @@ func (n Numbering) Doubt() string {
 
 	switch {
 	case fallsOften, n.Falls > 0 && n.Rises == 0:
-		return fmt.Sprintf("it falls in %d of %d sampled steps within an aggregate", n.Falls, steps)
+		return fmt.Sprintf("it falls in %d of %s within an aggregate", n.Falls, units.Count(steps, "sampled step", "sampled steps"))
 	case n.Stays >= 3 && n.Rises == 0:
 		return fmt.Sprintf("it rises in none of %d sampled steps within an aggregate", steps)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Rows returns what the first start does with the rows, as phrases such as "publishes 2 rows". Names and values are those of the database.
@@ -52,13 +53,10 @@ func (p *Plan) Doubts() (lines []string) {
 }
 
 func (p *Plan) rows(n int64, exact bool) string {
-	switch {
-	case p.Sample > 0 && !exact:
-		return fmt.Sprintf("about %d rows", n)
-	case n == 1:
-		return "1 row"
+	if p.Sample > 0 && !exact {
+		return "about " + units.Rows(n)
 	}
-	return fmt.Sprintf("%d rows", n)
+	return units.Rows(n)
 }
 
 // IsEmpty reports whether the table has no rows, and the plan nothing else to say.

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // LeftOutError reports that every table is left out that the patterns of Options.Tables match.
@@ -104,10 +105,7 @@ func (d *decision) noteLayers() {
 		return
 	}
 
-	number := "1 layer"
-	if len(layers) > 1 {
-		number = fmt.Sprintf("%d layers", len(layers))
-	}
+	number := units.Count(len(layers), "layer", "layers")
 	d.note("Found " + number + " with a geometry: " + screen.Shorten(strings.Join(layers, ", "), 200) + ". " +
 		"To publish one without an outbox, run init again with --force --table NAME.")
 }
