@@ -25,7 +25,7 @@ const (
 	excusedBreaks = 1
 )
 
-// fail decides whose fault a failed request is, and returns what becomes of its event: rule 2.
+// fail decides whose fault a failed request is, and returns what becomes of its event. That is rule 2 in doc.go.
 func (c *controller) fail(r *request, now time.Time) (result receiver.Result) {
 	f := r.earlier
 	f.queue = max(f.queue, postponed)
@@ -65,7 +65,9 @@ func (c *controller) blameRejection(r *request, f *failures, now time.Time) rece
 	return receiver.Result{Outcome: receiver.Failed, Reason: r.reason}
 }
 
-// blameBreak makes the event of a broken request a suspect. It blames one that was a suspect already, and cannot be another's victim.
+// blameBreak handles a request that broke off or timed out. One event that crashes the application breaks all requests of that moment,
+// so a first break only moves the event to the queue of suspects. A further break is its own if no other suspect ran beside it,
+// or if the application went on serving others. After excusedBreaks of those, each one uses up an attempt.
 func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver.Result {
 	f.queue = suspects
 	c.protectFromBreak(r, now)
@@ -74,7 +76,7 @@ func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver
 	}
 
 	wasSuspect := r.earlier.queue == suspects
-	isOwn := wasSuspect && (c.scheduler.wasOnlySuspect(r) || r.hangsHarmlessly())
+	isOwn := wasSuspect && (c.scheduler.wasOnlySuspect(r) || r.timedOutWhileOthersPassed())
 	f.needsIsolation = wasSuspect && !isOwn
 	if isOwn {
 		f.own++
@@ -103,8 +105,8 @@ func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver
 	return receiver.Result{Outcome: receiver.Failed, Reason: "the event crashes or hangs the application, which is otherwise up: " + r.reason}
 }
 
-// hangsHarmlessly reports whether a request was late while the application went on serving others.
-func (r *request) hangsHarmlessly() bool { return r.late && r.overtaken && r.runsAfter() }
+// timedOutWhileOthersPassed reports whether a request was late while the application went on serving others.
+func (r *request) timedOutWhileOthersPassed() bool { return r.late && r.overtaken && r.notDownAfter() }
 
 // waitedInQueue reports whether a request was probably late because the application is overloaded.
 func (c *controller) waitedInQueue(r *request) bool {
@@ -125,45 +127,60 @@ func (c *controller) mayBeHiddenOutage(r *request) bool {
 
 // protectFromBreak adjusts the window and the places of suspects after a broken request.
 func (c *controller) protectFromBreak(r *request, now time.Time) {
-	if r.hangsHarmlessly() {
+	if r.timedOutWhileOthersPassed() {
 		return
 	}
 
 	c.scheduler.queues[suspects].extraPlaces = 0
+	if r.earlier.queue == suspects {
+		c.delaySuspects(r, now)
+	}
+
+	mayBeOverload := r.late && !r.overtaken && r.earlier.provenBreaks == 0
+	if mayBeOverload {
+		c.resizeAfterTimeout(r, now)
+	}
+}
+
+// delaySuspects keeps suspects away for a while, after the request of one has broken again.
+func (c *controller) delaySuspects(r *request, now time.Time) {
 	switch {
-	case r.earlier.queue != suspects:
 	case r.isTrial:
 		c.stall.nextSuspectTrial = now.Add(min(now.Sub(c.stall.Since), maxDelay))
-	case r.downAfter():
+	case r.downAfter(): // endOutage begins the cooldown, when the length of the outage is known.
 		c.stall.suspectSentAt = r.began
 	case r.late:
 		c.scheduler.coolDown(now.Sub(r.began), now)
 	}
+}
 
+// resizeAfterTimeout narrows the window if other requests may have delayed r. If there were none, a narrow window does not help.
+func (c *controller) resizeAfterTimeout(r *request, now time.Time) {
 	switch {
-	case !r.late || r.overtaken || r.earlier.provenBreaks > 0:
 	case !c.scheduler.ranAlone(r):
 		c.window.halve(r.began, now)
 		c.stall.Reason = r.reason
-	case r.runsAfter():
+	case r.notDownAfter():
 		c.window.reopen()
 	}
 }
 
 // blameByComparison handles a refusal, and any other failure that a probe cannot lay on the event. It never counts an attempt.
+// It compares the event with the others: if A gets 503, B is accepted, and A gets 503 again, then A is at fault, unless 503 has lately
+// also hit events that were accepted afterwards.
 func (c *controller) blameByComparison(r *request, f *failures, now time.Time) receiver.Result {
 	same := c.history.addRepeat(f, r.status, r.ended)
 	lasted := r.ended.Sub(same.first)
 
 	if c.history.limited(now) && c.history.hitsOnlyBadEvents(r.status, now) { // It has passed the limit, and must not use that up.
-		c.history.lift(r)
+		c.history.markTransient(r)
 		f.queue = max(f.queue, retries)
 	}
 
 	if !same.own {
 		result := c.blameApplication(r, now)
 		isStuck := lasted >= discardableAfter && same.count >= discardableRefusals
-		if r.runsAfter() && (isStuck || result.After > maxWaitInMemory) {
+		if r.notDownAfter() && (isStuck || result.After > maxWaitInMemory) {
 			result.Outcome = receiver.Aside
 		}
 		return result
@@ -185,7 +202,7 @@ func (c *controller) blameByComparison(r *request, f *failures, now time.Time) r
 	return result
 }
 
-// delayAfter returns how long an event waits that has failed so many times before by its own fault.
+// delayAfter returns how long an event waits that has failed so many times before by its own fault: 0.1 s, 0.4 s, 1.6 s, up to maxDelay.
 func delayAfter(failures int) time.Duration {
 	return retry.Backoff{First: firstDelay, Max: maxDelay, Factor: 4}.After(failures)
 }
@@ -193,7 +210,7 @@ func delayAfter(failures int) time.Duration {
 // blameApplication slows down all events, and leaves this one where it is.
 func (c *controller) blameApplication(r *request, now time.Time) receiver.Result {
 	result := receiver.Result{Outcome: receiver.Later, After: r.retryAfter}
-	if r.runsAfter() {
+	if r.notDownAfter() {
 		result.Outcome = receiver.Refused
 	}
 	isLimit := r.kind == refused && c.history.hitsGoodEvents(r.status, now)
@@ -210,7 +227,7 @@ func (c *controller) blameApplication(r *request, now time.Time) receiver.Result
 	if !c.history.hitsOnlyBadEvents(r.status, now) {
 		c.pause.fail(r.began, now, c.isFairSample(r))
 	}
-	if r.status == http.StatusTooManyRequests && c.pause.failedInRow >= longRow {
+	if r.status == http.StatusTooManyRequests && c.pause.failedInRow >= outageStreak {
 		c.pause.retryAfterEnds = r.ended.Add(min(r.retryAfter, maxGeneralRetryAfter))
 	}
 	return result

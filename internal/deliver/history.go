@@ -20,8 +20,8 @@ type history struct {
 	events map[string]failures
 	// acceptedBegan is when the latest accepted request began, and acceptedAt when the last acceptance arrived.
 	acceptedBegan, acceptedAt time.Time
-	// liftedAt holds for each status when an event that had got it was last accepted. Such a status comes from a limit or an outage.
-	liftedAt map[int]time.Time
+	// transientAt holds for each status when an event that had got it was last accepted. Such a status comes from a limit or an outage.
+	transientAt map[int]time.Time
 	// blamedAt holds for each status when it was last found to be the fault of an event.
 	blamedAt map[int]time.Time
 	// limitedAt is when a refused event was last accepted.
@@ -59,7 +59,7 @@ type repeats struct {
 }
 
 func newHistory() history {
-	return history{events: map[string]failures{}, liftedAt: map[int]time.Time{}, blamedAt: map[int]time.Time{}}
+	return history{events: map[string]failures{}, transientAt: map[int]time.Time{}, blamedAt: map[int]time.Time{}}
 }
 
 // accept records an accepted request, and forgets its event.
@@ -69,11 +69,11 @@ func (h *history) accept(r *request) {
 	delete(h.events, r.id)
 }
 
-// lift records that an event has reached the application's handler. So the other answers that it has got were not about this event.
-func (h *history) lift(r *request) {
+// markTransient records that an event has reached the application's handler. So the other answers that it has got were not about this event.
+func (h *history) markTransient(r *request) {
 	for status := range r.earlier.repeats {
 		if status != r.status {
-			h.liftedAt[status] = r.ended
+			h.transientAt[status] = r.ended
 			delete(r.earlier.repeats, status)
 		}
 	}
@@ -87,7 +87,7 @@ func (h *history) limited(now time.Time) bool { return now.Sub(h.limitedAt) < li
 
 // hitsGoodEvents reports whether an event that had got this status was accepted after t, or just before.
 func (h *history) hitsGoodEvents(status int, t time.Time) bool {
-	return t.Sub(h.liftedAt[status]) < limitLasts
+	return t.Sub(h.transientAt[status]) < limitLasts
 }
 
 // hitsOnlyBadEvents reports whether this status was the fault of an event just now, and not that of a limit.

@@ -10,8 +10,8 @@ const (
 	// firstPause follows a first failure. Below a tenth of it, there is no pause.
 	firstPause = time.Millisecond
 	maxPause   = time.Second
-	// longRow is how many failures in a row look like an outage rather than a rate limit.
-	longRow = 5
+	// outageStreak is how many failures in a row look like an outage rather than a rate limit.
+	outageStreak = 5
 	// maxGeneralRetryAfter is how long all events wait for a Retry-After. It may be meant only for some of them.
 	maxGeneralRetryAfter = 5 * time.Second
 )
@@ -33,6 +33,7 @@ type pause struct {
 }
 
 // length returns the present pause. After a failure it begins short, because that has used up nothing of a limit, and then doubles.
+// With an interval of 100 ms, failures in a row are followed by 20, 40 and 80 ms, up to maxPause.
 func (p *pause) length() time.Duration {
 	if p.failedInRow == 0 {
 		return p.interval
@@ -49,7 +50,7 @@ func (p *pause) fail(began, now time.Time, fairSample bool) {
 		p.failedAt = now
 		p.failedInRow++
 	}
-	if fairSample && p.trend < longRow {
+	if fairSample && p.trend < outageStreak {
 		p.trend = max(p.trend, 0) + 1
 		p.interval = max(p.followTrend(), firstPause)
 	}
@@ -61,7 +62,7 @@ func (p *pause) pass(fairSample bool) {
 	p.trend = min(p.trend, 0)
 
 	if fairSample {
-		p.trend = max(p.trend-1, -longRow)
+		p.trend = max(p.trend-1, -outageStreak)
 		p.interval = p.followTrend()
 	}
 	if p.interval < firstPause/10 {

@@ -59,6 +59,7 @@ func (h *health) record(answer reply, began, acceptedBegan, now time.Time) {
 	}
 	h.last, h.lastBegan = answer, began
 
+	// If probes got the same answer before and after an accepted request, the application gives that answer while it works.
 	enclosesAcceptance := !acceptedBegan.Before(h.unchangedSince)
 	switch {
 	case answer.isLike(h.usual):
@@ -114,7 +115,7 @@ func (c *controller) probe(ctx context.Context, since time.Time) *health {
 	}
 
 	began := time.Now()
-	answer := c.getPastRateLimit(ctx)
+	answer := c.probeRetrying429(ctx)
 	if ctx.Err() != nil {
 		return &found
 	}
@@ -129,8 +130,8 @@ func (c *controller) probe(ctx context.Context, since time.Time) *health {
 	return &found
 }
 
-// getPastRateLimit sends the GET of a probe, and repeats it a few times at 429. The request before it may have used up a rate limit.
-func (c *controller) getPastRateLimit(ctx context.Context) reply {
+// probeRetrying429 sends the GET of a probe, and repeats it a few times at 429. The request before it may have used up a rate limit.
+func (c *controller) probeRetrying429(ctx context.Context) reply {
 	answer := c.app.probe(ctx)
 	backoff := retry.Backoff{First: firstDelay, Max: maxPause, Factor: 3}
 	for delay := backoff.First; delay < backoff.Max && answer.status == http.StatusTooManyRequests; delay = backoff.Next(delay) {

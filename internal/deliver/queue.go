@@ -19,6 +19,7 @@ type queue struct {
 	used, lastCost time.Duration
 }
 
+// compareAge puts first the event whose last failure is oldest. Fresh events have none, and stay in the order of their arrival.
 func compareAge(a, b *request) int {
 	return cmp.Or(a.earlier.last.Compare(b.earlier.last), a.number-b.number)
 }

@@ -43,8 +43,8 @@ func (r *request) failsAgain() bool {
 	return r.earlier.queue != fresh && (r.blamed || r.kind == rejected)
 }
 
-// runsAfter reports whether a probe has followed, and has not found the application down.
-func (r *request) runsAfter() bool { return r.after != nil && !r.after.isDown() }
+// notDownAfter reports whether a probe has followed, and has not found the application down.
+func (r *request) notDownAfter() bool { return r.after != nil && !r.after.isDown() }
 
 // Cancel gives the turn back.
 func (r *request) Cancel() {
@@ -123,7 +123,7 @@ func (c *controller) investigate(ctx context.Context, r *request) {
 
 	// A wrong URL, or a proxy without a route, must not park every event.
 	nothingFound := r.status == http.StatusNotFound && r.after.last.status == http.StatusNotFound
-	if nothingFound && r.runsAfter() && r.after.usual.status == 0 {
+	if nothingFound && r.notDownAfter() && r.after.usual.status == 0 {
 		r.kind = refused
 	}
 }
@@ -146,7 +146,7 @@ func (c *controller) accept(r *request, now time.Time) {
 
 // noteHandled records that a request has reached the application's handler, and so has passed every limit.
 func (c *controller) noteHandled(r *request, now time.Time) {
-	c.history.lift(r)
+	c.history.markTransient(r)
 	c.endStall(now)
 	c.window.grow(r.took())
 	c.pause.pass(c.isFairSample(r))

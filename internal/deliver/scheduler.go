@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// queueName says in which queue an event waits for its request.
+// queueName says in which queue an event waits for its request. The order matters: the higher the value, the more
+// speaks against the event.
 type queueName int
 
 const (
@@ -182,6 +183,7 @@ func (s *scheduler) release(r *request, pause time.Duration, now time.Time) {
 	}
 	q.used += q.lastCost - r.estimatedCost
 
+	// An acceptance allows one more request than ran just now, at most. So a queue cannot save up places that it has never tried.
 	if r.kind == accepted {
 		q.extraPlaces = min(q.extraPlaces, q.running) + 1
 		s.budget = min(s.budget+1, maxBudget)

@@ -16,13 +16,14 @@ func newWindow(workers int, timeout time.Duration) window {
 }
 
 // grow widens the window after an acceptance. Near the timeout, one more request may be too many, so it then grows slowly.
+// With a timeout of 10 s and a size of 4, a request of up to 2.5 s adds 1, one of 4 s adds 0.25, and one of 8 s adds 0.01.
 func (w *window) grow(took time.Duration) {
 	w.load = min(float64(took)/float64(w.timeout), 1)
 
 	// If every request of the window adds headroom, an application with one thread needs half of the timeout for all of them.
 	headroom := min(0.5/w.load-1, 1)
-	trial := (1 - w.load) * (1 - w.load) / w.size
-	w.size = min(w.size+max(headroom, trial), w.workers)
+	slowGrowth := (1 - w.load) * (1 - w.load) / w.size
+	w.size = min(w.size+max(headroom, slowGrowth), w.workers)
 }
 
 func (w *window) isNarrowed() bool { return w.size < w.workers }
