@@ -28,7 +28,11 @@ const (
 // IsURL reports whether alerts can be sent to a text.
 func IsURL(text string) bool {
 	u, err := url.Parse(text)
-	return err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https")
+	if err != nil {
+		return false
+	}
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Hostname() != ""
 }
 
 // newClient returns a client that follows no redirect. That would turn a POST into a GET, and a login page into a success.
@@ -58,7 +62,8 @@ func (a *Alerter) postUntilAccepted(ctx context.Context, text string) {
 		}
 
 		answer, _ := errors.AsType[answerError](err)
-		if ctx.Err() != nil || (answer.isRejection() && len(a.posts) > 0) {
+		blocksNewerAlert := answer.isRejection() && len(a.posts) > 0
+		if ctx.Err() != nil || blocksNewerAlert {
 			a.options.Log.Error("alert not posted", "error", err, "text", text)
 			return
 		}
@@ -135,10 +140,12 @@ func (e answerError) Error() string {
 	return fmt.Sprintf("the server answered %d %s", e.status, http.StatusText(e.status))
 }
 
+// isRejection reports whether the chat objects to the request itself, so that repeating it will hardly help.
 func (e answerError) isRejection() bool {
 	return e.status/100 == 4 && e.status != http.StatusTooManyRequests
 }
 
+// describe returns why a request got no answer, in words of our own: the errors of net/http quote the URL, which is a secret.
 func describe(err error) string {
 	if _, is := errors.AsType[*net.DNSError](err); is {
 		return "the host name was not found"

@@ -28,7 +28,7 @@ func (a *Alerter) text(m *message) string {
 	switch {
 	case len(m.findings) == 0:
 		return fmt.Sprintf("RESOLVED: %s, from %s to %s\n- Was: %s", about, began, m.until.UTC().Format(timeLayout), plainName(m.was))
-	case m.eased:
+	case m.downgraded:
 		head = fmt.Sprintf("WARNING: %s. What was critical is resolved, and this is left:", about)
 	case m.findings[0].Level == Critical:
 		head = fmt.Sprintf("CRITICAL: %s, since %s", about, began)

@@ -20,24 +20,24 @@ const (
 	repeatEvery      = 4 * time.Hour
 )
 
-// spell is a time of trouble, with the short breaks in it. It is zero while there is none.
-type spell struct {
+// episode is a time of trouble, with the short breaks in it. It is zero while there is none.
+type episode struct {
 	// began and last are the times of the first and the last check that have found the trouble.
 	began, last time.Time
 	// total is how long the trouble has been there.
 	total time.Duration
 	// present means that the last check has found it, and returned that there has been a break.
 	present, returned bool
-	// ripe means that it is worth a message.
-	ripe bool
+	// lastedEnough means that it is worth a message.
+	lastedEnough bool
 }
 
 // observe adds a check. after is how long the trouble must last.
-func (s *spell) observe(present bool, after time.Duration, now time.Time) {
+func (s *episode) observe(present bool, after time.Duration, now time.Time) {
 	switch {
 	case !present && now.Sub(s.last) >= overAfter:
-		*s = spell{}
-	case !present:
+		*s = episode{}
+	case !present: // a short break
 	case s.began.IsZero():
 		s.began = now
 	case s.present:
@@ -49,19 +49,19 @@ func (s *spell) observe(present bool, after time.Duration, now time.Time) {
 	s.present = present
 	if present {
 		s.last = now
-		s.ripe = s.ripe || s.total >= after || now.Sub(s.began) >= max(after, loopAfter)
+		s.lastedEnough = s.lastedEnough || s.total >= after || now.Sub(s.began) >= max(after, loopAfter)
 	}
 }
 
-// isFiring reports whether the trouble is ripe, and is there or has shown that it returns.
-func (s *spell) isFiring() bool { return s.ripe && (s.present || s.returned) }
+// isFiring reports whether the trouble has lasted long enough, and is there or has shown that it returns.
+func (s *episode) isFiring() bool { return s.lastedEnough && (s.present || s.returned) }
 
 // message is what is posted. It says that all is resolved if it has no findings.
 type message struct {
 	since    time.Time
 	findings []Finding
-	// eased means that the critical findings are resolved.
-	eased bool
+	// downgraded means that the critical findings are resolved.
+	downgraded bool
 	// until is when a resolved trouble was last seen, and was its title.
 	until time.Time
 	was   string
@@ -77,9 +77,9 @@ type topic struct {
 type timing struct {
 	observedAt time.Time
 	// critical is the time with a critical finding, and troubled that with any.
-	critical, troubled spell
+	critical, troubled episode
 	// topics times each finding, so that a passing one adds no message to an open alert.
-	topics map[topic]*spell
+	topics map[topic]*episode
 
 	// open is the level of the alert that the chat has, or "". It has been there from openSince until openLast.
 	open                Level
@@ -95,28 +95,28 @@ func (t *timing) observe(findings []Finding, now time.Time) *message {
 	t.advance(findings, now)
 
 	switch {
-	case t.open != Critical && t.critical.ripe && t.critical.present:
+	case t.open != Critical && t.critical.lastedEnough && t.critical.present:
 		t.open = Critical
 		t.openSince, t.openLast = t.critical.began, now
-	case t.open == "" && t.troubled.ripe && hasWarning(findings):
+	case t.open == "" && t.troubled.lastedEnough && hasWarning(findings):
 		t.open = Warning
 		t.openSince, t.openLast = t.troubled.began, now
 	case t.open == "":
 		return nil
 	case t.isOver(now):
 		return t.close(findings, now)
-	case slices.ContainsFunc(findings, t.isNews):
-	case t.open == Critical && t.critical.present && now.Sub(t.postedAt) >= repeatEvery:
+	case slices.ContainsFunc(findings, t.isNews): // an update of the open alert
+	case t.open == Critical && t.critical.present && now.Sub(t.postedAt) >= repeatEvery: // a reminder
 	default:
 		return nil
 	}
 	return t.post(findings, now)
 }
 
-// advance adds a check to all spells.
+// advance adds a check to all episodes.
 func (t *timing) advance(findings []Finding, now time.Time) {
 	if t.topics == nil {
-		t.topics, t.posted = map[topic]*spell{}, map[topic]bool{}
+		t.topics, t.posted = map[topic]*episode{}, map[topic]bool{}
 	}
 	t.observedAt = now
 
@@ -126,7 +126,7 @@ func (t *timing) advance(findings []Finding, now time.Time) {
 		afterOf[f.topic()] = f.dueAfter()
 		soonest[f.Level] = min(soonest[f.Level], f.dueAfter())
 		if t.topics[f.topic()] == nil {
-			t.topics[f.topic()] = &spell{}
+			t.topics[f.topic()] = &episode{}
 		}
 	}
 
@@ -145,6 +145,7 @@ func (t *timing) advance(findings []Finding, now time.Time) {
 	}
 }
 
+// isOver reports whether the trouble of the open alert has been gone for long enough to close it.
 func (t *timing) isOver(now time.Time) bool {
 	if gap := t.openSince.Sub(t.closedAt); gap > 0 && gap < relapseWithin {
 		return now.Sub(t.openLast) >= relapseOverAfter
@@ -154,11 +155,12 @@ func (t *timing) isOver(now time.Time) bool {
 
 // isNews reports whether a finding has lasted, and is missing from the messages of the open alert.
 func (t *timing) isNews(f Finding) bool {
-	return f.Level == t.open && !t.wasPosted(f) && t.topics[f.topic()].ripe
+	return f.Level == t.open && !t.wasPosted(f) && t.topics[f.topic()].lastedEnough
 }
 
 func (t *timing) wasPosted(f Finding) bool { return t.posted[f.topic()] }
 
+// post returns the message of the open alert, and records which findings it has told.
 func (t *timing) post(findings []Finding, now time.Time) *message {
 	m := &message{since: t.openSince}
 	for _, f := range findings {
@@ -179,13 +181,13 @@ func (t *timing) close(left []Finding, now time.Time) *message {
 	if len(left) == 0 {
 		m := &message{since: t.openSince, until: t.openLast, was: t.title}
 		t.open, t.title = "", ""
-		t.troubled = spell{}
+		t.troubled = episode{}
 		return m
 	}
 
 	t.open, t.openLast = Warning, now
 	m := t.post(left, now)
-	m.eased = true
+	m.downgraded = true
 	return m
 }
 

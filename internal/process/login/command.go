@@ -39,9 +39,13 @@ type command struct {
 func (c *command) get(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if age := time.Since(c.ended); c.running == nil && (age > renewAfter || !c.usable && age > c.pause) {
+
+	age := time.Since(c.ended)
+	isRunDue := age > renewAfter || !c.usable && age > c.pause
+	if c.running == nil && isRunDue {
 		c.start(ctx)
 	}
+
 	if !c.usable && c.running != nil {
 		c.wait(ctx)
 		if errors.Is(ctx.Err(), context.Canceled) && c.waiting == 0 && c.running != nil {
@@ -85,7 +89,7 @@ func (c *command) start(ctx context.Context) {
 		}
 		c.pause = rerunAfter
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			c.pause = 2 * patience // so that one login waits for one timeout
+			c.pause = 2 * rotationGrace // outlasts Retry, so that one login does not wait for a second timeout
 		}
 		close(c.running)
 		c.err, c.ended, c.running = err, time.Now(), nil
@@ -108,6 +112,7 @@ func (c *command) run(ctx context.Context) (string, error) {
 	cmd.Env, cmd.Stdout, cmd.WaitDelay = append(os.Environ(), c.env...), &out, time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that the children of a script end with it
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
 	err := cmd.Run()
 	password := strings.TrimRight(string(out), "\r\n")
 	var why string

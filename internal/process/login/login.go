@@ -9,14 +9,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
-// patience is how long the server and the source of a secret may disagree before a login fails. They never change at the same moment.
-const patience = 3 * time.Second
+// rotationGrace is how long the server and the source of a secret may disagree before a login fails. They never change at the same moment.
+const rotationGrace = 3 * time.Second
 
 // Retry calls try until it succeeds, fails with an error that is not a refusal, or has been refused for some seconds.
 func Retry(ctx context.Context, isRefusal func(error) bool, try func() error) error {
 	err := try()
-	end := time.Now().Add(patience)
-	backoff := retry.Backoff{First: 100 * time.Millisecond, Max: patience}
+	end := time.Now().Add(rotationGrace)
+	backoff := retry.Backoff{First: 100 * time.Millisecond, Max: rotationGrace}
 	for delay := backoff.First; err != nil && isRefusal(err) && time.Now().Before(end); delay = backoff.Next(delay) {
 		next := retry.Sleep(ctx, delay)
 		if next == nil {

@@ -40,7 +40,8 @@ type Postgres struct {
 // If a login of this name has worked before, a refusal is a *LapsedError.
 func (p *Postgres) Do(ctx context.Context, name string, current func() Credentials, connect func(conn string) error) error {
 	var c Credentials
-	err := Retry(ctx, func(err error) bool { return (c.InFiles || len(c.Command) > 0) && isRefusal(err) }, func() error {
+	mayBeRotating := func(err error) bool { return (c.InFiles || len(c.Command) > 0) && isRefusal(err) }
+	err := Retry(ctx, mayBeRotating, func() error {
 		c = current()
 		if c.URLFirst {
 			if err := withoutURL(connect(c.URL)); !isRefusal(err) {
@@ -49,6 +50,7 @@ func (p *Postgres) Do(ctx context.Context, name string, current func() Credentia
 		}
 		return p.try(ctx, c, connect)
 	})
+
 	if err == nil {
 		p.worked.Store(name, true)
 		return nil
@@ -56,6 +58,7 @@ func (p *Postgres) Do(ctx context.Context, name string, current func() Credentia
 	if !isRefusal(err) {
 		return err
 	}
+
 	if c.Outdated != nil {
 		err = fmt.Errorf("%w; %w", err, c.Outdated)
 	}
@@ -70,10 +73,12 @@ func (p *Postgres) Prepare(ctx context.Context, c Credentials) {
 	_ = p.try(ctx, c, func(string) error { return nil })
 }
 
+// try logs in once, with the configured password or with that of the command.
 func (p *Postgres) try(ctx context.Context, c Credentials, connect func(conn string) error) error {
 	if len(c.Command) == 0 {
 		return withoutURL(connect(withPassword(c.URL, c.Password)))
 	}
+
 	to, err := pgconn.ParseConfig(c.URL)
 	if err != nil {
 		return withoutURL(err)
@@ -81,6 +86,7 @@ func (p *Postgres) try(ctx context.Context, c Credentials, connect func(conn str
 	env := []string{"PGHOST=" + to.Host, fmt.Sprint("PGPORT=", to.Port), "PGUSER=" + to.User}
 	known, _ := p.commands.LoadOrStore(fmt.Sprint(env), &command{args: c.Command, env: env, timeout: c.Timeout})
 	cmd, _ := known.(*command)
+
 	password, err := cmd.get(ctx)
 	if err != nil {
 		return err

@@ -14,21 +14,21 @@ import (
 
 // How long a login may be refused before the process ends, so that its supervisor starts it with the current secret.
 const (
-	Forever = time.Duration(1<<63 - 1)
-	ofCopy  = 10 * time.Second // only the server can change its mind
-	ofOther = 30 * time.Second
+	Forever                = time.Duration(1<<63 - 1)
+	systemdCredentialLimit = 10 * time.Second // only the server can change its mind
+	defaultLimit           = 30 * time.Second
 )
 
-// Limit returns that time for a secret in a file, or in none if file is "". A plain file may be a copy too: a mount with subPath, and a
-// single file that is mounted into a container, keep their content when the original is replaced.
+// Limit returns how long a login may be refused whose secret is in a file, or in none if file is "". A plain file may be an outdated copy:
+// a mount with subPath, and a single file that is mounted into a container, keep their content when the original is replaced.
 func Limit(file string) time.Duration {
 	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" && filepath.Dir(file) == filepath.Clean(dir) {
-		return ofCopy // systemd makes it once for each start
+		return systemdCredentialLimit // systemd makes it once for each start
 	}
 	if target, _ := os.Readlink(file); strings.HasPrefix(target, "..data/") {
 		return Forever // Kubernetes renews a volume within minutes, and no sooner for a container that restarts
 	}
-	return ofOther
+	return defaultLimit
 }
 
 // Refusals records since when logins are refused. The zero value is ready for concurrent use.
@@ -51,7 +51,7 @@ func (r *Refusals) Refused(name string, limit time.Duration, code int, err error
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch since, known := r.since[name]; {
-	case r.stop == nil:
+	case r.stop == nil: // Supervise does not run
 	case !known:
 		r.since[name] = time.Now()
 	case time.Since(since) >= limit:
@@ -67,6 +67,7 @@ func (r *Refusals) Refused(name string, limit time.Duration, code int, err error
 func (r *Refusals) Supervise(ctx context.Context, run func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var refusal error
 	r.mu.Lock()
 	r.since, r.stop = map[string]time.Time{}, func(err error) {
@@ -76,10 +77,14 @@ func (r *Refusals) Supervise(ctx context.Context, run func(context.Context) erro
 		}
 	}
 	r.mu.Unlock()
+
 	err := run(ctx)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stop = nil; refusal != nil && (err == nil || exitcode.Code(err) == exitcode.Unexpected) {
+	r.stop = nil
+	hasOwnCode := err != nil && exitcode.Code(err) != exitcode.Unexpected
+	if refusal != nil && !hasOwnCode {
 		return refusal
 	}
 	return err
