@@ -130,17 +130,17 @@ func (m *Snapshots) Confirm(lsn decoder.LSN) (all bool) {
 	return i > 0 && len(m.open) == 0
 }
 
-// backlog counts the unpublished rows of outboxes.
-type backlog struct {
+// backlogCounter counts the unpublished rows of outboxes.
+type backlogCounter struct {
 	outboxes  []outboxsql.Spec
 	snapshots Snapshots
 	// once means that a command looks only briefly, and so cannot measure how long a snapshot stays unconfirmed.
 	once   bool
-	reader progress
+	reader readerProgress
 }
 
 // forget starts over: the snapshots of another slot or server prove nothing here.
-func (b *backlog) forget() { b.snapshots = Snapshots{} }
+func (b *backlogCounter) forget() { b.snapshots = Snapshots{} }
 
 // countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
 var countSettings = outboxsql.SetLocal("statement_timeout = 4s", "lock_timeout = 1s", "row_security = off", "jit = off", "enable_seqscan = off")
@@ -157,7 +157,7 @@ func within(ctx context.Context, conn *pgx.Conn, settings string, do func(pgx.Tx
 }
 
 // count counts the unpublished rows. If a table cannot be counted, the Backlog has the reason; other errors are returned.
-func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
+func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
 	snapshot, err := TakeSnapshot(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -166,12 +166,14 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 	if b.snapshots.Confirm(s.Confirmed) {
 		return &Backlog{}, nil
 	}
+
 	// Stored rows may have to be sent again until they are confirmed. So that LSN counts only for this look, in a copy.
 	present := *b
 	allStored := present.snapshots.Confirm(b.reader.storedLSN())
 	if allStored {
 		return &Backlog{}, nil
 	}
+
 	all, err := present.countUnproven(ctx, conn, v, s)
 	if err != nil || all.Rows == 0 || !all.Rows.Known() {
 		return all, err
@@ -184,7 +186,7 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 }
 
 // countUnproven counts the rows that no confirmed snapshot sees.
-func (b *backlog) countUnproven(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
+func (b *backlogCounter) countUnproven(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
 	if s.CatalogXmin == "" && b.snapshots.proven.Snapshot == "" {
 		return &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the slot has no catalog_xmin"}, nil
 	}
@@ -211,7 +213,7 @@ func (b *backlog) countUnproven(ctx context.Context, conn *pgx.Conn, v *View, s 
 }
 
 // unconfirmedFor stands in for the age of a backlog that is not counted: for how many seconds the oldest snapshot has been waiting.
-func (b *backlog) unconfirmedFor(v *View) Number {
+func (b *backlogCounter) unconfirmedFor(v *View) Number {
 	switch oldest := b.snapshots.open[0]; {
 	case b.once:
 		return Unknown()
@@ -224,11 +226,12 @@ func (b *backlog) unconfirmedFor(v *View) Number {
 
 // countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
 // published.
-func (b *backlog) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s *Slot, all *Backlog) error {
+func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s *Slot, all *Backlog) error {
 	query, err := planCount(ctx, tx.Conn(), o) // planned each time: tables grow, and indexes are dropped
 	if err != nil {
 		return err
 	}
+
 	for n := firstCount; ; n *= 8 {
 		n = min(n, 2*countTo)
 		var (
@@ -240,12 +243,14 @@ func (b *backlog) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s
 		if err != nil {
 			return err
 		}
+
 		mostlyUnconfirmed := 2*open > seen
 		mayHaveOlderRows := seen == n
 		withinLimits := n < 2*countTo && rows < countTo
 		if mostlyUnconfirmed && mayHaveOlderRows && withinLimits {
 			continue
 		}
+
 		all.Rows += Number(rows)
 		all.More = all.More || open == 2*countTo // rows of others have filled the count
 		if all.Rows >= countTo {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Bridge is what a running bridge reports about itself. Where rows wait in the pipeline cannot be seen in the database.
@@ -76,20 +77,13 @@ const (
 // ParkedText says how many rows are parked. Of the rows, waiting only wait behind a parked one.
 func ParkedText(rows, waiting int) string {
 	parked := rows - waiting
-	text, them := fmt.Sprintf("%d rows are parked", parked), "them"
-	switch {
-	case parked == 0 && waiting == 1: // the row before it was just retried or discarded
-		return "1 row waits to be released"
-	case parked == 0 && waiting > 1:
-		return fmt.Sprintf("%d rows wait to be released", waiting)
-	case parked == 1:
-		text, them = "1 row is parked", "it"
+	if parked == 0 && waiting > 0 { // the row before them was just retried or discarded
+		return units.Count(waiting, "row waits", "rows wait") + " to be released"
 	}
-	switch waiting {
-	case 0:
+
+	text := units.Count(parked, "row is", "rows are") + " parked"
+	if waiting == 0 {
 		return text
-	case 1:
-		return text + ", and 1 waits behind " + them
 	}
-	return fmt.Sprintf("%s, and %d wait behind %s", text, waiting, them)
+	return fmt.Sprintf("%s, and %s behind %s", text, units.Count(waiting, "waits", "wait"), units.Agree(parked, "it", "them"))
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// progress tells how far the reader of a slot has published. Rows prove to be published only by a snapshot, so a count includes all rows
+// readerProgress tells how far the reader of a slot has published. Rows prove to be published only by a snapshot, so a count includes all rows
 // since the look before. Waiting a moment for the reader shows whether it keeps up.
-type progress struct {
+type readerProgress struct {
 	// stored returns an LSN up to which this process has stored or parked every row, or 0 if it does not read the slot. It may be nil.
 	stored func() decoder.LSN
-	// most limits the wait. With 0, there is none.
-	most time.Duration
+	// maxWait limits the wait. With 0, there is none.
+	maxWait time.Duration
 }
 
 const (
@@ -28,7 +28,7 @@ const (
 	confirmEvery  = 250 * time.Millisecond
 )
 
-func (p progress) storedLSN() decoder.LSN {
+func (p readerProgress) storedLSN() decoder.LSN {
 	if p.stored == nil {
 		return 0
 	}
@@ -36,14 +36,14 @@ func (p progress) storedLSN() decoder.LSN {
 }
 
 // reaches reports whether the reader of the slot passes an LSN within a moment.
-func (p progress) reaches(ctx context.Context, conn *pgx.Conn, s *Slot, lsn decoder.LSN) (bool, error) {
-	if s.Holder == nil || p.most == 0 {
+func (p readerProgress) reaches(ctx context.Context, conn *pgx.Conn, s *Slot, lsn decoder.LSN) (bool, error) {
+	if s.Holder == nil || p.maxWait == 0 {
 		return false, nil
 	}
 	if p.storedLSN() != 0 {
-		return await(ctx, min(storeWithin, p.most), storeEvery, func() (bool, error) { return p.storedLSN() >= lsn, nil })
+		return await(ctx, min(storeWithin, p.maxWait), storeEvery, func() (bool, error) { return p.storedLSN() >= lsn, nil })
 	}
-	return await(ctx, min(confirmWithin, p.most), confirmEvery, func() (confirmed bool, err error) {
+	return await(ctx, min(confirmWithin, p.maxWait), confirmEvery, func() (confirmed bool, err error) {
 		const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
 		if err := conn.QueryRow(ctx, query, s.Name, lsn.String()).Scan(&confirmed); err != nil {
 			return false, fmt.Errorf("read confirmed LSN: %w", err)

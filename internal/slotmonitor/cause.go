@@ -57,15 +57,15 @@ type Facts struct {
 
 	// Spilling means that decoding has recently written to disk.
 	Spilling bool
-	// Standing means that the confirmed LSN has not moved since the look before.
-	Standing bool
+	// ConfirmedUnchanged means that the confirmed LSN has not moved since the look before.
+	ConfirmedUnchanged bool
 	// Confirming means that the confirmed LSN has recently moved.
 	Confirming bool
 }
 
 const (
-	// behind is how many bytes of WAL a reader that keeps up may be behind: one segment.
-	behind = 16 << 20
+	// normalLagBytes is how many bytes of WAL a reader that keeps up may be behind: one segment.
+	normalLagBytes = 16 << 20
 	// longOpen is how long a transaction may be open before it is reported.
 	longOpen = 30 * time.Second
 	// longCommit is how long a commit may take before it is reported as waiting.
@@ -90,17 +90,17 @@ func Causes(f Facts) []Cause {
 
 func (f Facts) exists() bool { return f.Slot != nil && !f.Slot.Lost() }
 
-// held reports whether the slot exists and a walsender serves it.
-func (f Facts) held() bool { return f.exists() && f.Slot.Holder != nil }
+// isActive reports whether the slot exists and a walsender serves it.
+func (f Facts) isActive() bool { return f.exists() && f.Slot.Holder != nil }
 
-// unread reports whether the slot exists and no walsender serves it.
-func (f Facts) unread() bool { return f.exists() && f.Slot.Holder == nil }
+// isInactive reports whether the slot exists and no walsender serves it.
+func (f Facts) isInactive() bool { return f.exists() && f.Slot.Holder == nil }
 
 // bridgeAnswers reports whether the slot is the configured one, and its bridge is running.
 func (f Facts) bridgeAnswers() bool { return f.Mine && f.Bridge != nil }
 
-// late reports whether more WAL is unconfirmed than a reader that keeps up leaves.
-func (f Facts) late() bool { return f.exists() && f.Report.Unconfirmed >= behind }
+// isLagging reports whether more WAL is unconfirmed than a reader that keeps up leaves.
+func (f Facts) isLagging() bool { return f.exists() && f.Report.Unconfirmed >= normalLagBytes }
 
 // drifted finds a publication that leaves rows out. The bridge then stops, and confirms nothing.
 func drifted(f Facts) (Cause, bool) {
@@ -144,7 +144,7 @@ func (f Facts) standbys() string {
 
 // bridgeDown finds a slot that is not being read. If a bridge answers for the configured slot, see noSession.
 func bridgeDown(f Facts) (Cause, bool) {
-	if !f.unread() || f.bridgeAnswers() {
+	if !f.isInactive() || f.bridgeAnswers() {
 		return Cause{}, false
 	}
 	text := "the slot is inactive"
@@ -160,7 +160,7 @@ func bridgeDown(f Facts) (Cause, bool) {
 // noSession finds a bridge that runs but does not read its slot. A standby is no such case, because another instance reads the
 // slot.
 func noSession(f Facts) (Cause, bool) {
-	if !f.bridgeAnswers() || !f.unread() {
+	if !f.bridgeAnswers() || !f.isInactive() {
 		return Cause{}, false
 	}
 	if p, ok := f.Bridge.problem(health.ProblemSession); ok {
@@ -171,7 +171,7 @@ func noSession(f Facts) (Cause, bool) {
 
 // creationWaits finds a slot that is still being created: it is active, and has no confirmed LSN.
 func creationWaits(f Facts) (Cause, bool) {
-	if !f.held() || f.Slot.Type != "logical" || f.Slot.Confirmed != 0 {
+	if !f.isActive() || f.Slot.Type != "logical" || f.Slot.Confirmed != 0 {
 		return Cause{}, false
 	}
 	text := "slot creation is waiting for open transactions"
@@ -184,7 +184,7 @@ func creationWaits(f Facts) (Cause, bool) {
 // waitsForSlots finds a standby that delays the slot. PostgreSQL 17 sends changes through a failover slot only after the slots
 // in synchronized_standby_slots have received them.
 func waitsForSlots(f Facts) (Cause, bool) {
-	if !f.held() || !f.Slot.Failover || len(f.View.WaitedSlots) == 0 {
+	if !f.isActive() || !f.Slot.Failover || len(f.View.WaitedSlots) == 0 {
 		return Cause{}, false
 	}
 	setting := "synchronized_standby_slots = " + strings.Join(f.View.WaitedSlots, ", ")
@@ -207,15 +207,16 @@ func paused(f Facts) (Cause, bool) {
 	if b == nil || !b.Paused || b.Role != "active" {
 		return Cause{}, false
 	}
-	explainedByStage := b.hot() == "" && b.Stage != ""
+	explainedByStage := b.hotAggregateText() == "" && b.Stage != ""
 	if explainedByStage {
 		return Cause{}, false
 	}
-	return Cause{CausePaused, fmt.Sprintf("reading is paused, the memory budget is full: %d rows use %s of %s", b.Rows, units.Size(b.Bytes), units.Size(b.Budget)) + b.hot()}, true
+	usage := fmt.Sprintf("%s %s of %s", units.Count(b.Rows, "row uses", "rows use"), units.Size(b.Bytes), units.Size(b.Budget))
+	return Cause{CausePaused, "reading is paused, the memory budget is full: " + usage + b.hotAggregateText()}, true
 }
 
-// hot describes the aggregate that has at least half of all rows; "" if there is none.
-func (b *Bridge) hot() string {
+// hotAggregateText describes the aggregate that has at least half of all rows; "" if there is none.
+func (b *Bridge) hotAggregateText() string {
 	if b.HotRows < 2 || 2*b.HotRows < b.Rows {
 		return ""
 	}
@@ -228,6 +229,7 @@ func slow(f Facts) (Cause, bool) {
 	if b == nil || b.Role != "active" || b.NATSDown != "" {
 		return Cause{}, false
 	}
+
 	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
 		return Cause{CauseSlow, "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
@@ -236,15 +238,17 @@ func slow(f Facts) (Cause, bool) {
 			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
 		}
 	}
+
 	rowsWaitInBridge := b.Stage != "" && b.Stage != StageDecode
 	if !rowsWaitInBridge {
 		return Cause{}, false
 	}
-	keepsUp := !f.late() && !b.Paused
+	keepsUp := !f.isLagging() && !b.Paused
 	if keepsUp {
 		return Cause{}, false
 	}
-	text := fmt.Sprintf("bridge slow at stage %s: %d rows waiting, %s rows/s", b.Stage, b.Rows, b.Rate.Count())
+
+	text := fmt.Sprintf("bridge slow at stage %s: %s waiting, %s rows/s", b.Stage, units.Rows(b.Rows), b.Rate.Count())
 	if b.Paused {
 		text += fmt.Sprintf("; reading is paused, the memory budget of %s is full", units.Size(b.Budget))
 	}
@@ -253,14 +257,14 @@ func slow(f Facts) (Cause, bool) {
 
 // hugeTransaction finds a walsender that is decoding, or writing decoded changes to disk, but sends nothing.
 func hugeTransaction(f Facts) (Cause, bool) {
-	if !f.held() || f.Slot.Type != "logical" {
+	if !f.isActive() || f.Slot.Type != "logical" {
 		return Cause{}, false
 	}
 	explainedByBridge := f.Bridge != nil && (f.Bridge.NATSDown != "" || f.Bridge.Paused)
 	if explainedByBridge {
 		return Cause{}, false
 	}
-	stalled := !f.Confirming && f.late()
+	stalled := !f.Confirming && f.isLagging()
 	working := f.Slot.SenderSeen && f.Slot.SenderWaitType != "Activity" && f.Slot.SenderWaitType != "Client"
 	if !f.spillDelays(stalled, working) {
 		return Cause{CauseHuge, "decoding a huge transaction: the walsender is busy but sends nothing yet"}, stalled && working
@@ -285,25 +289,25 @@ func (f Facts) spillDelays(stalled, working bool) bool {
 	case stalled:
 		return f.Spilling
 	}
-	return f.Spilling && working && f.Standing
+	return f.Spilling && working && f.ConfirmedUnchanged
 }
 
 func preparedTransaction(f Facts) (Cause, bool) {
-	return f.open(CausePrepared, func(o Open) bool { return o.Prepared != "" })
+	return f.oldOpenTransaction(CausePrepared, func(o Open) bool { return o.Prepared != "" })
 }
 
 func longTransaction(f Facts) (Cause, bool) {
-	return f.open(CauseTransaction, func(o Open) bool { return o.Prepared == "" })
+	return f.oldOpenTransaction(CauseTransaction, func(o Open) bool { return o.Prepared == "" })
 }
 
-// open returns the oldest transaction of a kind that has been open for at least longOpen.
-func (f Facts) open(kind Kind, is func(Open) bool) (Cause, bool) {
+// oldOpenTransaction returns the oldest transaction of a kind that has been open for at least longOpen.
+func (f Facts) oldOpenTransaction(kind Kind, is func(Open) bool) (Cause, bool) {
 	if !f.exists() {
 		return Cause{}, false
 	}
 	i := slices.IndexFunc(f.View.Open, func(o Open) bool { return is(o) && f.View.At.Sub(o.Since) >= longOpen })
 	if i < 0 {
-		return f.hidden(kind, is)
+		return f.transactionOfUnknownAge(kind, is)
 	}
 	text := f.View.Open[i].describe(f.View.At)
 	if kind == CauseTransaction {
@@ -312,12 +316,12 @@ func (f Facts) open(kind Kind, is func(Open) bool) (Cause, bool) {
 	return Cause{kind, text}, true
 }
 
-// hidden returns the oldest transaction whose start the role may not see. A continuous watch uses the time at which it first
+// transactionOfUnknownAge returns the oldest transaction whose start the role may not see. A continuous watch uses the time at which it first
 // saw the transaction. A single look cannot, and reports the transaction if the slot retains so much WAL that it may be the
 // cause.
-func (f Facts) hidden(kind Kind, is func(Open) bool) (Cause, bool) {
+func (f Facts) transactionOfUnknownAge(kind Kind, is func(Open) bool) (Cause, bool) {
 	i := slices.IndexFunc(f.View.Open, func(o Open) bool { return is(o) && o.Age == 0 })
-	if i < 0 || !f.Once || !(f.Report.Retained >= behind) {
+	if i < 0 || !f.Once || !(f.Report.Retained >= normalLagBytes) { // Unlike <, this also holds if Retained is unknown.
 		return Cause{}, false
 	}
 	return Cause{kind, "open transaction: " + f.View.Open[i].String() + "; start time unknown"}, true
@@ -349,7 +353,7 @@ func anotherSlot(f Facts) (Cause, bool) {
 	}
 	text := fmt.Sprintf("another slot retains more WAL: %s (%s) %s, %s", worst.Name, worst.Type, units.Size(held), state)
 	comparableToOurs := held < 2*f.Report.Retained // This is false if Retained is unknown.
-	return Cause{CauseOtherSlot, text}, held >= behind && !comparableToOurs
+	return Cause{CauseOtherSlot, text}, held >= normalLagBytes && !comparableToOurs
 }
 
 // names parses a list of identifiers as PostgreSQL settings contain it.

@@ -21,6 +21,9 @@ var (
 
 // countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
 // neither the slot's catalog_xmin nor the newest confirmed snapshot proves that its transaction is confirmed.
+//
+// $1 is that catalog_xmin and $2 that snapshot; either may be empty. $3 is how many rows to read. The results are the rows that were
+// read, the unconfirmed ones, those of them that this source publishes, and the age of their oldest in seconds.
 const countSQL = `
 SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND ours),
        extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open AND ours))::float8
@@ -56,11 +59,13 @@ func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, e
 	if !readable {
 		return "", errNotReadable
 	}
+
 	columns, err := outboxsql.Columns(ctx, conn, o.Name)
 	if err != nil {
 		return "", err
 	}
 	t := outboxsql.Partial(o, columns)
+
 	order := ""
 	for _, column := range t.Growing() {
 		if slices.Contains(ordered, column) {
@@ -71,6 +76,7 @@ func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, e
 	if order == "" && size > outboxsql.SmallTable {
 		return "", offerIndex(t, partitioned)
 	}
+
 	at := "NULL::timestamptz"
 	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
 		at = t.CreatedAt()

@@ -33,8 +33,8 @@ type Heartbeat struct {
 
 	mu   sync.Mutex
 	sent uint64
-	// under holds the heartbeats in flight, the oldest first.
-	under []beat
+	// inFlight holds the heartbeats in flight, the oldest first.
+	inFlight []beat
 	// last is the latest round trip, if received is set.
 	last     time.Duration
 	received bool
@@ -56,13 +56,15 @@ func (h *Heartbeat) Emit(ctx context.Context, conn *pgx.Conn, v *View) error {
 	case v.ReadOnly:
 		return fmt.Errorf("%w: the server, or the connection, is read-only", ErrNoHeartbeat)
 	}
+
 	h.mu.Lock()
 	h.sent++
 	b := beat{h.sent, time.Now()}
-	if len(h.under) < maxBeats {
-		h.under = append(h.under, b)
+	if len(h.inFlight) < maxBeats {
+		h.inFlight = append(h.inFlight, b)
 	}
 	h.mu.Unlock()
+
 	const emit = "SELECT set_config('synchronous_commit', 'local', true), pg_logical_emit_message(true, $1, $2)"
 	_, err := conn.Exec(ctx, emit, HeartbeatPrefix, h.id+" "+strconv.FormatUint(b.number, 10))
 	if err != nil {
@@ -75,9 +77,9 @@ func (h *Heartbeat) Emit(ctx context.Context, conn *pgx.Conn, v *View) error {
 func (h *Heartbeat) forget(number uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for i, b := range h.under {
+	for i, b := range h.inFlight {
 		if b.number == number {
-			h.under = append(h.under[:i], h.under[i+1:]...)
+			h.inFlight = append(h.inFlight[:i], h.inFlight[i+1:]...)
 			return
 		}
 	}
@@ -95,11 +97,11 @@ func (h *Heartbeat) Received(prefix, content []byte, now time.Time) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for len(h.under) > 0 && h.under[0].number <= n {
-		if h.under[0].number == n {
-			h.last, h.received = now.Sub(h.under[0].at), true
+	for len(h.inFlight) > 0 && h.inFlight[0].number <= n {
+		if h.inFlight[0].number == n {
+			h.last, h.received = now.Sub(h.inFlight[0].at), true
 		}
-		h.under = h.under[1:]
+		h.inFlight = h.inFlight[1:]
 	}
 }
 
@@ -108,7 +110,7 @@ func (h *Heartbeat) Received(prefix, content []byte, now time.Time) {
 func (h *Heartbeat) Rest() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.under = nil
+	h.inFlight = nil
 	h.last = 0
 	h.received = false
 }
@@ -127,8 +129,8 @@ func (h *Heartbeat) Seconds(now time.Time) Number {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	trip := h.last
-	if len(h.under) > 0 {
-		trip = max(trip, now.Sub(h.under[0].at))
+	if len(h.inFlight) > 0 {
+		trip = max(trip, now.Sub(h.inFlight[0].at))
 	} else if !h.received {
 		return Unknown()
 	}

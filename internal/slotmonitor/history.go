@@ -50,6 +50,7 @@ func (h *History) Add(at time.Time, wal decoder.LSN, s *Slot) {
 	if n := len(h.points); n == 0 || h.points[n-1].restart != s.Restart {
 		h.moved = at
 	}
+
 	switch {
 	case s.Holder != nil:
 		h.active = at
@@ -59,6 +60,7 @@ func (h *History) Add(at time.Time, wal decoder.LSN, s *Slot) {
 	case h.idleSince.IsZero():
 		h.idleSince, h.idleSinceKnown = at, !h.active.IsZero()
 	}
+
 	old := slices.IndexFunc(h.points, func(p point) bool { return at.Sub(p.at) <= longWindow })
 	if old < 0 {
 		old = len(h.points)
@@ -98,15 +100,16 @@ func (h *History) Growth(window time.Duration) Number {
 		return Number((float64(last.wal) - float64(first.wal)) / span)
 	}
 	middle := first.at.Add(last.at.Sub(first.at) / 2)
-	before := least(points, func(p point) bool { return p.at.Before(middle) })
-	after := least(points, func(p point) bool { return !p.at.Before(middle) })
-	if grown := after - before; math.Abs(grown) >= behind { // a smaller change is no trend
+	before := leastRetained(points, func(p point) bool { return p.at.Before(middle) })
+	after := leastRetained(points, func(p point) bool { return !p.at.Before(middle) })
+	if grown := after - before; math.Abs(grown) >= normalLagBytes { // a smaller change is no trend
 		return Number(grown / (span / 2))
 	}
 	return 0
 }
 
-func least(points []point, in func(point) bool) float64 {
+// leastRetained returns the fewest bytes of WAL that the slot retained at the selected points, or +Inf if it had no restart_lsn at any.
+func leastRetained(points []point, in func(point) bool) float64 {
 	low := math.Inf(1)
 	for _, p := range points {
 		if in(p) && p.restart != 0 {

@@ -178,7 +178,7 @@ func TestServerWALLimitOverridesTheConfiguredOne(t *testing.T) {
 		{"configured, over", Unlimited(), Unlimited(), 200 * mib, 100 * mib, 0, 2, "monitor.wal_limit"},
 	} {
 		r := Report{Retained: c.retained}
-		Limits{WALLimit: c.walLimit}.room(&r, c.keep, c.safe)
+		Limits{WALLimit: c.walLimit}.setLimitAndUsage(&r, c.keep, c.safe)
 		if r.Safe != c.wantSafe || r.LimitFrom != c.from || c.wantUsed.Known() && math.Abs(float64(r.Used-c.wantUsed)) > 1e-9 {
 			t.Errorf("%s: %+v", c.name, r)
 		}
@@ -196,7 +196,7 @@ func TestUsedAndLeftWALAddUpToTheLimit(t *testing.T) {
 		{256 * mib, Unknown(), Unknown(), "the limit is 256 MiB (max_slot_wal_keep_size)"},
 	} {
 		r := Report{Retained: c.retained}
-		Limits{}.room(&r, c.keep, c.safe)
+		Limits{}.setLimitAndUsage(&r, c.keep, c.safe)
 		got := r.LimitText()
 		if got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
@@ -347,13 +347,13 @@ func TestDelayedHeartbeatIsReportedBeforeItReturns(t *testing.T) {
 	if h.Seconds(noon).Known() {
 		t.Error("the delay is known before the first heartbeat")
 	}
-	h.under = []beat{{1, noon}, {2, noon.Add(10 * time.Second)}}
+	h.inFlight = []beat{{1, noon}, {2, noon.Add(10 * time.Second)}}
 	if s := h.Seconds(noon.Add(25 * time.Second)); s != 25 {
 		t.Error(s)
 	}
 	h.Received([]byte(HeartbeatPrefix), []byte("another 2"), noon.Add(26*time.Second))
 	h.Received([]byte("else"), []byte(h.id+" 2"), noon.Add(26*time.Second))
-	if len(h.under) != 2 {
+	if len(h.inFlight) != 2 {
 		t.Error("a heartbeat of another process was accepted")
 	}
 	h.Received([]byte(HeartbeatPrefix), []byte(h.id+" 2"), noon.Add(30*time.Second))
@@ -364,7 +364,7 @@ func TestDelayedHeartbeatIsReportedBeforeItReturns(t *testing.T) {
 
 func TestStandbyForgetsHeartbeatsThatItSentWhileActive(t *testing.T) {
 	h := NewHeartbeat()
-	h.last, h.received, h.under = time.Hour, true, []beat{{7, noon}}
+	h.last, h.received, h.inFlight = time.Hour, true, []beat{{7, noon}}
 	w := newWatcher(Options{Heartbeat: h, Beats: func() bool { return false }})
 	w.beat(t.Context())
 	if s := h.Seconds(noon.Add(time.Hour)); s.Known() {

@@ -55,8 +55,9 @@ type Limits struct {
 	WALLimit int64
 }
 
-// room sets how much WAL may still be written, and how much of the limit is used.
-func (l Limits) room(r *Report, keep Number, safe Number) {
+// setLimitAndUsage sets Limit, LimitFrom, Safe and Used of a report that has Retained. keep is View.Keep, and safe is the slot's
+// safe_wal_size, both in bytes.
+func (l Limits) setLimitAndUsage(r *Report, keep Number, safe Number) {
 	r.Safe = Unlimited()
 	r.Limit = Unlimited()
 	r.Used = Unknown()
@@ -71,6 +72,7 @@ func (l Limits) room(r *Report, keep Number, safe Number) {
 		r.Limit, r.LimitFrom = Number(l.WALLimit), "monitor.wal_limit"
 		r.Safe = Number(math.Max(0, float64(r.Limit-r.Retained)))
 	}
+
 	if !r.Limit.Known() || !r.Retained.Known() {
 		return
 	}
@@ -86,7 +88,7 @@ func (l Limits) room(r *Report, keep Number, safe Number) {
 // Usage returns a report that has only the slot's retained WAL, and how that compares with the limit.
 func (l Limits) Usage(v *View, s *Slot) *Report {
 	r := &Report{Retained: v.Retained(s)}
-	l.room(r, v.Keep, s.Safe)
+	l.setLimitAndUsage(r, v.Keep, s.Safe)
 	return r
 }
 
@@ -125,6 +127,7 @@ func (l Limits) Judge(r *Report, settled bool) (Level, []string) {
 		}
 		return Lost, []string{why}
 	}
+
 	level, reasons := OK, []string{}
 	if r.WALStatus == "unreserved" {
 		level = Critical
@@ -142,6 +145,7 @@ func (l Limits) Judge(r *Report, settled bool) (Level, []string) {
 	return level, reasons
 }
 
+// exceeded returns a sentence for each threshold that a report has reached. The forecast counts only if settled is set.
 func (b Bound) exceeded(r *Report, settled bool) (why []string) {
 	if b.Used > 0 && r.Used.Known() && float64(r.Used) >= b.Used {
 		why = append(why, fmt.Sprintf("%.0f%% of %s is used", 100*r.Used, r.LimitFrom))

@@ -50,6 +50,7 @@ func (w *watcher) beat(ctx context.Context) {
 	if w.last == nil {
 		return
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	conn, err := w.sql.Borrow(bounded)
@@ -58,10 +59,12 @@ func (w *watcher) beat(ctx context.Context) {
 		return
 	}
 	defer w.sql.Return(ctx, conn)
+
 	err = w.Heartbeat.Emit(bounded, conn, w.last)
 	if ctx.Err() != nil {
 		return
 	}
+
 	why := ""
 	if err != nil {
 		why = err.Error()

@@ -30,7 +30,7 @@ func NewMetrics(registry *prometheus.Registry, backlog bool) *Metrics {
 // measure is one metric of a slot. Without a value it returns no samples.
 type measure struct {
 	*prometheus.Desc
-	of func(*Report) []sample
+	samples func(*Report) []sample
 }
 
 type sample struct {
@@ -164,8 +164,8 @@ func waitDesc() *prometheus.Desc {
 
 // Describe sends the descriptions of all metrics.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, of := range measures() {
-		out <- of.Desc
+	for _, metric := range measures() {
+		out <- metric.Desc
 	}
 	out <- readAtDesc()
 	if m.backlog {
@@ -182,23 +182,26 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	for _, of := range measures() {
+
+	for _, metric := range measures() {
 		for i := range m.reports {
 			r := &m.reports[i]
-			for _, s := range of.of(r) {
+			for _, s := range metric.samples(r) {
 				labels := []string{r.Slot}
 				if s.label != "" {
 					labels = append(labels, s.label)
 				}
-				gauge(of.Desc, s.value, labels...)
+				gauge(metric.Desc, s.value, labels...)
 			}
 		}
 	}
+
 	readAt := 0.0
 	if !m.readAt.IsZero() {
 		readAt = float64(m.readAt.UnixMilli()) / 1e3
 	}
 	gauge(readAtDesc(), readAt)
+
 	if m.backlog {
 		b := Backlog{Rows: Unknown(), Age: Unknown()}
 		if m.polled != nil {

@@ -81,12 +81,14 @@ func readStandbys(ctx context.Context, primary *pgx.Conn, name string) (found []
 	if ours.Standby {
 		return nil, nil
 	}
+
 	slots, errs := make([]*StandbySlot, len(hosts)), make([]error, len(hosts))
 	var reading sync.WaitGroup
 	for i, c := range hosts {
 		reading.Go(func() { slots[i], errs[i] = standbySlot(ctx, c, ours, name) })
 	}
 	reading.Wait()
+
 	for i, s := range slots {
 		if errs[i] != nil {
 			unseen = append(unseen, fmt.Errorf("read slots of %s: %w", address(hosts[i]), errs[i]))
@@ -132,6 +134,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 		return nil, pgsession.Decisive(err)
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	there, err := slot.Inspect(ctx, conn, slot.Config{Slot: name})
 	if err != nil {
 		return nil, err
@@ -143,6 +146,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	if bothIdentified && there.SystemID != ours.SystemID {
 		return nil, nil
 	}
+
 	const query = `SELECT coalesce((to_jsonb(s) ->> 'synced')::bool, false), active, coalesce(datoid, 0),
 		coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::float8,
 		` + HasPatroni + ` OR EXISTS (SELECT FROM pg_settings WHERE name LIKE 'pg\_failover\_slots.%') FROM pg_replication_slots s WHERE slot_name = $1`
@@ -155,6 +159,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	if s.copied {
 		return s, nil
 	}
+
 	switch {
 	case !bothIdentified:
 		s.Doubt = "the role may not call pg_control_system(), so the host may be a standby of another primary"
@@ -165,14 +170,15 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	case ours.Slot == nil:
 		s.Doubt = "the primary has no slot of that name"
 	default:
-		s.judge(ctx, c.ConnString(), ours.Slot, managed && !there.Slot.Lost())
+		s.checkWhetherCopy(ctx, c.ConnString(), ours.Slot, managed && !there.Slot.Lost())
 	}
 	return s, nil
 }
 
-// judge tells a slot that is left over from a copy. Patroni and pg_failover_slots do not label their copies, but advance them. A slot that a
-// former primary has kept cannot be confirmed beyond the promotion of its successor. managed means that one of these programs runs there.
-func (s *StandbySlot) judge(ctx context.Context, url string, ours *slot.State, managed bool) {
+// checkWhetherCopy sets copied or Doubt, unless the slot is certainly left over. Patroni and pg_failover_slots do not label their copies,
+// but advance them. A slot that a former primary has kept cannot be confirmed beyond the promotion of its successor.
+// managed means that one of these programs runs there.
+func (s *StandbySlot) checkWhetherCopy(ctx context.Context, url string, ours *slot.State, managed bool) {
 	advanced, err := isAfterPromotion(ctx, slot.Config{URL: url, Slot: s.Slot, Publication: s.Slot}, s.confirmed)
 	switch {
 	case (advanced || managed) && s.confirmed+copyLag >= ours.Confirmed:

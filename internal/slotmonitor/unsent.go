@@ -1,6 +1,10 @@
 package slotmonitor
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
+)
 
 // Unsent counts rows of an outbox that the bridge will not publish by itself.
 type Unsent struct {
@@ -26,7 +30,12 @@ func (u Unsent) String() string {
 	if u.Command == "" {
 		return u.What + ": " + u.Why
 	}
-	return u.What + ": " + u.Why + "; " + u.Command + " publishes them"
+
+	them := "them"
+	if !u.More {
+		them = units.Agree(u.Rows, "it", "them")
+	}
+	return u.What + ": " + u.Why + "; " + u.Command + " publishes " + them
 }
 
 // Outdated returns a copy of earlier counts that could not be repeated.

@@ -61,8 +61,9 @@ const readTimeout = 10 * time.Second
 // lost and a restored connection, and each new level of a slot.
 func Watch(ctx context.Context, o Options) {
 	w := newWatcher(o)
-	w.counted.reader = progress{stored: o.Stored, most: o.Interval / 2}
+	w.counter.reader = readerProgress{stored: o.Stored, maxWait: o.Interval / 2}
 	defer w.close(ctx)
+
 	ticker := time.NewTicker(o.Interval)
 	defer ticker.Stop()
 	var beats <-chan time.Time
@@ -71,6 +72,7 @@ func Watch(ctx context.Context, o Options) {
 		defer beating.Stop()
 		beats = beating.C
 	}
+
 	w.check(ctx)
 	for {
 		select {
@@ -94,7 +96,7 @@ const confirmedWithin = 4 * time.Second
 func Once(ctx context.Context, o Options, between time.Duration) ([]Report, error) {
 	w := newWatcher(o)
 	w.once = true
-	w.counted.once = true
+	w.counter.once = true
 	defer w.close(ctx)
 	reports, err := w.reports(ctx)
 	for began := time.Now(); err == nil; {
@@ -105,7 +107,7 @@ func Once(ctx context.Context, o Options, between time.Duration) ([]Report, erro
 		}
 		reports, err = w.reports(ctx)
 		uncertain := slices.ContainsFunc(reports, func(r Report) bool { return r.Active && r.hasWaitingRows() })
-		confirmed := !w.counted.snapshots.proven.At.IsZero()
+		confirmed := !w.counter.snapshots.proven.At.IsZero()
 		if !uncertain || confirmed || time.Since(began) > confirmedWithin {
 			break
 		}
@@ -127,7 +129,7 @@ type watcher struct {
 	history map[string]*History
 	// opened holds when each open transaction was first seen.
 	opened  map[string]time.Time
-	counted backlog
+	counter backlogCounter
 	levels  map[string]Level
 	// seen means that the configured slot has existed at some look.
 	seen bool
@@ -149,7 +151,7 @@ func newWatcher(o Options) *watcher {
 	return &watcher{
 		sql:     sql,
 		Options: o, began: time.Now(), history: map[string]*History{}, opened: map[string]time.Time{}, levels: map[string]Level{},
-		counted: backlog{outboxes: o.Outboxes},
+		counter: backlogCounter{outboxes: o.Outboxes},
 	}
 }
 
@@ -184,6 +186,7 @@ func (w *watcher) check(ctx context.Context) {
 	w.Seen(reports, err)
 }
 
+// reports reads the server once, and returns a report for each watched slot.
 func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -192,10 +195,11 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 		return nil, err
 	}
 	defer w.sql.Return(ctx, conn)
+
 	server := pgsession.ServerRun(conn)
 	if server != w.server {
 		w.server = server
-		w.counted.forget()
+		w.counter.forget()
 	}
 	v, err := w.view(ctx, conn)
 	if err != nil {
@@ -203,10 +207,12 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	}
 	w.last = v
 	w.remember(v)
+
 	var bridge *Bridge
 	if w.Bridge != nil {
 		bridge = w.Bridge(ctx)
 	}
+
 	var reports []Report
 	for _, name := range w.watched(v) {
 		s := v.Slot(name)
@@ -215,9 +221,10 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		servesOutboxes := s != nil && name == w.Slot && len(w.Outboxes) > 0
 		if servesOutboxes && !v.ReadOnly {
-			if r.Backlog, err = w.counted.count(ctx, conn, v, s); err != nil {
+			if r.Backlog, err = w.counter.count(ctx, conn, v, s); err != nil {
 				return nil, err
 			}
 		}
@@ -227,7 +234,8 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 				return nil, err
 			}
 		}
-		w.judge(&r, v, s, bridge, drift)
+
+		w.setLevelAndCauses(&r, v, s, bridge, drift)
 		if r.Own && pgsession.Standby(conn.PgConn()) {
 			r.noteStandby()
 		}
@@ -296,6 +304,7 @@ func (w *watcher) remember(v *View) {
 		}
 		h.Add(v.At, v.WAL, s)
 	}
+
 	opened := map[string]time.Time{}
 	for i := range v.Open {
 		o := &v.Open[i]
@@ -306,8 +315,9 @@ func (w *watcher) remember(v *View) {
 		opened[key] = o.Since
 	}
 	w.opened = opened
+
 	if v.Slot(w.Slot) == nil {
-		w.counted.forget()
+		w.counter.forget()
 	} else {
 		w.seen = true
 	}
@@ -322,6 +332,7 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	if s == nil {
 		return r
 	}
+
 	h := w.history[name]
 	r.Exists = true
 	r.ServerStarted = v.Started
@@ -336,18 +347,21 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	if s.Confirmed != 0 {
 		r.Confirmed = s.Confirmed.String()
 	}
+
 	r.Restart = uint64(s.Restart)
 	r.Retained = v.Retained(s)
 	r.Unconfirmed = v.Unconfirmed(s)
 	if s.Type == "physical" {
 		r.Unconfirmed = Unknown()
 	}
+
 	r.Watched = Number(h.watched().Seconds())
 	if !s.Lost() {
-		w.Limits.room(&r, v.Keep, s.Safe)
+		w.Limits.setLimitAndUsage(&r, v.Keep, s.Safe)
 		r.Growth5m, r.Growth1h = h.Growth(shortWindow), h.Growth(longWindow)
 		r.ETA = ETA(r.Safe, r.Growth5m, r.Growth1h)
 	}
+
 	if h.idleSinceKnown || !w.once || r.Active {
 		r.Inactive = Number(h.inactive(v.At).Seconds())
 	}
@@ -372,16 +386,18 @@ func (w *watcher) orphan(r *Report) string {
 	return ""
 }
 
-func (w *watcher) judge(r *Report, v *View, s *Slot, bridge *Bridge, drift string) {
+// setLevelAndCauses completes a report that measure has begun. s is nil if the slot does not exist, and bridge if none answers.
+func (w *watcher) setLevelAndCauses(r *Report, v *View, s *Slot, bridge *Bridge, drift string) {
 	f := Facts{Drift: drift, View: v, Slot: s, Report: r, Mine: r.Slot == w.Slot, Once: w.once}
 	settled := false
 	if f.Mine {
 		f.Bridge = bridge
 	}
+
 	if s != nil {
 		h := w.history[r.Slot]
 		f.Spilling = h.spilled(shortWindow) > 0
-		f.Standing = !h.confirming(3 * w.Interval / 2)
+		f.ConfirmedUnchanged = !h.confirming(3 * w.Interval / 2)
 		f.Confirming = h.confirming(3 * w.Interval)
 		settled = h.settled(v.At)
 	} else if !w.seen && !w.once && time.Since(w.began) < w.Limits.Critical.Inactive {
@@ -389,6 +405,7 @@ func (w *watcher) judge(r *Report, v *View, s *Slot, bridge *Bridge, drift strin
 		r.Causes = Causes(f)
 		return
 	}
+
 	r.Level, r.Reasons = w.Limits.Judge(r, settled)
 	// A brief look cannot wait to see whether a reader comes.
 	rowsLackReader := !r.Active && r.hasWaitingRows()
