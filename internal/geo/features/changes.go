@@ -55,6 +55,7 @@ func (c *Changes) Add(at Columns, m *decoder.Message) *Version {
 	if id == nil {
 		return nil
 	}
+
 	key, feature := appendKey(c.key[:0], at.Table, id, m.New[at.versionAt].Data)
 	c.key = key
 	geometry, known := c.geometryAfter(at, m, id)
@@ -64,6 +65,7 @@ func (c *Changes) Add(at Columns, m *decoder.Message) *Version {
 		delete(c.versions, string(key[:feature]))
 		return nil
 	}
+
 	v := &Version{key: string(key), feature: feature, Geometry: geometry, Values: values}
 	if c.versions == nil {
 		c.versions = map[string]*Version{}
@@ -115,7 +117,10 @@ func (c *Changes) Find(t *Table, id, version []byte) (v *Version, awaited string
 // hold counts a version's memory, and drops the oldest ones beyond the limit.
 func (c *Changes) hold(v *Version) {
 	c.order = append(c.order, v)
-	for c.size += v.size(); c.size > c.limit && (len(c.order) > 1 || c.size > 4*c.limit); {
+	c.size += v.size()
+
+	// The newest version stays even beyond the limit, unless it alone needs more than four times as much.
+	for c.size > c.limit && (len(c.order) > 1 || c.size > 4*c.limit) {
 		c.dropOldest()
 	}
 }

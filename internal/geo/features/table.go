@@ -70,7 +70,8 @@ func (c Columns) valuesOf(row decoder.Tuple) ([]byte, bool) {
 		if row[at].Kind != decoder.ValueNull {
 			values = append(values, '"')
 			for _, b := range row[at].Data {
-				if values = append(values, b); b == '"' || b == '\\' {
+				values = append(values, b)
+				if b == '"' || b == '\\' {
 					values = append(values, b)
 				}
 			}
@@ -111,7 +112,11 @@ func AppendKey(dst []byte, row decoder.Tuple, key []int) []byte {
 		return append(dst, row[key[0]].Data...)
 	}
 	for n, i := range key {
-		dst = appendElement(append(dst, "{,"[min(n, 1)]), row[i].Data)
+		separator := byte(',')
+		if n == 0 {
+			separator = '{'
+		}
+		dst = appendElement(append(dst, separator), row[i].Data)
 	}
 	return append(dst, '}')
 }

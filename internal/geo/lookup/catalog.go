@@ -11,11 +11,11 @@ import (
 )
 
 // describe reads from the catalog what the statements for q need. The error names what is missing.
-func (s *session) describe(ctx context.Context, q question) (catalog, error) {
+func (s *session) describe(ctx context.Context, q statementKey) (catalog, error) {
 	var c catalog
 	t := q.table
 	var err error
-	c.postgis, err = s.one(ctx, `SELECT pg_catalog.quote_ident(n.nspname) FROM pg_catalog.pg_extension AS e
+	c.postgis, err = s.queryText(ctx, `SELECT pg_catalog.quote_ident(n.nspname) FROM pg_catalog.pg_extension AS e
 		JOIN pg_catalog.pg_namespace AS n ON n.oid = e.extnamespace WHERE e.extname = 'postgis'`)
 	if err != nil {
 		return c, err
@@ -27,10 +27,12 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 			Hint: "run in that database: CREATE EXTENSION postgis",
 		}
 	}
+
 	if q.given {
 		c.source = given(c.postgis)
 		return c, nil
 	}
+
 	for _, column := range append([]string{t.Geom, t.Version}, t.Properties...) {
 		if column == "" {
 			continue
@@ -39,6 +41,7 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 			return c, err
 		}
 	}
+
 	var keyTypes []string
 	for _, column := range t.ID {
 		keyType, err := s.columnType(ctx, t, column)
@@ -52,7 +55,7 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 }
 
 func (s *session) columnType(ctx context.Context, t *Table, column string) (string, error) {
-	kind, err := s.one(ctx, `SELECT pg_catalog.format_type(a.atttypid, -1) FROM pg_catalog.pg_attribute AS a
+	kind, err := s.queryText(ctx, `SELECT pg_catalog.format_type(a.atttypid, -1) FROM pg_catalog.pg_attribute AS a
 		WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attname = $2 AND a.attnum > 0 AND NOT a.attisdropped`,
 		pgquote.Table(t.Table), column)
 	if err != nil {
@@ -61,7 +64,7 @@ func (s *session) columnType(ctx context.Context, t *Table, column string) (stri
 	if kind != "" {
 		return kind, nil
 	}
-	table, err := s.one(ctx, "SELECT pg_catalog.to_regclass($1)::text", pgquote.Table(t.Table))
+	table, err := s.queryText(ctx, "SELECT pg_catalog.to_regclass($1)::text", pgquote.Table(t.Table))
 	if err != nil {
 		return "", err
 	}
@@ -82,7 +85,7 @@ func (s *session) lockHolder(ctx context.Context) string {
 	if s == nil || s.asked == nil {
 		return ""
 	}
-	holders, err := s.one(ctx, `SELECT string_agg(DISTINCT l.pid::text, ', ') FROM pg_catalog.pg_locks AS l
+	holders, err := s.queryText(ctx, `SELECT string_agg(DISTINCT l.pid::text, ', ') FROM pg_catalog.pg_locks AS l
 		JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = pg_catalog.current_database()
 		WHERE l.relation = pg_catalog.to_regclass($1) AND l.mode = 'AccessExclusiveLock' AND l.granted`, pgquote.Table(s.asked.Table))
 	if err != nil || holders == "" {
@@ -99,7 +102,7 @@ func invisible(xid uint32) string {
 // for what the sessions of other roles wait for.
 func (s *session) whyInvisible(ctx context.Context, xid uint32) string {
 	cause := invisible(xid)
-	wait, err := s.one(ctx, `SELECT a.wait_event FROM pg_catalog.pg_stat_activity AS a
+	wait, err := s.queryText(ctx, `SELECT a.wait_event FROM pg_catalog.pg_stat_activity AS a
 		WHERE a.backend_xid::text = $1 AND a.wait_event IS NOT NULL`, fmt.Sprint(xid))
 	switch {
 	case err != nil:
@@ -109,7 +112,7 @@ func (s *session) whyInvisible(ctx context.Context, xid uint32) string {
 	case wait != "":
 		return cause + ": it waits for " + wait
 	}
-	names, err := s.one(ctx, "SELECT pg_catalog.current_setting('synchronous_standby_names')")
+	names, err := s.queryText(ctx, "SELECT pg_catalog.current_setting('synchronous_standby_names')")
 	if err != nil || names == "" {
 		return cause
 	}

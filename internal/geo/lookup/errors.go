@@ -44,19 +44,20 @@ func classify(doing string, err error) error {
 	}
 	switch class := pg.Code[:min(2, len(pg.Code))]; {
 	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58", class == "72", class == "F0":
+		// Connection, rollback, resources, lock or state, operator, system, snapshot too old, configuration file.
 		return fmt.Errorf("%s: %w", doing, err)
 	case pg.Code == "42501" && strings.Contains(pg.Message, "row-level security"):
 		return refuse(exitcode.Postgres, "row-level security hides features, which then look deleted: "+
 			"ALTER ROLE … BYPASSRLS, or set feature.table to a view whose owner sees all features")
-	case class == "26", pg.Code == "42P05":
+	case class == "26", pg.Code == "42P05": // a prepared statement is unknown, or exists twice
 		return refuse(exitcode.Postgres, "the connection seems to go through a transaction pooler: set postgres.lookup_url to the server itself")
 	case class == "0A": // a change of the table invalidated the plan
 		return fmt.Errorf("%s: %w", doing, err)
-	case pg.Code == "42501":
+	case pg.Code == "42501": // insufficient privilege
 		return refuse(exitcode.Postgres, "GRANT USAGE on the schema and SELECT on the features table to the bridge's role")
-	case class == "42", class == "3F":
+	case class == "42", class == "3F": // a table, column, function or schema does not fit
 		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version, .geometry and .properties of the outbox")
-	case class == "28", class == "3D":
+	case class == "28", class == "3D": // the login is refused, or the database is missing
 		return refuse(exitcode.Postgres, "check postgres.url (or lookup_url): user, password, database and pg_hba.conf")
 	default:
 		return &valueError{pg}
@@ -92,12 +93,12 @@ func brief(err error) string {
 		return pg.Message
 	case errors.As(err, &op):
 		return "cannot reach PostgreSQL: " + op.Err.Error()
-	case refused(err), login.IsLapsed(err):
+	case isFatal(err), login.IsLapsed(err):
 		return err.Error()
 	case errors.Is(err, context.DeadlineExceeded):
 		return "PostgreSQL does not answer"
 	}
-	for _, known := range []error{errStandby, errSilent, errBehind, errParted} {
+	for _, known := range []error{errStandby, errSilent, errBehind, errUnrelatedServer} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}

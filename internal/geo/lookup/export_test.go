@@ -6,6 +6,6 @@ import "time"
 func (l *Lookup) SetSilence(d time.Duration) { l.silence = d }
 
 // SetReplica sets how long to wait for a replica, and how long to avoid it after a failure.
-func (l *Lookup) SetReplica(patience, pause time.Duration) {
-	l.replica.patience, l.replica.pause = patience, pause
+func (l *Lookup) SetReplica(timeout, pause time.Duration) {
+	l.replica.timeout, l.replica.pause = timeout, pause
 }

@@ -13,9 +13,9 @@ var pointHead = []byte("0101000020E6100000")
 // pointSize is the length of such a point in bytes.
 const pointSize = 1 + 4 + 4 + 8 + 8
 
-// answerHere fills a row with a given geometry if that needs no server: the geometry is null, or a point that PostGIS would
+// fillWithoutServer fills a row with a given geometry if that needs no server: the geometry is null, or a point that PostGIS would
 // return unchanged and report as valid. Empty points and coordinates that are not finite are left to the server.
-func answerHere(r *Row) bool {
+func fillWithoutServer(r *Row) bool {
 	var values [columns][]byte
 	values[colFound] = []byte{1}
 	if r.Geometry != nil {

@@ -62,27 +62,27 @@ type Row struct {
 	Unreadable error
 }
 
-// question is what rows must have in common to be answered by one statement.
-type question struct {
+// statementKey is what rows must have in common to be answered by one statement.
+type statementKey struct {
 	table *Table
 	given bool
 }
 
-func (r *Row) question() question { return question{r.Table, r.Given} }
+func (r *Row) statementKey() statementKey { return statementKey{r.Table, r.Given} }
 
 // Lookup holds a connection to the primary and, if configured, one to a replica. It reconnects when they break. Only Waiting
 // may be called concurrently with other methods.
 type Lookup struct {
-	replica *replica // nil: only the primary is asked
-	left    int      // rows of the last batch that the replica left to the primary
-	yields  bool     // another server can answer instead: errors are returned, not retried
-	server  server
-	log     *slog.Logger
-	silence time.Duration // how long a server may be silent before it is checked
-	session *session
-	asked   []*Row // rows of the last batch that need a server
-	pending []*Row
-	cause   atomic.Pointer[string]
+	replica   *replica // nil: only the primary is asked
+	byPrimary int      // rows of the last batch that the replica left to the primary
+	isReplica bool     // another server can answer instead: errors are returned, not retried
+	server    server
+	log       *slog.Logger
+	silence   time.Duration // how long a server may be silent before it is checked
+	session   *session
+	asked     []*Row // rows of the last batch that need a server
+	pending   []*Row
+	cause     atomic.Pointer[string]
 }
 
 // New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
@@ -101,8 +101,8 @@ func NewWithLogin(primary, first string, login Login, log *slog.Logger) (*Lookup
 	if err != nil {
 		return nil, err
 	}
-	other.yields = true
-	l.replica = &replica{Lookup: other, patience: replayPatience, pause: replicaPause}
+	other.isReplica = true
+	l.replica = &replica{Lookup: other, timeout: replayTimeout, pause: replicaPause}
 	return l, nil
 }
 
@@ -151,9 +151,9 @@ func parseURL(connString string) (*pgconn.Config, error) {
 
 // Close closes the connections. It may be called more than once.
 func (l *Lookup) Close() {
-	l.drop()
+	l.disconnect()
 	if l.replica != nil {
-		l.replica.drop()
+		l.replica.disconnect()
 	}
 }
 
@@ -173,11 +173,11 @@ func (l *Lookup) Away() string {
 	if l.replica == nil {
 		return ""
 	}
-	return l.replica.away
+	return l.replica.lastFailure
 }
 
 // ByPrimary returns how many rows of the last Batch the replica left to the primary.
-func (l *Lookup) ByPrimary() int { return l.left }
+func (l *Lookup) ByPrimary() int { return l.byPrimary }
 
 // Batch fills the Feature of every row. It retries with backoff, without a time limit, while the server cannot be reached or a
 // row's transaction is not visible. It returns only the errors of ctx and *exitcode.Error. Some rows may be filled by then.
@@ -186,16 +186,18 @@ func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 	l.asked = l.asked[:0]
 	l.refreshSnapshot(ctx, rows)
 	for _, r := range rows {
-		if !r.Given || r.Values != nil || !l.sees(r) || !answerHere(r) {
+		needsServer := !r.Given || r.Values != nil || !l.sees(r)
+		if needsServer || !fillWithoutServer(r) {
 			l.asked = append(l.asked, r)
 		}
 	}
-	rows, l.left = l.asked, 0
+
+	rows, l.byPrimary = l.asked, 0
 	if l.replica != nil && len(rows) > 0 {
 		rows = l.replica.answer(ctx, l, rows)
-		l.left = len(rows)
+		l.byPrimary = len(rows)
 	}
-	return l.all(ctx, rows)
+	return l.fillWithRetries(ctx, rows)
 }
 
 // sees reports whether a row's transaction is known to be visible.
@@ -203,49 +205,51 @@ func (l *Lookup) sees(r *Row) bool {
 	return r.XID == 0 || l.session != nil && l.session.snapshot.sees(r.XID)
 }
 
-// refreshSnapshot takes a new snapshot if a row with a given geometry needs one. Errors are left to all, which runs into them again.
+// refreshSnapshot takes a new snapshot if a row with a given geometry needs one. Errors are left to fillWithRetries, which runs into them again.
 func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
 	if l.session == nil || !slices.ContainsFunc(rows, func(r *Row) bool { return r.Given && !l.sees(r) }) {
 		return
 	}
 	if err := l.session.takeSnapshot(ctx); err != nil {
-		l.drop()
+		l.disconnect()
 	}
 }
 
-// all is Batch for one server.
-func (l *Lookup) all(ctx context.Context, rows []*Row) error {
+// fillWithRetries fills rows from this server, and asks again for those whose commit is not visible yet. On the primary, it also reconnects after
+// transient errors. On a replica it returns them, so that the primary answers instead.
+func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 	defer l.cause.Store(nil)
 	l.pending = append(l.pending[:0], rows...)
 	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
 	began := time.Now()
+
 	for len(l.pending) > 0 {
-		known := l.session != nil
-		err := l.round(ctx)
+		wasConnected := l.session != nil
+		err := l.queryPending(ctx)
 		switch {
 		case ctx.Err() != nil:
-			l.drop()
+			l.disconnect()
 			return context.Cause(ctx)
 		case err == nil && len(l.pending) == 0:
 			return nil
-		case err == nil:
+		case err == nil: // the server has answered, but does not see some commits yet
 			unreachable = newBackoff(50 * time.Millisecond)
 			l.explainInvisible(ctx, l.pending[0].XID)
 			err = invisible.wait(ctx)
-		case l.yields:
+		case l.isReplica:
 			return err
-		case refused(err) && known: // the session's view of the catalog may be out of date: ask again
-			l.drop()
+		case isFatal(err) && wasConnected: // the session's view of the catalog may be out of date: ask again
+			l.disconnect()
 			err = nil
-		case refused(err):
-			l.drop()
+		case isFatal(err):
+			l.disconnect()
 			return err
 		default:
 			cause := "geometry look-up: " + brief(err)
 			if sqlState(err) == lockTimeout {
 				cause = "geometry look-up: lock timeout" + l.session.lockHolder(ctx)
 			}
-			l.drop()
+			l.disconnect()
 			if hasWaitedEnough(ctx, began, err) {
 				return &waitError{cause, err}
 			}
@@ -277,8 +281,8 @@ type waitError struct {
 func (e *waitError) Error() string { return e.cause }
 func (e *waitError) Unwrap() error { return e.last }
 
-// round sends one statement per question for all pending rows. Rows whose transaction is not visible stay pending.
-func (l *Lookup) round(ctx context.Context) error {
+// queryPending sends one statement per statementKey for all pending rows. Rows whose transaction is not visible stay pending.
+func (l *Lookup) queryPending(ctx context.Context) error {
 	if l.session == nil {
 		s, err := l.connect(ctx)
 		if err != nil {
@@ -301,11 +305,11 @@ func (l *Lookup) round(ctx context.Context) error {
 	return nil
 }
 
-// partition moves the rows with the same question as the first row to the front, in their order, and returns their number.
+// partition moves the rows with the same statementKey as the first row to the front, in their order, and returns their number.
 func partition(rows []*Row) int {
 	n := 0
 	for i, r := range rows {
-		if r.question() == rows[0].question() {
+		if r.statementKey() == rows[0].statementKey() {
 			copy(rows[n+1:i+1], rows[n:i])
 			rows[n] = r
 			n++
@@ -330,7 +334,7 @@ func (l *Lookup) waitFor(cause string) {
 	l.cause.Store(&cause)
 }
 
-func (l *Lookup) drop() {
+func (l *Lookup) disconnect() {
 	if l.session == nil {
 		return
 	}
@@ -346,7 +350,8 @@ func (t *Table) maxBytes() int {
 	return t.MaxBytes
 }
 
-func refused(err error) bool {
+// isFatal reports whether err has an exit code, which classify gives to the errors that a retry cannot end.
+func isFatal(err error) bool {
 	var r *exitcode.Error
 	return errors.As(err, &r)
 }

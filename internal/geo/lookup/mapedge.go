@@ -10,14 +10,16 @@ import (
 // atMapEdge reports whether a bounding box reaches the antimeridian or a pole, or is wider than half the world.
 func atMapEdge(box [4]float64) bool {
 	west, south, east, north := box[0], box[1], box[2], box[3]
-	return west > east || east-west > 180 || west == -180 || east == 180 || south == -90 || north == 90
+	reachesAntimeridian := west > east || west == -180 || east == 180
+	reachesPole := south == -90 || north == 90
+	return reachesAntimeridian || reachesPole || east-west > 180
 }
 
-// judgePublished checks the GeoJSON of valid polygons at the edge of the map, because cutting them there can make them invalid.
-func (s *session) judgePublished(ctx context.Context, rows []*Row) error {
+// recheckAtMapEdge checks the GeoJSON of valid polygons at the edge of the map, because cutting them there can make them invalid.
+func (s *session) recheckAtMapEdge(ctx context.Context, rows []*Row) error {
 	for _, r := range rows {
 		if f := r.Feature; f.Valid && atMapEdge(f.BBox) && bytes.Contains(f.JSON, []byte("Polygon")) {
-			if err := s.judgeJSON(ctx, s.catalogs[r.question()].postgis, f); err != nil {
+			if err := s.checkGeoJSON(ctx, s.catalogs[r.statementKey()].postgis, f); err != nil {
 				return err
 			}
 		}
@@ -25,8 +27,8 @@ func (s *session) judgePublished(ctx context.Context, rows []*Row) error {
 	return nil
 }
 
-// judgeJSON sets the validity of f to that of its GeoJSON, or to unknown if PostGIS cannot tell.
-func (s *session) judgeJSON(ctx context.Context, postgis string, f *geometry.Feature) error {
+// checkGeoJSON sets the validity of f to that of its GeoJSON, or to unknown if PostGIS cannot tell.
+func (s *session) checkGeoJSON(ctx context.Context, postgis string, f *geometry.Feature) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	ctx, stop := s.watch.during(ctx, s.log)

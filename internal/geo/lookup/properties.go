@@ -53,7 +53,7 @@ func (s *session) recordType(ctx context.Context, t *Table, oids string) (pgjson
 	record := pgjson.Type{Kind: pgjson.Composite}
 	for i, text := range strings.Fields(oids) {
 		oid, _ := strconv.ParseUint(text, 10, 32)
-		field, err := pgjson.ReadType(uint32(oid), func(sql, arg string) (string, error) { return s.one(ctx, sql, arg) })
+		field, err := pgjson.ReadType(uint32(oid), func(sql, arg string) (string, error) { return s.queryText(ctx, sql, arg) })
 		if err != nil {
 			return record, err
 		}

@@ -17,6 +17,7 @@ func fill(r *Row, values [][]byte) {
 	if !r.Given {
 		r.Values = bytes.Clone(values[colValues])
 	}
+
 	switch {
 	case values[colFound] == nil:
 		f.Status = geometry.StatusMissing
@@ -30,12 +31,14 @@ func fill(r *Row, values [][]byte) {
 	default:
 		encode(f, values[colEWKB], r.Table)
 	}
+
 	if srid := values[colSRID]; srid != nil {
 		f.SourceSRID = int32(binary.BigEndian.Uint32(srid))
 	}
 	if carriesGeometry(f.Status) && values[colValid] != nil {
 		f.Valid, f.HasValid = isTrue(values[colValid]), true
 	}
+
 	v := values[colVersion]
 	if r.Given {
 		v = r.Version
@@ -81,20 +84,22 @@ func fillBig(f *geometry.Feature, values [][]byte) {
 		return
 	}
 	west, south, east, north, lon, lat := n[0], n[1], n[2], n[3], n[4], n[5]
+	inRange := south >= -90 && north <= 90 && west >= -maxLongitude && east <= maxLongitude // false for NaN
 	switch {
-	case !(south >= -90 && north <= 90 && west >= -farthest && east <= farthest):
+	case !inRange:
 		f.Status = geometry.StatusInvalidCoordinates
 	case east-west <= 180:
-		f.BBox, f.HasBBox = [4]float64{oneTurn(west), south, oneTurn(east), north}, true
-		f.Lon, f.Lat, f.HasPoint = oneTurn(lon), lat, lon >= west && lon <= east && lat >= south && lat <= north
+		f.BBox, f.HasBBox = [4]float64{wrapLongitude(west), south, wrapLongitude(east), north}, true
+		inBBox := lon >= west && lon <= east && lat >= south && lat <= north
+		f.Lon, f.Lat, f.HasPoint = wrapLongitude(lon), lat, inBBox
 	}
 }
 
-// farthest is the largest valid longitude: a full turn beyond the antimeridian.
-const farthest = 180 + 360
+// maxLongitude is the largest valid longitude: a full turn beyond the antimeridian.
+const maxLongitude = 180 + 360
 
-// oneTurn normalizes a longitude to the range from -180 to 180.
-func oneTurn(lon float64) float64 {
+// wrapLongitude normalizes a longitude to the range from -180 to 180.
+func wrapLongitude(lon float64) float64 {
 	if math.Abs(lon) > 180 {
 		return math.Remainder(lon, 360)
 	}

@@ -10,33 +10,33 @@ import (
 )
 
 const (
-	// replayPatience is how long a batch waits for a standby: for the connection, and until the batch's last commit is
+	// replayTimeout is how long a batch waits for a standby: for the connection, and until the batch's last commit is
 	// replayed.
-	replayPatience = time.Second
+	replayTimeout = time.Second
 	// replicaPause is how long a server is not asked after it could not answer.
 	replicaPause = 5 * time.Second
 )
 
 var (
-	errBehind = errors.New("the standby is behind")
-	errParted = errors.New("the server is neither the primary nor a standby")
+	errBehind          = errors.New("the standby is behind")
+	errUnrelatedServer = errors.New("the server is neither the primary nor a standby")
 )
 
 // replica is the server that is asked before the primary: a standby, or the primary through another address. The primary
 // answers what the replica cannot answer in time, and what a standby reports as missing or older than the event.
 type replica struct {
 	*Lookup
-	patience time.Duration
-	pause    time.Duration
-	away     string    // why it recently could not answer, so that rows do not wait for it; "": it answers
-	again    time.Time // when it is asked next
-	asked    []*Row
-	rest     []*Row
+	timeout     time.Duration
+	pause       time.Duration
+	lastFailure string    // why it recently could not answer, so that rows do not wait for it; "": it answers
+	retryAt     time.Time // when it is asked next
+	asked       []*Row
+	forPrimary  []*Row
 }
 
 // answer fills rows, and returns those that the primary has to fill.
 func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row) []*Row {
-	if time.Now().Before(r.again) {
+	if time.Now().Before(r.retryAt) {
 		return rows
 	}
 	err := r.awaitReplay(ctx, primary, rows)
@@ -47,24 +47,24 @@ func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row) []*R
 	case ctx.Err() != nil:
 		return rows
 	case err != nil:
-		r.drop()
-		r.again = time.Now().Add(r.pause)
-		if r.away == "" {
+		r.disconnect()
+		r.retryAt = time.Now().Add(r.pause)
+		if r.lastFailure == "" {
 			r.log.Warn("cannot use postgres.lookup_url; looking up geometries on the primary", "cause", brief(err))
 		}
-		r.away = brief(err)
+		r.lastFailure = brief(err)
 		return rows
-	case r.away != "":
-		r.away = ""
+	case r.lastFailure != "":
+		r.lastFailure = ""
 		r.log.Info("using postgres.lookup_url again")
 	}
-	return r.rest
+	return r.forPrimary
 }
 
 // awaitReplay makes sure that the server has replayed the commits of all rows before it is asked about them. This takes a statement of
 // its own: the replay position that a statement reads may be later than its own snapshot.
 func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row) error {
-	ctx, cancel := context.WithTimeout(ctx, r.patience)
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	if r.session == nil {
 		if err := r.reconnect(ctx, primary); err != nil {
@@ -74,15 +74,18 @@ func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row)
 	if !r.session.standby {
 		return nil
 	}
+
 	var last decoder.LSN
 	for _, row := range rows {
 		last = max(last, row.Commit)
 	}
+
 	for poll, behind := newBackoff(time.Millisecond), false; ; behind = true {
 		// The function returns the end of the last replayed record. If that is beyond the start of the commit record, the commit
 		// is replayed. A server that was promoted since is no longer in recovery, and has its own history. It counts as behind,
 		// and reconnect checks it anew.
-		replayed, err := r.session.one(ctx, "SELECT (pg_catalog.pg_is_in_recovery() AND pg_catalog.pg_last_wal_replay_lsn() > $1::pg_catalog.pg_lsn)::text", last.String())
+		const query = "SELECT (pg_catalog.pg_is_in_recovery() AND pg_catalog.pg_last_wal_replay_lsn() > $1::pg_catalog.pg_lsn)::text"
+		replayed, err := r.session.queryText(ctx, query, last.String())
 		switch {
 		case err != nil && behind && ctx.Err() != nil: // the time may also run out during a query
 			return errBehind
@@ -90,7 +93,7 @@ func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row)
 			return err
 		case replayed == "true":
 			return nil
-		case r.away != "" || poll.wait(ctx) != nil:
+		case r.lastFailure != "" || poll.wait(ctx) != nil:
 			return errBehind
 		}
 	}
@@ -111,14 +114,14 @@ func (r *replica) reconnect(ctx context.Context, primary *Lookup) error {
 			return err
 		}
 	}
-	const born = "SELECT pg_catalog.pg_postmaster_start_time()::text"
-	here, err := s.one(ctx, born)
+	const startTimeSQL = "SELECT pg_catalog.pg_postmaster_start_time()::text"
+	here, err := s.queryText(ctx, startTimeSQL)
 	if err != nil {
 		return err
 	}
-	there, err := primary.session.one(ctx, born)
+	there, err := primary.session.queryText(ctx, startTimeSQL)
 	if err == nil && here != there {
-		err = errParted
+		err = errUnrelatedServer
 	}
 	return err
 }
@@ -126,20 +129,20 @@ func (r *replica) reconnect(ctx context.Context, primary *Lookup) error {
 // fill asks the server. Rows that were read from their table have no commit LSN. They are not sent to a standby, which may not
 // have the commit yet.
 func (r *replica) fill(ctx context.Context, rows []*Row) error {
-	r.asked, r.rest = r.asked[:0], r.rest[:0]
+	r.asked, r.forPrimary = r.asked[:0], r.forPrimary[:0]
 	for _, row := range rows {
 		if r.session.standby && row.Commit == 0 && !row.Given {
-			r.rest = append(r.rest, row)
+			r.forPrimary = append(r.forPrimary, row)
 		} else {
 			r.asked = append(r.asked, row)
 		}
 	}
-	if err := r.all(ctx, r.asked); err != nil || !r.session.standby {
+	if err := r.fillWithRetries(ctx, r.asked); err != nil || !r.session.standby {
 		return err
 	}
 	for _, row := range r.asked {
 		if s := row.Feature.Status; s == geometry.StatusMissing || s == geometry.StatusStale || row.PropertiesStatus() == geometry.StatusStale {
-			r.rest = append(r.rest, row)
+			r.forPrimary = append(r.forPrimary, row)
 		}
 	}
 	return nil

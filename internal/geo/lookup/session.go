@@ -19,9 +19,9 @@ import (
 const (
 	connectTimeout = 10 * time.Second // also for a catalog query
 	closeTimeout   = time.Second
-	// judgeTimeout limits a statement that also checks whether geometries are valid. PostGIS takes 60 ms for a circle of a
+	// validityTimeout limits a statement that also checks whether geometries are valid. PostGIS takes 60 ms for a circle of a
 	// million vertices, but minutes for some polygons of a megabyte. Other rows must not wait for those.
-	judgeTimeout = time.Second
+	validityTimeout = time.Second
 	// answerTimeout is slightly more than the longest statement_timeout. A server that seems busy for longer is not working.
 	answerTimeout = 65 * time.Second
 )
@@ -37,8 +37,8 @@ type session struct {
 	log       *slog.Logger
 	watch     watch
 	standby   bool
-	catalogs  map[question]catalog
-	prepared  map[question]string
+	catalogs  map[statementKey]catalog
+	prepared  map[statementKey]string
 	snapshot  snapshot
 	keys      []byte
 	asked     *Table // the table that was queried last
@@ -50,14 +50,14 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 	defer cancel()
 	s := &session{
 		log: l.log, watch: watch{server: l.server, silence: l.silence},
-		catalogs: make(map[question]catalog), prepared: make(map[question]string),
+		catalogs: make(map[statementKey]catalog), prepared: make(map[statementKey]string),
 	}
 	var err error
 	if s.conn, err = l.server.connect(ctx, s.watch.listen); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)
-	if err == nil && s.standby && !l.yields {
+	if err == nil && s.standby && !l.isReplica {
 		err = errStandby
 	}
 	if err != nil {
@@ -71,10 +71,10 @@ func (s *session) prepare(ctx context.Context) error {
 	if err := pgsession.Set(ctx, s.conn, settings...); err != nil {
 		return classify("prepare the connection", err)
 	}
-	if err := s.bound(ctx, judgeTimeout); err != nil {
+	if err := s.setStatementTimeout(ctx, validityTimeout); err != nil {
 		return err
 	}
-	standby, err := s.one(ctx, "SELECT pg_catalog.pg_is_in_recovery()::text")
+	standby, err := s.queryText(ctx, "SELECT pg_catalog.pg_is_in_recovery()::text")
 	if err != nil {
 		return err
 	}
@@ -87,15 +87,14 @@ func (s *session) prepare(ctx context.Context) error {
 
 // takeSnapshot takes a new snapshot.
 func (s *session) takeSnapshot(ctx context.Context) error {
-	text, err := s.one(ctx, "SELECT pg_catalog.pg_current_snapshot()::text")
+	text, err := s.queryText(ctx, "SELECT pg_catalog.pg_current_snapshot()::text")
 	if err != nil {
 		return err
 	}
 	return s.snapshot.parse(text)
 }
 
-// bound sets the statement timeout.
-func (s *session) bound(ctx context.Context, limit time.Duration) error {
+func (s *session) setStatementTimeout(ctx context.Context, limit time.Duration) error {
 	if err := pgsession.Set(ctx, s.conn, pgsession.Setting{Name: "statement_timeout", Value: strconv.FormatInt(limit.Milliseconds(), 10)}); err != nil {
 		return classify("prepare the connection", err)
 	}
@@ -108,33 +107,36 @@ func (s *session) close() {
 	_ = s.conn.Close(ctx) // nothing was written, so nothing can be lost
 }
 
-// answer fills rows of one question. If the server refuses a batch because of a value in it, the batch is halved until the
+// answer fills rows of one statementKey. If the server refuses a batch because of a value in it, the batch is halved until the
 // refused rows are alone.
 func (s *session) answer(ctx context.Context, rows []*Row) error {
 	s.asked = rows[0].Table
-	name, err := s.statement(ctx, rows[0].question())
+	name, err := s.statement(ctx, rows[0].statementKey())
 	if err != nil {
 		return err
 	}
+
 	before, began := len(s.invisible), time.Now()
 	err = s.ask(ctx, rows, func(ctx context.Context, keys [][]byte) *pgconn.ResultReader {
 		if name == "" {
-			return s.conn.ExecParams(ctx, s.asked.sql(s.catalogs[rows[0].question()], true), keys, textArray, binaryFormat, binaryFormat)
+			return s.conn.ExecParams(ctx, s.asked.sql(s.catalogs[rows[0].statementKey()], true), keys, textArray, binaryFormat, binaryFormat)
 		}
 		return s.conn.ExecPrepared(ctx, name, keys, binaryFormat, binaryFormat)
 	})
-	if tookTooLong(err) && time.Since(began) >= judgeTimeout {
+	if tookTooLong(err) && time.Since(began) >= validityTimeout {
 		if len(rows) > 1 {
 			return s.answerEach(ctx, rows)
 		}
-		err = s.answerUnjudged(ctx, rows)
+		err = s.answerWithoutValidity(ctx, rows)
 	}
+
 	if err == nil {
-		return s.judgePublished(ctx, rows)
+		return s.recheckAtMapEdge(ctx, rows)
 	}
 	if !isValueError(err) {
 		return err
 	}
+
 	s.invisible = s.invisible[:before]
 	if len(rows) == 1 {
 		return s.answerRefused(ctx, rows[0], err)
@@ -156,18 +158,18 @@ func (s *session) answerEach(ctx context.Context, rows []*Row) error {
 	return nil
 }
 
-// answerUnjudged fills rows without checking whether their geometries are valid.
-func (s *session) answerUnjudged(ctx context.Context, rows []*Row) error {
+// answerWithoutValidity fills rows without checking whether their geometries are valid.
+func (s *session) answerWithoutValidity(ctx context.Context, rows []*Row) error {
 	t := rows[0].Table
 	s.log.Warn("feature look-up timed out; repeating it without the validity check", "table", t.Table, "features", len(rows))
-	if err := s.bound(ctx, answerTimeout-5*time.Second); err != nil {
+	if err := s.setStatementTimeout(ctx, answerTimeout-5*time.Second); err != nil {
 		return err
 	}
-	err := s.askOnce(ctx, rows, t.sql(s.catalogs[rows[0].question()], false))
+	err := s.askOnce(ctx, rows, t.sql(s.catalogs[rows[0].statementKey()], false))
 	if err != nil && !isValueError(err) {
 		return err
 	}
-	return cmp.Or(s.bound(ctx, judgeTimeout), err)
+	return cmp.Or(s.setStatementTimeout(ctx, validityTimeout), err)
 }
 
 // answerRefused fills a row that the server refuses. A value that is not a key of the table finds no feature. Of a geometry that
@@ -177,7 +179,7 @@ func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error 
 	if sqlState(cause) == untranslatable && len(r.Table.Properties) > 0 {
 		r.Unreadable = fmt.Errorf("read the properties of the feature in %s: %s: correct the value there, and retry the row", r.Table.Table, message(cause))
 	}
-	err := s.askOnce(ctx, []*Row{r}, r.Table.plainSQL(s.catalogs[r.question()]))
+	err := s.askOnce(ctx, []*Row{r}, r.Table.plainSQL(s.catalogs[r.statementKey()]))
 	if err == nil {
 		giveUp(r.Feature, cause)
 	} else if isValueError(err) {
@@ -209,6 +211,7 @@ func (s *session) ask(ctx context.Context, rows []*Row, exec func(context.Contex
 	defer cancel()
 	ctx, stop := s.watch.during(ctx, s.log)
 	defer stop()
+
 	s.keys = appendKeys(s.keys[:0], rows)
 	result := exec(ctx, [][]byte{s.keys})
 	var bad error
@@ -223,12 +226,14 @@ func (s *session) ask(ctx context.Context, rows []*Row, exec func(context.Contex
 		}
 		return classify("look up "+rows[0].Table.Table, err)
 	}
+
 	if cap(s.keys) > keptKeys {
 		s.keys = nil
 	}
 	if bad != nil {
 		return fmt.Errorf("look up %s: %w", rows[0].Table.Table, bad)
 	}
+
 	for _, r := range rows {
 		if r.XID != 0 && !s.standby && !s.snapshot.sees(r.XID) {
 			s.invisible = append(s.invisible, r)
@@ -256,7 +261,7 @@ func (s *session) read(rows []*Row, values [][]byte) error {
 
 // statement returns the name of the prepared statement for q, and prepares it at first use. Behind a pooler the name is
 // empty: the server only checks the statement, and does not keep it.
-func (s *session) statement(ctx context.Context, q question) (string, error) {
+func (s *session) statement(ctx context.Context, q statementKey) (string, error) {
 	if name, ok := s.prepared[q]; ok {
 		return name, nil
 	}
@@ -278,8 +283,8 @@ func (s *session) statement(ctx context.Context, q question) (string, error) {
 	return name, nil
 }
 
-// one runs a statement that returns a single text; "" if there is no row, or if it is null.
-func (s *session) one(ctx context.Context, sql string, args ...string) (string, error) {
+// queryText runs a statement that returns a single text; "" if there is no row, or if it is null.
+func (s *session) queryText(ctx context.Context, sql string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	params := make([][]byte, len(args))

@@ -46,17 +46,17 @@ func (w *watch) listen(config *pgconn.Config) {
 		if err != nil {
 			return nil, err
 		}
-		return &line{conn, &w.heard}, nil
+		return &watchedConn{conn, &w.heard}, nil
 	}
 }
 
-// line is a connection that records when data arrived.
-type line struct {
+// watchedConn is a connection that records when data arrived.
+type watchedConn struct {
 	net.Conn
 	heard *atomic.Int64
 }
 
-func (l *line) Read(p []byte) (int, error) {
+func (l *watchedConn) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {
 		l.heard.Store(time.Now().UnixNano())
@@ -71,7 +71,7 @@ func (w *watch) during(ctx context.Context, log *slog.Logger) (watched context.C
 	w.heard.Store(time.Now().UnixNano())
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for w.quiet(ctx) {
+		for w.awaitSilence(ctx) {
 			heard := w.heard.Load()
 			busy := w.busy(ctx)
 			if w.heard.Load() != heard { // the answer has come meanwhile, so the process may well be idle
@@ -91,8 +91,8 @@ func (w *watch) during(ctx context.Context, log *slog.Logger) (watched context.C
 	}
 }
 
-// quiet waits until nothing has arrived for a while. It returns false if ctx ends first.
-func (w *watch) quiet(ctx context.Context) bool {
+// awaitSilence waits until nothing has arrived for a while. It returns false if ctx ends first.
+func (w *watch) awaitSilence(ctx context.Context) bool {
 	for {
 		left := w.silence
 		if !w.paused.Load() {

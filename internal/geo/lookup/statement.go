@@ -71,10 +71,14 @@ func match(keys []string) string {
 // numbers. GEOS gets flat, which has the simple parts of collections and surfaces, as they are published. Validity is checked
 // before the transformation, which can make a ring around a pole cross itself. Each OFFSET 0 keeps the planner from computing
 // what is below it more than once. ST_CollectionExtract leaves out empty members, because ST_PointOnSurface of points or lines with one
-// crashes the server (GEOS 3.11). Without judge, valid is null.
-func (t *Table) sql(c catalog, judge bool) string {
+// crashes the server (GEOS 3.11). Without checkValidity, valid is null.
+//
+// Read it from the inside out: "asked" turns curves into lines, "parted" splits collections and surfaces into simple parts, "flattened"
+// chooses which form to transform, and "placed" checks validity and transforms to SRID 4326. The outermost SELECT returns the geometry,
+// or only the bbox and a point of a big one.
+func (t *Table) sql(c catalog, checkValidity bool) string {
 	valid := "NULL::bool"
-	if judge {
+	if checkValidity {
 		valid = c.postgis + ".ST_IsValid(flat)"
 	}
 	point := "ST_PointOnSurface"

@@ -35,7 +35,8 @@ type number struct {
 func parseNumber(text []byte) (number, bool) {
 	digits, negative := bytes.CutPrefix(text, []byte("-"))
 	whole, part, pointed := bytes.Cut(digits, []byte("."))
-	if len(whole) == 0 || (pointed && len(part) == 0) || !allDigits(whole) || !allDigits(part) {
+	lacksDigits := len(whole) == 0 || (pointed && len(part) == 0)
+	if lacksDigits || !allDigits(whole) || !allDigits(part) {
 		return number{}, false
 	}
 	n := number{whole: bytes.TrimLeft(whole, "0"), part: bytes.TrimRight(part, "0")}
