@@ -207,13 +207,13 @@ func FromNATS(err error) error {
 
 func classifyNATS(err error) (code int, hint string, known bool) {
 	var (
-		refused *publish.RefusedError
-		covered *publish.NotCoveredError
-		parted  *history.DivergedError
+		refused  *publish.RefusedError
+		covered  *publish.NotCoveredError
+		diverged *history.DivergedError
 	)
 	switch {
-	case errors.As(err, &parted):
-		return exitcode.Drift, parted.Hint(), true
+	case errors.As(err, &diverged):
+		return exitcode.Drift, diverged.Hint(), true
 	case errors.As(err, &covered):
 		return exitcode.Drift, covered.Hint(), true
 	case errors.Is(err, ErrWiped):

@@ -19,12 +19,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
-// Policy judges the errors of consecutive sessions. Until the bridge is running, it is Fatal, so that a wrong set-up fails at once. From then
-// on, an error of a server or of the network ends the process only if waiting cannot help. docs/health.md lists those errors.
+// Policy decides which errors of consecutive sessions end the process. Until the bridge is running, the function Fatal decides, so that
+// a wrong set-up fails at once.
+//
+// From then on, an error of a server or of the network ends the process only if waiting cannot help. docs/health.md lists those errors.
 type Policy struct {
-	running  bool
-	wasReady bool
-	doubtful bool // the last error may have been accidental
+	running         bool
+	wasReady        bool
+	mayBeAccidental bool // the last error is of a kind that gets one retry
 }
 
 // Running records that the bridge has begun to publish, or to stand by.
@@ -37,11 +39,12 @@ func (p *Policy) Ready() { p.wasReady = true }
 // may be accidental: malformed bytes may have been damaged in transit, and a walsender that does not hold the slot may have ended while it
 // was inspected.
 func (p *Policy) Fatal(err error) error {
-	again := p.doubtful
-	p.doubtful = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
-	if p.doubtful && !again {
+	alreadyRetried := p.mayBeAccidental
+	p.mayBeAccidental = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
+	if p.mayBeAccidental && !alreadyRetried {
 		return nil
 	}
+
 	fatal := Fatal(err)
 	waits := p.running && (p.wasReady || !isDenied(err))
 	if fatal == nil || waits && mayPass(err, exitcode.Code(fatal)) {

@@ -58,7 +58,8 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 	return faults, nil
 }
 
-// Faults returns what Broken does, and the tables whose changes wait in tidegate.uncaptured.
+// Faults returns the captures that Broken finds, and the tables whose changes wait in tidegate.uncaptured. layers maps each configured
+// outbox to its table of features, or to "".
 func Faults(ctx context.Context, db *pgx.Conn, layers map[string]string) ([]Fault, error) {
 	all, err := List(ctx, db)
 	if err != nil || len(all) == 0 {

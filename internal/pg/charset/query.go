@@ -44,17 +44,19 @@ func (c *Charset) query(ctx context.Context, conn *pgx.Conn, sql string, args []
 	if err != nil {
 		return err
 	}
+
 	const use = "SELECT pg_catalog.set_config('client_encoding', $1, true)"
 	var batch pgconn.Batch
 	batch.ExecParams(use, [][]byte{[]byte(c.Name)}, nil, nil, nil)
 	batch.ExecParams(string(statement), params.ParamValues, nil, nil, nil)
 	batch.ExecParams(use, [][]byte{[]byte(conn.PgConn().ParameterStatus("client_encoding"))}, nil, nil, nil)
 	results := conn.PgConn().ExecBatch(ctx, &batch)
+
 	var (
 		buffer []byte
 		values [][]byte
 	)
-	n := 0
+	n := 0 // the index in the batch: 0 sets the encoding, 1 is the query, and 2 restores the encoding
 	for ; results.NextResult(); n++ {
 		rows := results.ResultReader()
 		for n == 1 && err == nil && rows.NextRow() {
@@ -66,6 +68,7 @@ func (c *Charset) query(ctx context.Context, conn *pgx.Conn, sql string, args []
 		}
 		_, _ = rows.Close() // results has its error too
 	}
+
 	failed := results.Close()
 	if refusal := (*pgconn.PgError)(nil); errors.As(failed, &refusal) && n > 0 {
 		c.DecodeError(refusal)

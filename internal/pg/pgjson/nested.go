@@ -50,7 +50,9 @@ func (s *scanner) done() bool { return !s.bad && len(s.rest) == 0 }
 func (s *scanner) quoted() []byte {
 	s.unquoted = s.unquoted[:0]
 	for i := 0; i < len(s.rest); i++ {
-		if c := s.rest[i]; i+1 < len(s.rest) && (c == '\\' || c == '"' && s.rest[i+1] == '"') {
+		c := s.rest[i]
+		escapesNext := i+1 < len(s.rest) && (c == '\\' || c == '"' && s.rest[i+1] == '"')
+		if escapesNext {
 			i++
 		} else if c == '"' {
 			s.rest = s.rest[i+1:]

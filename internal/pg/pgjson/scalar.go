@@ -141,6 +141,8 @@ func appendEscaped(dst, text []byte) []byte {
 }
 
 // isPlain reports whether none of eight bytes needs an escape. Subtracting n from a byte below n sets its highest bit.
+// The first term finds bytes below a space. In the other two, XOR turns a quote or a backslash into 0, which is below 1.
+// &^word leaves out the bytes above ASCII, whose highest bit was set before.
 func isPlain(word uint64) bool {
 	const each = 0x01010101_01010101
 	return ((word-' '*each)|((word^'"'*each)-each)|((word^'\\'*each)-each))&^word&(0x80*each) == 0

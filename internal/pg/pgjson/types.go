@@ -86,6 +86,7 @@ func ReadType(oid uint32, ask func(sql, arg string) (string, error)) (Type, erro
 	if kind, ok := builtIn[oid]; ok {
 		return Type{Kind: kind}, nil
 	}
+
 	var row struct {
 		Base, Element     uint32
 		Output, Delimiter string
@@ -98,6 +99,7 @@ func ReadType(oid uint32, ask func(sql, arg string) (string, error)) (Type, erro
 	if err == nil {
 		err = json.Unmarshal([]byte(answer), &row)
 	}
+
 	switch {
 	case err != nil:
 		return Type{}, err
@@ -111,6 +113,7 @@ func ReadType(oid uint32, ask func(sql, arg string) (string, error)) (Type, erro
 	case row.Output != "record_out":
 		return Type{}, nil
 	}
+
 	t := Type{Kind: Composite}
 	for _, f := range row.Fields {
 		field, err := ReadType(f.OID, ask)

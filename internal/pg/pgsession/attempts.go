@@ -20,28 +20,38 @@ func Decisive(err error) error {
 		connect *pgconn.ConnectError
 		joined  interface{ Unwrap() []error }
 	)
-	if errors.As(err, new(*decided)) || !errors.As(err, &connect) || !errors.As(connect, &joined) || len(joined.Unwrap()) < 2 {
+	if errors.As(err, new(*shortenedError)) {
 		return err
 	}
+	hasSeveralAttempts := errors.As(err, &connect) && errors.As(connect, &joined) && len(joined.Unwrap()) > 1
+	if !hasSeveralAttempts {
+		return err
+	}
+
 	var kept []error
 	var texts []string
 	for _, attempt := range joined.Unwrap() {
-		hides := func(other error) bool { return addressOf(other) == addressOf(attempt) && yields(attempt, other) }
-		if !slices.ContainsFunc(joined.Unwrap(), hides) && !slices.Contains(texts, attempt.Error()) {
+		supersedes := func(other error) bool {
+			return addressOf(other) == addressOf(attempt) && isSupersededBy(attempt, other)
+		}
+		if !slices.ContainsFunc(joined.Unwrap(), supersedes) && !slices.Contains(texts, attempt.Error()) {
 			kept, texts = append(kept, attempt), append(texts, attempt.Error())
 		}
 	}
+
 	short := fmt.Sprintf("failed to connect to `user=%s database=%s`: %s", connect.Config.User, connect.Config.Database, strings.Join(texts, "; "))
-	return &decided{strings.Replace(err.Error(), connect.Error(), short, 1), append(kept, err)}
+	return &shortenedError{strings.Replace(err.Error(), connect.Error(), short, 1), append(kept, err)}
 }
 
-// yields reports whether an attempt says only that the server wants the other kind of connection, which has come further.
-func yields(attempt, other error) bool {
+// isSupersededBy reports whether an attempt says only that the server wants the other kind of connection, which has come further.
+func isSupersededBy(attempt, other error) bool {
 	if strings.Contains(attempt.Error(), DeclinedTLS) {
 		return !strings.Contains(other.Error(), DeclinedTLS)
 	}
 	var refusal, answer *pgconn.PgError
-	return errors.As(attempt, &refusal) && byHBA(refusal) && errors.As(other, &answer) && !byHBA(answer)
+	stoppedByHBA := errors.As(attempt, &refusal) && byHBA(refusal)
+	otherPassedHBA := errors.As(other, &answer) && !byHBA(answer)
+	return stoppedByHBA && otherPassedHBA
 }
 
 // byHBA reports whether pg_hba.conf does not admit the connection. Translated messages name the file too.
@@ -67,13 +77,13 @@ func addressOf(attempt error) string {
 	return address
 }
 
-type decided struct {
+type shortenedError struct {
 	text   string
 	causes []error
 }
 
-func (e *decided) Error() string   { return e.text }
-func (e *decided) Unwrap() []error { return e.causes }
+func (e *shortenedError) Error() string   { return e.text }
+func (e *shortenedError) Unwrap() []error { return e.causes }
 
 // OneLine returns an error of pgx in this program's style: pgx writes a line for each attempt to connect.
 func OneLine(err error) error {

@@ -48,19 +48,23 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 	if len(results) != 3 || len(results[2].Rows) != 1 || len(results[2].Rows[0]) != 3 {
 		return errors.New("read process id: unexpected result")
 	}
+
 	row := results[2].Rows[0]
-	standby := string(row[1]) == "t"
+	backendPID, standby, clientPort := string(row[0]), string(row[1]) == "t", string(row[2])
 	if standby {
 		pg.CustomData()[standbyKey] = true
-	} else if err := refuseBalancer(ctx, pg, string(row[2])); err != nil {
+	} else if err := refuseBalancer(ctx, pg, clientPort); err != nil {
 		return err
 	}
-	if string(row[0]) == strconv.FormatUint(uint64(pg.PID()), 10) {
+
+	isDirect := backendPID == strconv.FormatUint(uint64(pg.PID()), 10)
+	if isDirect {
 		if w, watched := pg.CustomData()[watchKey].(*watch); watched {
 			w.pid.Store(pg.PID())
 		}
 		return nil
 	}
+
 	p := install(pg, standby)
 	pg.CustomData()[dataKey] = p
 	return p.set([]Setting{{"statement_timeout", ""}, {"role", ""}, {"search_path", ""}}) // another client may have changed them

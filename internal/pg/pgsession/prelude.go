@@ -72,12 +72,12 @@ func (p *prelude) set(settings []Setting) (err error) {
 func (p *prelude) Write(request []byte) (int, error) {
 	out := request
 	switch {
-	case len(request) <= headerSize || p.pg.TxStatus() != 'I':
-	case request[0] == 'Q':
+	case len(request) <= headerSize || p.pg.TxStatus() != 'I': // no statement, or a transaction is open and has its settings
+	case request[0] == 'Q': // Query, of the simple protocol
 		out = slices.Concat(request[:headerSize], p.simple, request[headerSize:])
 		binary.BigEndian.PutUint32(out[1:], uint32(len(out)-1))
 		p.hidden = len(p.modes) + len(p.settings)
-	case request[0] == 'P':
+	case request[0] == 'P': // Parse, which begins a request of the extended protocol
 		out = slices.Concat(p.extended, request)
 		p.hidden = len(p.modes) + 1
 	}

@@ -55,6 +55,7 @@ func (s *Shared) Borrow(ctx context.Context) (*pgx.Conn, error) {
 		}
 		s.mu.Lock()
 	}
+
 	conn := s.idle
 	s.idle = nil
 	s.turnEnds = time.Now().Add(s.turn)
@@ -63,6 +64,7 @@ func (s *Shared) Borrow(ctx context.Context) (*pgx.Conn, error) {
 	if conn != nil {
 		return conn, nil
 	}
+
 	conn, err := s.open(ctx, from)
 	if err != nil {
 		s.mu.Lock()
