@@ -41,7 +41,7 @@ var readsText = map[string][]string{
 		"cmd/tidegate/status_text.go declarations", "internal/bridge/instance/follow.go IsFull",
 		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/operate/status/finding.go Next",
 		"internal/operate/status/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
-		"internal/text/screen/advice.go", "internal/text/screen/screen.go words",
+		"internal/text/screen/advice.go", "internal/text/screen/screen.go continuesCommand",
 	},
 	"the advice of a gap, which is pinned with its record": {"internal/operate/status/problems.go restriction"},
 	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot", "internal/operate/delivery/delivery.go await"},

@@ -85,6 +85,7 @@ func (l *Ledger) Store(m Message) {
 	if m.Late != "" {
 		l.report.Late++
 	}
+
 	index, committed := l.byID[m.ID]
 	if !committed && l.storeLeft(m) {
 		return
@@ -94,6 +95,7 @@ func (l *Ledger) Store(m Message) {
 		l.report.example("extra", "%q at %d on %q has no committed row", m.ID, m.Sequence, m.Subject)
 		return
 	}
+
 	row := &l.entries[index]
 	if row.sequence != 0 {
 		l.report.Duplicate++

@@ -41,6 +41,7 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 	if state.Msgs == 0 {
 		return nil
 	}
+
 	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{
 		HeadersOnly: true, InactiveThreshold: stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold,
 	})
@@ -52,12 +53,14 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 			_ = stream.DeleteConsumer(ctx, info.Name) // otherwise it expires
 		}
 	}()
+
 	const batch = 500
 	messages, err := consumer.Messages(jetstream.PullMaxMessages(min(batch, cmp.Or(consumer.CachedInfo().Config.MaxRequestBatch, batch))))
 	if err != nil {
 		return err
 	}
 	defer messages.Stop()
+
 	for {
 		stored, err := messages.Next(jetstream.NextContext(ctx))
 		if err != nil {

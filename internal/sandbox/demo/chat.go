@@ -21,7 +21,7 @@ func startChat(ctx context.Context) (*chat, error) {
 		return nil, fmt.Errorf("listen for alerts: %w", err)
 	}
 	c := &chat{url: "http://" + listener.Addr().String(), alerts: make(chan string, 1)}
-	server := &http.Server{Handler: c, ReadHeaderTimeout: stuck}
+	server := &http.Server{Handler: c, ReadHeaderTimeout: stepTimeout}
 	go func() { _ = server.Serve(listener) }() // until it is closed
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	return c, nil

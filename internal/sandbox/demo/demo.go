@@ -15,11 +15,12 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
-// quiet is how long no message may arrive before the remaining rows count as missing.
-const quiet = 15 * time.Second
+// arrivalTimeout is how long no message may arrive before the remaining rows count as missing.
+const arrivalTimeout = 15 * time.Second
 
 // Options are the settings of the demo.
 type Options struct {
@@ -41,7 +42,7 @@ type Options struct {
 func Run(ctx context.Context, o Options) error {
 	play := o.play
 	if o.Story {
-		play = o.tell
+		play = o.playStory
 		o.say("starting a throwaway PostgreSQL and NATS; Ctrl-C stops them")
 	}
 	e, err := prepare(ctx, o.Keep, o.step)
@@ -65,7 +66,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := show(o.Out); err != nil {
 		return fmt.Errorf("print summary: %w", err)
 	}
-	return summary.verdict()
+	return summary.auditError()
 }
 
 func (o Options) say(format string, args ...any) {
@@ -82,18 +83,20 @@ func (o Options) step(format string, args ...any) {
 // play runs the demo on the prepared servers.
 func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	if err := o.migrate(ctx, e); err != nil {
-		return nil, begun(ctx, err)
+		return nil, startError(ctx, err)
 	}
 	o.say("starting the bridge")
 	bridge, err := e.startBridge(ctx, o.Source, o.Bridge)
 	if err != nil {
-		return nil, begun(ctx, err)
+		return nil, startError(ctx, err)
 	}
+
 	address, stopConsole := o.startConsole(ctx, bridge.cfg)
 	defer stopConsole()
 	if address != "" {
 		o.say("open this page to see the events in a list and on a map, until the demo ends:\n\n    %s\n", address)
 	}
+
 	l := newLedger()
 	o.say("to connect:\nexport DATABASE_URL='%s' NATS_URL='%s'", e.appURL, e.natsURL)
 	layer, err := o.follow(ctx, e, bridge, l)
@@ -108,6 +111,7 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	summary, err := compare(context.WithoutCancel(ctx), e)
 	if err != nil {
 		return nil, err
@@ -158,12 +162,14 @@ func (o Options) follow(ctx context.Context, e *environment, bridge *running, l 
 		}
 		defer c.close()
 	}
+
 	o.say("writing %g transactions per second%s; Ctrl-C stops early", o.Rate, o.span())
 	if err := o.write(ctx, e, bridge, l); err != nil {
 		return nil, err
 	}
+
 	committed, arrived, _ := l.counts()
-	o.say("finished writing; %d of %d rows have arrived", arrived, committed)
+	o.say("finished writing; %d of %s %s arrived", arrived, units.Rows(committed), units.Agree(arrived, "has", "have"))
 	ctx = context.WithoutCancel(ctx)
 	if err := drain(ctx, bridge.ended, l); err != nil || bridge.cfg.Polls() {
 		return nil, err
@@ -201,6 +207,6 @@ func drain(ctx context.Context, bridgeEnded <-chan struct{}, l *ledger) error {
 		if arrived != last {
 			last, since = arrived, time.Now()
 		}
-		return arrived >= committed || time.Since(since) > quiet, nil
+		return arrived >= committed || time.Since(since) > arrivalTimeout, nil
 	})
 }

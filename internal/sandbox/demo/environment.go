@@ -42,13 +42,15 @@ func prepare(ctx context.Context, keep bool, say func(string, ...any)) (_ *envir
 	defer func() {
 		if err != nil {
 			e.keep = false
-			err = errors.Join(begun(ctx, err), e.close())
+			err = errors.Join(startError(ctx, err), e.close())
 		}
 	}()
+
 	say("finding PostgreSQL")
 	if e.bin, err = pgcluster.FindBinaries(); err != nil {
 		return nil, &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "install PostgreSQL and PostGIS: make setup"}
 	}
+
 	say("creating a cluster with %s/initdb", e.bin)
 	e.password = rand.Text()
 	if e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Password: e.password}); err != nil {
@@ -57,6 +59,7 @@ func prepare(ctx context.Context, keep bool, say func(string, ...any)) (_ *envir
 	if err = e.makeDir(); err != nil {
 		return nil, err
 	}
+
 	say("starting PostgreSQL on port %d", e.postgres.Port())
 	if err = e.postgres.Start(ctx); err != nil {
 		return nil, refused(err)
@@ -64,6 +67,7 @@ func prepare(ctx context.Context, keep bool, say func(string, ...any)) (_ *envir
 	if err = e.makeDatabase(ctx); err != nil {
 		return nil, err
 	}
+
 	say("starting NATS with JetStream")
 	if e.natsPort, err = pgcluster.FreePort(); err != nil {
 		return nil, err
@@ -80,9 +84,9 @@ func refused(err error) error {
 	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "see PostgreSQL's message above; make setup installs what the demo needs"}
 }
 
-// begun returns the error of a step before the first row. If ctx has ended, that is the reason, and not what failed
+// startError returns the error of a step before the first row. If ctx has ended, that is the reason, and not what failed
 // because of it.
-func begun(ctx context.Context, err error) error {
+func startError(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("start the demo: %w", context.Cause(ctx))
 	}
@@ -176,7 +180,7 @@ func (e *environment) close() error {
 
 // keepCluster shuts PostgreSQL down cleanly and moves its data.
 func (e *environment) keepCluster() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stuck)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	if _, err := e.postgres.Stop(ctx, pgcluster.Fast); err != nil {
 		return err

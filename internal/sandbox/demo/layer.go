@@ -89,7 +89,7 @@ func (c *layerCopy) await(ctx context.Context, e *environment) (*Layer, error) {
 			since = time.Now()
 		}
 		last = now
-		return now.Different == 0 || time.Since(since) > quiet, err
+		return now.Different == 0 || time.Since(since) > arrivalTimeout, err
 	})
 	return &last, err
 }

@@ -68,7 +68,7 @@ func (s *story) killBridge(ctx context.Context) error {
 	}
 
 	waiting := s.ledger.waiting()
-	s.narrate(fmt.Sprintf("%d events are waiting.", len(waiting)))
+	s.narrate(units.Count(len(waiting), "event is", "events are") + " waiting.")
 	s.prompt("tidegate run &")
 	if err := s.startBridge(ctx); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (s *story) stopNATS(ctx context.Context) error {
 	}
 
 	waiting := s.ledger.waiting()
-	s.narrate(fmt.Sprintf("%d events are waiting. NATS starts again.", len(waiting)))
+	s.narrate(units.Count(len(waiting), "event is", "events are") + " waiting. NATS starts again.")
 	if err := s.env.startNATS(); err != nil {
 		return err
 	}
@@ -248,7 +248,8 @@ func (s *story) awaitArrival(ctx context.Context, rows []string) error {
 	}
 
 	if len(rows) > 0 {
-		s.out.Warn(fmt.Sprintf("%d of the %d events that waited have not arrived yet", len(rows), total))
+		events := units.Count(total, "event", "events")
+		s.out.Warn(fmt.Sprintf("%d of the %s that waited %s not arrived yet", len(rows), events, units.Agree(len(rows), "has", "have")))
 	} else {
 		s.out.Done("Every event that waited has arrived.")
 	}

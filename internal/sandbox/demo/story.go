@@ -44,10 +44,10 @@ type story struct {
 	consumer *consumer
 }
 
-// tell plays the scenes on the prepared servers, and audits the result.
-func (o Options) tell(ctx context.Context, e *environment) (*Summary, error) {
+// playStory plays the scenes on the prepared servers, and audits the result.
+func (o Options) playStory(ctx context.Context, e *environment) (*Summary, error) {
 	if err := o.migrate(ctx, e); err != nil {
-		return nil, begun(ctx, err)
+		return nil, startError(ctx, err)
 	}
 	cfg, err := e.configure(o.Source, "")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Summary is the result of the demo: outbox rows compared with the messages of the whole stream, without deduplication.
@@ -74,18 +75,19 @@ func (m Milliseconds) String() string { return fmt.Sprintf("%.1f ms", time.Durat
 func (s *Summary) print(w io.Writer) error {
 	out, _, _ := screen.New(w, w)
 	out.Exact(screen.Plain, "", "") // after the events
-	if s.verdict() == nil {
+	if s.auditError() == nil {
 		out.Verdict(screen.Good, "", "Every committed row is stored once, in order.")
 	}
 	var facts screen.Facts
-	facts.Add("committed", "%d outbox rows", s.Committed)
-	facts.Add("published", "%d messages", s.Published)
-	facts.Add("rolled back", "%d rows, on purpose", s.RolledBack)
+	facts.Add("committed", "%s", units.Count(s.Committed, "outbox row", "outbox rows"))
+	facts.Add("published", "%s", units.Count(s.Published, "message", "messages"))
+	facts.Add("rolled back", "%s, on purpose", units.Rows(s.RolledBack))
 	for _, c := range s.faults() {
 		facts.Add(c.name, "%d", c.count)
 	}
 	if l := s.Layer; l != nil {
-		facts.Add("layer", "%d rows rebuilt from %d messages, without an outbox; %d differ", l.Rows, l.Messages, l.Different)
+		facts.Add("layer", "%s rebuilt from %s, without an outbox; %s",
+			units.Rows(l.Rows), units.Count(l.Messages, "message", "messages"), units.Count(l.Different, "differs", "differ"))
 	}
 	for _, v := range s.Verified {
 		facts.Add("verified", "%s: %s", v.Table, v)
@@ -122,8 +124,8 @@ func (s *Summary) faults() []fault {
 	}
 }
 
-// verdict returns nil if the stream holds every committed row once and in order, and nothing else.
-func (s *Summary) verdict() error {
+// auditError returns nil if the stream holds every committed row once and in order, and nothing else.
+func (s *Summary) auditError() error {
 	var wrong []string
 	for _, f := range s.faults() {
 		if f.count != 0 {
@@ -131,7 +133,7 @@ func (s *Summary) verdict() error {
 		}
 	}
 	if s.Layer != nil && s.Layer.Different > 0 {
-		wrong = append(wrong, fmt.Sprintf("%d rows of the layer differ", s.Layer.Different))
+		wrong = append(wrong, units.Count(s.Layer.Different, "row of the layer differs", "rows of the layer differ"))
 	}
 	if s.Committed == 0 {
 		wrong = append(wrong, "nothing was committed")

@@ -18,14 +18,14 @@ import (
 
 func TestDifferentLayerFailsTheDemo(t *testing.T) {
 	s := Summary{Committed: 1, Published: 1, Layer: &Layer{Rows: 3, Different: 2}}
-	if err := s.verdict(); exitcode.Code(err) != exitcode.Found || !strings.Contains(err.Error(), "2 rows of the layer differ") {
+	if err := s.auditError(); exitcode.Code(err) != exitcode.Found || !strings.Contains(err.Error(), "2 rows of the layer differ") {
 		t.Errorf("verdict %v", err)
 	}
 }
 
 func TestEveryFaultFailsTheDemo(t *testing.T) {
 	good := Summary{Committed: 10, Published: 10, RolledBack: 3}
-	if err := good.verdict(); err != nil {
+	if err := good.auditError(); err != nil {
 		t.Errorf("no fault: %v", err)
 	}
 	tests := map[string]func(*Summary){
@@ -39,7 +39,7 @@ func TestEveryFaultFailsTheDemo(t *testing.T) {
 	for text, addFault := range tests {
 		s := good
 		addFault(&s)
-		err := s.verdict()
+		err := s.auditError()
 		if exitcode.Code(err) != exitcode.Found || !strings.Contains(err.Error(), text) {
 			t.Errorf("%s: error %v with code %d", text, err, exitcode.Code(err))
 		}

@@ -21,7 +21,7 @@ func (r *running) awaitVerified(ctx context.Context, rows int) []records.Verific
 		for _, o := range outboxes {
 			found += o.Rows
 		}
-		if found >= int64(rows) || time.Since(began) > quiet {
+		if found >= int64(rows) || time.Since(began) > arrivalTimeout {
 			return outboxes
 		}
 		if retry.Sleep(ctx, r.cfg.Slot.VerifyInterval/4) != nil {

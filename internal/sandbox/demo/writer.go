@@ -15,8 +15,8 @@ import (
 
 const (
 	writers = 8
-	// stuck is the timeout of a writer's transaction.
-	stuck = 30 * time.Second
+	// stepTimeout limits a writer's transaction, and other steps that should end at once.
+	stepTimeout = 30 * time.Second
 )
 
 // write runs the writers until ctx or the bridge ends. Together they run perSecond transactions per second. A
@@ -74,7 +74,7 @@ func (w *writer) run(ctx context.Context, limiter *rate.Limiter) error {
 // transaction makes one to three changes. One transaction in ten is rolled back, one in ten rolls back a part to a
 // savepoint, and one in ten releases a savepoint.
 func (w *writer) transaction(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stuck)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	before := w.world.clone()
 	tx, err := w.conn.Begin(ctx)
@@ -82,6 +82,7 @@ func (w *writer) transaction(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = tx.Rollback(ctx) }() // no effect after a commit
+
 	rows, err := w.changes(ctx, tx, 1+w.rand.IntN(2))
 	if err != nil {
 		return err
@@ -91,6 +92,7 @@ func (w *writer) transaction(ctx context.Context) error {
 			return fmt.Errorf("edit the layer: %w", err)
 		}
 	}
+
 	chance := w.rand.IntN(10)
 	if chance == 1 || chance == 2 {
 		kept, err := w.savepoint(ctx, tx, chance == 1)
@@ -104,6 +106,7 @@ func (w *writer) transaction(ctx context.Context) error {
 		w.ledger.rollBack(rows)
 		return tx.Rollback(ctx)
 	}
+
 	if err := tx.Commit(ctx); err != nil {
 		return err
 	}

@@ -54,6 +54,7 @@ func New(ctx context.Context, options Options) (*Cluster, error) {
 		}
 		bin = found
 	}
+
 	owner, err := findOwner()
 	if err != nil {
 		return nil, err
@@ -67,6 +68,7 @@ func New(ctx context.Context, options Options) (*Cluster, error) {
 		os.Remove(dir)
 		return nil, err
 	}
+
 	c := &Cluster{bin: bin, dir: dir, owner: owner, leash: held, options: options, conf: options.settings()}
 	if err := c.fill(ctx); err != nil {
 		return nil, errors.Join(err, c.Remove())

@@ -85,10 +85,11 @@ func (c *Cluster) launch(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	before, err := log.Seek(0, 2)
+	logStart, err := log.Seek(0, 2)
 	if err != nil {
 		return err
 	}
+
 	cmd := exec.Command(filepath.Join(c.bin, "postgres"), "-D", c.DataDir())
 	cmd.Dir = c.dir
 	cmd.Env = c.environment()
@@ -97,22 +98,24 @@ func (c *Cluster) launch(ctx context.Context) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	p := &postmaster{cmd: cmd, gone: make(chan struct{})}
-	leashErr := c.leash.Running(cmd.Process.Pid)
+	err = c.leash.Running(cmd.Process.Pid)
 	go func() {
 		p.err = cmd.Wait()
 		_ = c.leash.Ended(cmd.Process.Pid) // fails after Remove, when the reaper has been released
 		close(p.gone)
 	}()
 	c.process.Store(p)
-	if leashErr == nil {
-		leashErr = c.waitReady(ctx, p, before)
+
+	if err == nil {
+		err = c.waitReady(ctx, p, logStart)
 	}
-	if leashErr != nil {
+	if err != nil {
 		p.signal(syscall.SIGQUIT)
 		<-p.gone
 	}
-	return leashErr
+	return err
 }
 
 // waitReady waits until the postmaster's pid file reports that it accepts connections, as pg_ctl does.

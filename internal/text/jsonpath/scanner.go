@@ -115,11 +115,12 @@ func closing(c byte) byte {
 
 // skip reads any value, without recursion.
 func (s *scanner) skip() bool {
-	var ends []byte
+	var ends []byte // the closing bracket of each open object or array, the innermost last
 	for len(ends) <= maxDepth {
 		if len(ends) > 0 && ends[len(ends)-1] == '}' && !s.name() {
 			return false
 		}
+
 		s.space()
 		if end := closing(s.peek()); end != 0 {
 			s.at++
@@ -130,6 +131,7 @@ func (s *scanner) skip() bool {
 		} else if !s.scalar() {
 			return false
 		}
+
 		for len(ends) > 0 && s.token(ends[len(ends)-1]) {
 			ends = ends[:len(ends)-1]
 		}

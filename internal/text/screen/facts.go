@@ -76,13 +76,15 @@ func (s *Screen) Table(header []string, rows [][]string) {
 			widths[i] = max(widths[i], uniseg.StringWidth(cell)+2)
 		}
 	}
-	total, columns := -2, len(header)
+
+	total, columns := -2, len(header) // each width includes a gap of 2, which the last column lacks
 	for _, width := range widths {
 		total += width
 	}
 	if s.IsTerminal() && total > s.width {
 		columns--
 	}
+
 	for n, row := range all {
 		var line strings.Builder
 		for i, cell := range row[:columns] {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rivo/uniseg"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Progress shows on standard error how far a command is. On a terminal it is one line that appears after a second, and rewrites itself.
@@ -103,7 +105,7 @@ func (s *step) text(now time.Time) string {
 	if s.of >= s.done {
 		text += " of " + grouped(s.of)
 	}
-	text += " rows"
+	text += units.Agree(max(s.done, s.of), " row", " rows")
 	took := now.Sub(s.began).Seconds()
 	if took < 1 || s.done == s.before {
 		return text

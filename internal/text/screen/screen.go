@@ -225,11 +225,16 @@ func (s *Screen) wrap(text string, column int) string {
 // words splits a text at the spaces at which a line may end.
 func words(text string) (all []string) {
 	for word := range strings.SplitSeq(text, " ") {
-		if n := len(all); n > 0 && (all[n-1] == "tidegate" || strings.HasPrefix(word, "--") && strings.HasPrefix(all[n-1], "tidegate ")) {
+		if n := len(all); n > 0 && continuesCommand(all[n-1], word) {
 			all[n-1] += " " + word
 		} else {
 			all = append(all, word)
 		}
 	}
 	return all
+}
+
+// continuesCommand reports whether word is the subcommand or a flag of the command before it, as in "tidegate recover --yes".
+func continuesCommand(before, word string) bool {
+	return before == "tidegate" || strings.HasPrefix(word, "--") && strings.HasPrefix(before, "tidegate ")
 }
