@@ -24,14 +24,16 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 		if !due {
 			continue
 		}
+
 		sql, err := m.sql()
 		if err != nil {
 			return err
 		}
-		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+m.record()); err != nil {
+		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+m.recordSQL()); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
-		leftOut, err := m.holds(ctx, conn, m.leftOut())
+
+		leftOut, err := m.evaluate(ctx, conn, m.leftOutSQL())
 		if err != nil {
 			return err
 		}
@@ -51,15 +53,15 @@ func (r *Result) due(ctx context.Context, conn *pgx.Conn, m Migration) (bool, er
 	if err != nil {
 		return false, err
 	}
-	if _, recorded := applied[m.Version]; recorded && !m.byDefinition() {
+	if _, recorded := applied[m.Version]; recorded && !m.onlyDefinesFunction() {
 		return false, nil
 	}
-	installed, err := m.holds(ctx, conn, m.installed())
+	installed, err := m.evaluate(ctx, conn, m.installedSQL())
 	switch {
-	case err != nil, installed && m.byDefinition():
+	case err != nil, installed && m.onlyDefinesFunction():
 		return false, err
 	case installed:
-		if _, err := conn.Exec(ctx, note(m.Version)); err != nil {
+		if _, err := conn.Exec(ctx, recordVersionSQL(m.Version)); err != nil {
 			return false, fmt.Errorf("record migration %s: %w", m.Name, err)
 		}
 		return false, nil

@@ -62,11 +62,13 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 		if err := refuseClosedSchema(ctx, db, t.owner); err != nil {
 			return err
 		}
+
 		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: strings.Join(s.warnings, "; ")}
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, lockTimeout+s.create(), pgx.QueryExecModeSimpleProtocol); err != nil {
 				return fmt.Errorf("capture %s: %w", t.name, err)
 			}
+
 			_, err := tx.Exec(ctx, s.check(), pgx.QueryExecModeSimpleProtocol)
 			var pg *pgconn.PgError
 			if errors.As(err, &pg) && pg.Code == "42501" {
@@ -76,6 +78,7 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 			if err != nil {
 				return fmt.Errorf("capture %s: %w", t.name, err)
 			}
+
 			before, err := t.waiting(ctx, tx)
 			if err != nil || before == 0 {
 				return err
@@ -105,7 +108,7 @@ func (t *table) waiting(ctx context.Context, db interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 },
 ) (n int64, err error) {
-	if err = db.QueryRow(ctx, "SELECT count(*) FROM "+uncaptured+" WHERE "+t.waits()).Scan(&n); err != nil {
+	if err = db.QueryRow(ctx, "SELECT count(*) FROM "+uncaptured+" WHERE "+t.waitingCondition()).Scan(&n); err != nil {
 		return 0, fmt.Errorf("read %s: %w", uncaptured, err)
 	}
 	return n, nil
@@ -190,6 +193,7 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if err != nil {
 		return nil, err
 	}
+
 	s := &captureScript{Capture: c, table: t, gis: gis, features: len(c.Columns) == 0}
 	if s.SchemaVersion == 0 {
 		s.SchemaVersion = 1
@@ -213,12 +217,14 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 			s.Version = "version"
 		}
 	}
+
 	if s.missing, err = missingObjects(ctx, db, s.features); err != nil {
 		return nil, err
 	}
 	if err := s.checkColumns(); err != nil {
 		return nil, err
 	}
+
 	s.outbox, err = readTable(ctx, db, s.Outbox)
 	var unknown *CaptureError
 	if errors.As(err, &unknown) {
@@ -233,6 +239,7 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if err := s.checkOutbox(needs); err != nil {
 		return nil, err
 	}
+
 	if s.writesPlaces() {
 		s.missing += t.ensurePlace()
 	}
@@ -259,6 +266,7 @@ func (s *captureScript) checkColumns() error {
 		_, column := s.field(field)
 		names = append(names, column)
 	}
+
 	for _, name := range names {
 		c := s.table.column(name)
 		switch {
@@ -278,6 +286,7 @@ func (s *captureScript) checkColumns() error {
 			return refuse("choose columns that are NOT NULL", "column %s of %s can be NULL, so it cannot identify an aggregate", name, s.table.name)
 		}
 	}
+
 	if s.Version == "" {
 		return nil
 	}
@@ -320,7 +329,9 @@ func missingObjects(ctx context.Context, db *pgx.Conn, features bool) (string, e
 		sql += createSchema + openSchema
 	}
 	for _, m := range All() {
-		if m.Name == "uncaptured" && !hasTable || m.Name == "previous_place" && features && !hasPlace {
+		addsTable := m.Name == "uncaptured" && !hasTable
+		addsPlace := m.Name == "previous_place" && features && !hasPlace
+		if addsTable || addsPlace {
 			text, err := m.sql()
 			if err != nil {
 				return "", err

@@ -18,6 +18,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
+
 	name, repeated, oldPlace := s.table.name, false, false
 	for _, c := range all {
 		if c.Table != name {
@@ -33,10 +34,14 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 				"%s is already captured %s, into %s, and a table has only one capture", name, form, c.Outbox)
 		}
 	}
+
 	for _, c := range all {
-		if !s.features || !c.Features || c.Outbox != s.outbox.name || c.Table == name || c.Table == "" {
+		sharesFeatureOutbox := s.features && c.Features && c.Outbox == s.outbox.name
+		isOtherTable := c.Table != name && c.Table != ""
+		if !sharesFeatureOutbox || !isOtherTable {
 			continue
 		}
+
 		reason := fmt.Sprintf("%s already gets the changes of %s, and those of %s cannot be told from them", c.Outbox, c.Table, name)
 		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + shquote.Word(c.Table) + " --remove"
 		var used bool
@@ -46,6 +51,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		}
 		s.warnings = []string{reason + ": " + hint}
 	}
+
 	if oldPlace && s.writesPlaces() {
 		s.warnings = append(s.warnings, "a bridge of 0.3.0 or earlier cannot read the previous places that the new triggers write, so consumers of an area "+
 			"would keep lines and polygons that have left it. Replace such a bridge now, or repeat this command with its program")

@@ -35,7 +35,7 @@ func (s *captureScript) fillWaiting(block string) string {
 	for _, name := range columns {
 		names, types = append(names, pgquote.Literal(name)), append(types, pgquote.Literal(s.table.column(name).Type))
 	}
-	return strings.NewReplacer("{waits}", s.table.waits(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
+	return strings.NewReplacer("{waits}", s.table.waitingCondition(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
 		"{events}", events, "{function}", pgquote.Literal(s.table.functionName()+"()"),
 	).Replace(strings.Replace(block, "{write}\n", writeSQL, 1))
 }
@@ -60,10 +60,12 @@ func (s *captureScript) corrections() string {
 		keys, read = append(keys, key), append(read, direct(name)+" AS "+key)
 		match = append(match, direct(name)+" "+s.table.column(name).Equals+" told."+key)
 	}
+
 	_, columns := s.waitingEvents()
 	for _, name := range columns {
 		fields = append(fields, pgquote.Literal(name), direct(name)+"::text")
 	}
+
 	key, whole := strings.Join(keys, ", "), "jsonb_object(ARRAY["+strings.Join(fields, ", ")+"]) AS whole"
 	side := func(unless, rest string) string {
 		return "CASE WHEN TG_OP <> '" + unless + "' THEN " + pgquote.Literal("SELECT "+strings.Join(read, ", ")+", "+rest) + " END"

@@ -43,6 +43,7 @@ type value struct{ column, sql string }
 
 const (
 	// Random ids, but ascending within a statement: that saves a third of the time to insert many rows. A row whose key changes has two.
+	// 140737488355328 is 2^47, with which to_hex always gives the 12 digits that end a UUID.
 	eventID      = "(random_id || to_hex(140737488355328 + 2 * coalesce(o.at, n.at) + CASE WHEN o.key IS NULL THEN 1 ELSE 0 END))::uuid"
 	eventType    = "CASE WHEN n.key IS NULL THEN removed WHEN o.key IS NULL THEN created ELSE changed END"
 	eventVersion = "coalesce(n.version, o.version + 1)"
@@ -119,10 +120,12 @@ func (s *captureScript) events(from source, column func(name string) string) str
 	if s.Version != "" {
 		version = "coalesce(" + column(s.Version) + ", 0)"
 	}
+
 	side := func(table string) string {
 		return strings.NewReplacer("{rows}", table, "{key}", text(key, column), "{id}", s.id(id, column), "{version}", version,
 			"{geometry}", s.shape(column), "{payload}", s.payload(column)).Replace(rows)
 	}
+
 	var columns, list []string
 	for _, v := range s.values() {
 		columns, list = append(columns, v.column), append(list, v.sql)
@@ -131,6 +134,7 @@ func (s *captureScript) events(from source, column func(name string) string) str
 	if from.join == updated || from.join == waited {
 		order = "\n             ORDER BY coalesce(o.at, n.at), o.key IS NULL"
 	}
+
 	return "INSERT INTO " + s.outbox.ident() + " (" + strings.Join(columns, ", ") + ")" +
 		"\n            SELECT " + strings.Join(list, ",\n                   ") +
 		"\n              FROM " + from.variables + side(from.old) + " AS o" +
@@ -266,8 +270,8 @@ func (s *captureScript) publishWaiting() string {
 		"SET LOCAL ROLE " + pgquote.Ident(s.table.owner) + ";\nDO " + pgquote.Dollar("waiting", body) + ";\nSET LOCAL role TO DEFAULT;\n"
 }
 
-// waits returns the condition for changes in tidegate.uncaptured of the table and its partitions.
-func (t *table) waits() string {
+// waitingCondition returns the condition for changes in tidegate.uncaptured of the table and its partitions.
+func (t *table) waitingCondition() string {
 	name := pgquote.Literal(t.ident()) + "::regclass"
 	return "(relation = " + name + " OR relation IN (SELECT relid FROM pg_partition_tree(" + name + ")))"
 }

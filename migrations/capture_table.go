@@ -97,6 +97,7 @@ func (t *table) capturable() error {
 
 // A name without a schema is looked up in the search_path. The function of the triggers is named after the table. If that name is taken,
 // as by a table that was renamed, the table's OID is added. The function that a dropped table of this name has left is used again.
+// tgtype & 67 = 1 selects AFTER ROW triggers: the bit for ROW (1) is set, and those for BEFORE (2) and INSTEAD (64) are not.
 const tableQuery = `
 SELECT c.oid, n.nspname || '.' || c.relname, n.nspname, c.relname, pg_get_userbyid(c.relowner), c.relkind::text,
        coalesce((SELECT pn.nspname || '.' || p.relname FROM pg_inherits JOIN pg_class p ON p.oid = inhparent

@@ -69,7 +69,7 @@ func (m Migration) incomplete(ctx context.Context, conn *pgx.Conn) (is bool, err
 	if !old {
 		return false, nil
 	}
-	return m.holds(ctx, conn, t.outdated())
+	return m.evaluate(ctx, conn, t.outdated())
 }
 
 // completeFormat1 adds the missing columns. Each step is one statement and depends only on the catalog, so the next

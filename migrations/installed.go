@@ -22,17 +22,17 @@ const (
 	degreesVersion       = 9
 )
 
-// byDefinition reports whether the migration only defines a function, and so must not lock earlier releases out.
-func (m Migration) byDefinition() bool {
+// onlyDefinesFunction reports whether the migration only defines a function, and so must not lock earlier releases out.
+func (m Migration) onlyDefinesFunction() bool {
 	return m.Version == previousPlaceVersion || m.Version == degreesVersion
 }
 
-// record returns the statement that records the migration, or "". Earlier releases refuse a database with a version that they do not know.
-func (m Migration) record() string {
-	if m.byDefinition() {
+// recordSQL returns the statement that records the migration, or "". Earlier releases refuse a database with a version that they do not know.
+func (m Migration) recordSQL() string {
+	if m.onlyDefinesFunction() {
 		return ""
 	}
-	return note(m.Version)
+	return recordVersionSQL(m.Version)
 }
 
 func hasFunction(name string) string {
@@ -50,9 +50,9 @@ func dropped(table string) string {
 		" AND NOT EXISTS (SELECT FROM pg_class WHERE relname = '%[1]s_seq_seq')", table)
 }
 
-// installed returns the SQL condition that the migration has nothing to create. An unknown definition of tidegate.place is that of a
+// installedSQL returns the SQL condition that the migration has nothing to create. An unknown definition of tidegate.place is that of a
 // later release or of an administrator, and stays.
-func (m Migration) installed() string {
+func (m Migration) installedSQL() string {
 	switch m.Version {
 	case outboxVersion:
 		return ownOutbox
@@ -70,8 +70,8 @@ func (m Migration) installed() string {
 	return "false"
 }
 
-// undone returns the SQL condition that the migration has to run even if it is recorded.
-func (m Migration) undone(needsFeatures bool) string {
+// undoneSQL returns the SQL condition that the migration has to run even if it is recorded.
+func (m Migration) undoneSQL(needsFeatures bool) string {
 	noOutbox, noFeatureOutbox := dropped("outbox"), dropped("feature_outbox")
 	switch {
 	case m.Version == outboxVersion:
@@ -83,19 +83,19 @@ func (m Migration) undone(needsFeatures bool) string {
 	case m.Version == emitVersion: // it drops its function if the outbox does not fit
 		return "NOT " + hasFunction("emit") + " AND (" + noOutbox + " OR " + ownOutbox + " OR " + format1Tables[outboxVersion].exists() + ")"
 	}
-	return "NOT (" + m.installed() + ")"
+	return "NOT (" + m.installedSQL() + ")"
 }
 
-// leftOut returns the SQL condition that a migration which has run did not create its object.
-func (m Migration) leftOut() string {
+// leftOutSQL returns the SQL condition that a migration which has run did not create its object.
+func (m Migration) leftOutSQL() string {
 	if m.Version == emitVersion {
 		return "NOT " + hasFunction("emit")
 	}
 	return "false"
 }
 
-// holds evaluates an SQL condition about the migration.
-func (m Migration) holds(ctx context.Context, conn *pgx.Conn, condition string) (is bool, err error) {
+// evaluate reports whether an SQL condition about the migration is true.
+func (m Migration) evaluate(ctx context.Context, conn *pgx.Conn, condition string) (is bool, err error) {
 	if err := conn.QueryRow(ctx, "SELECT "+condition).Scan(&is); err != nil {
 		return false, fmt.Errorf("check migration %s: %w", m.Name, err)
 	}
@@ -109,10 +109,10 @@ func forgetUndone(ctx context.Context, conn *pgx.Conn, needsFeatures bool) error
 		return err
 	}
 	for _, m := range All() {
-		if recorded[m.Version].IsZero() || m.byDefinition() {
+		if recorded[m.Version].IsZero() || m.onlyDefinesFunction() {
 			continue
 		}
-		undone, err := m.holds(ctx, conn, m.undone(needsFeatures))
+		undone, err := m.evaluate(ctx, conn, m.undoneSQL(needsFeatures))
 		if undone {
 			_, err = conn.Exec(ctx, "DELETE FROM "+versionTable+" WHERE version_id = $1", m.Version)
 		}

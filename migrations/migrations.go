@@ -112,47 +112,52 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 			r.Kept = append(r.Kept, n.Message)
 		}
 	}
-	guard, err := pgx.ConnectConfig(ctx, config)
+
+	db, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}
 	// Closing the connection releases the lock, even if the server is gone.
-	defer guard.Close(context.WithoutCancel(ctx))
-	if err := lock(ctx, guard, o.Waiting); err != nil {
+	defer db.Close(context.WithoutCancel(ctx))
+	if err := lock(ctx, db, o.Waiting); err != nil {
 		return nil, err
 	}
+
 	// The preparations are committed with the first step, so a role that may not migrate leaves nothing behind.
-	if err := begin(ctx, guard); err != nil {
+	if err := begin(ctx, db); err != nil {
 		return nil, err
 	}
-	gis, err := prepare(ctx, guard, o)
+	gis, err := prepare(ctx, db, o)
 	if err != nil {
-		return nil, withGrants(ctx, guard, err)
+		return nil, withGrants(ctx, db, err)
 	}
-	before, err := outboxes(ctx, guard)
+	before, err := outboxes(ctx, db)
 	if err != nil {
 		return nil, err
 	}
-	if err := forgetUndone(ctx, guard, o.RequirePostGIS); err != nil {
-		return nil, withGrants(ctx, guard, err)
+	if err := forgetUndone(ctx, db, o.RequirePostGIS); err != nil {
+		return nil, withGrants(ctx, db, err)
 	}
-	err = r.completeFormat1(ctx, guard)
+
+	err = r.completeFormat1(ctx, db)
 	applying = true
 	if err == nil {
-		err = r.apply(ctx, guard, gis)
+		err = r.apply(ctx, db, gis)
 	}
+
 	_, found := before["outbox"]
 	created := slices.ContainsFunc(r.Applied, func(m Migration) bool { return m.Version == outboxVersion })
 	if err == nil && !found && !created {
 		r.Kept = append(r.Kept, "there is no table public.outbox, which seems to have been renamed or moved; tidegate migrate sql --plain prints a new one")
 	}
+
 	if err == nil && o.Partition != "" {
-		err = r.partition(ctx, guard, o.Partition, before)
+		err = r.partition(ctx, db, o.Partition, before)
 	}
 	if err == nil {
-		err = commit(ctx, guard)
+		err = commit(ctx, db)
 	}
-	return &r, withGrants(ctx, guard, err)
+	return &r, withGrants(ctx, db, err)
 }
 
 // connectTimeout is long enough for a database that wakes from a pause. After it, the next host of the connection string is tried.
@@ -235,7 +240,7 @@ func prepareVersions(ctx context.Context, conn *pgx.Conn) error {
 		if err := refuseClosedSchema(ctx, conn, ""); err != nil {
 			return err
 		}
-		if _, err := conn.Exec(ctx, createVersionTable+note(0)); err != nil {
+		if _, err := conn.Exec(ctx, createVersionTable+recordVersionSQL(0)); err != nil {
 			return fmt.Errorf("create table %s: %w", versionTable, err)
 		}
 	}

@@ -43,8 +43,8 @@ func refuseNewer(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// refuseNewerSQL returns a statement that does what refuseNewer does. Each transaction of a script needs it, because psql continues after
-// an error.
+// refuseNewerSQL returns a statement that fails if an unknown migration is recorded. Each transaction of a script needs it, because psql
+// continues after an error.
 func refuseNewerSQL() string {
 	body := fmt.Sprintf(" BEGIN IF EXISTS (SELECT FROM %s WHERE is_applied AND version_id > %d) THEN\n"+
 		"    RAISE %s USING HINT = 'Use the script of the newer tidegate.'; END IF; END ", versionTable, newest(), pgquote.Literal(ErrNewer.Error()))

@@ -33,7 +33,7 @@ func Script(createPostGIS bool) (string, error) { return script(All(), createPos
 
 func script(steps []Migration, createPostGIS bool) (string, error) {
 	var b strings.Builder
-	b.WriteString(pgquote.ScriptHead + scriptHead + createSchema + createVersionTable + note(0))
+	b.WriteString(pgquote.ScriptHead + scriptHead + createSchema + createVersionTable + recordVersionSQL(0))
 	for _, m := range spatialLast(steps) {
 		text, err := m.sql()
 		if err != nil {
@@ -55,14 +55,14 @@ func script(steps []Migration, createPostGIS bool) (string, error) {
 // guarded returns the statements of a migration with its record, in a form that skips what Up would skip.
 func (m Migration) guarded(text string) string {
 	if m.Version >= placeVersion { // a capture, or a later release, may have created these objects
-		text = "IF NOT (" + m.installed() + ") THEN\n" + text + "END IF;\n"
+		text = "IF NOT (" + m.installedSQL() + ") THEN\n" + text + "END IF;\n"
 	} else if !m.PostGIS {
-		return text + note(m.Version)
+		return text + recordVersionSQL(m.Version)
 	}
 	if m.PostGIS {
 		text = withPostGIS + text
 	}
-	return "DO " + pgquote.Dollar("step", " BEGIN\n"+text+m.record()+"END ") + ";\n"
+	return "DO " + pgquote.Dollar("step", " BEGIN\n"+text+m.recordSQL()+"END ") + ";\n"
 }
 
 const withPostGIS = `PERFORM set_config('search_path', 'public, ' || extnamespace::regnamespace, true) FROM pg_extension WHERE extname = 'postgis';
@@ -131,8 +131,8 @@ func spatialLast(all []Migration) []Migration {
 	return all
 }
 
-// note returns a statement that records a version as applied.
-func note(version int64) string {
+// recordVersionSQL returns a statement that records a version as applied.
+func recordVersionSQL(version int64) string {
 	return fmt.Sprintf("INSERT INTO %[1]s (version_id, is_applied, tstamp)\n"+
 		"SELECT %[2]d, true, now() AT TIME ZONE 'UTC' WHERE NOT EXISTS (SELECT FROM %[1]s WHERE version_id = %[2]d);\n", versionTable, version)
 }

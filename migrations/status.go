@@ -39,6 +39,7 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		return nil, err
 	}
 	defer db.Close(context.WithoutCancel(ctx))
+
 	if err := refuseNewer(ctx, db); err != nil {
 		return nil, err
 	}
@@ -50,6 +51,7 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []Status
 	for _, m := range All() {
 		s := Status{Migration: m, State: Pending}
@@ -57,22 +59,24 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		at := applied[m.Version]
-		if m.byDefinition() {
+		if m.onlyDefinesFunction() {
 			at = cmp.Or(at, applied[placeVersion])
 		}
-		condition := m.installed()
+		condition := m.installedSQL()
 		if !at.IsZero() {
-			condition = "NOT (" + m.undone(false) + ")"
+			condition = "NOT (" + m.undoneSQL(false) + ")"
 		}
-		done, err := m.holds(ctx, db, condition)
+		done, err := m.evaluate(ctx, db, condition)
 		if err != nil {
 			return nil, err
 		}
-		leftOut, err := m.holds(ctx, db, m.leftOut())
+		leftOut, err := m.evaluate(ctx, db, m.leftOutSQL())
 		if err != nil {
 			return nil, err
 		}
+
 		switch {
 		case done && leftOut:
 			s.State = LeftOut
