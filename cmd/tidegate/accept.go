@@ -31,17 +31,20 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	flags := acceptFlags{
 		yes:  cmd.Flags().Bool("yes", false, "accept the loss, so that the bridge can start again"),
 		list: cmd.Flags().Bool("list", false, "print all events that are in the streams but not in the database, not only the first 20"),
 	}
 	addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err
 		}
+
 		end := s.working("comparing database, streams and checkpoint")
 		a, err := accept.Check(cmd.Context(), cfg, s.logger(cmd, cfg.Log))
 		end()

@@ -38,6 +38,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 			"  tidegate area --bbox 177,-19,-178,-16 | sed 's/^/--filter=/' | xargs nats consumer add OUTBOX fiji --pull --defaults",
 		Args: noArgs,
 	}
+
 	s.addFileFlag(cmd)
 	cmd.Flags().StringVar(&f.bbox, "bbox", "", "the area as west,south,east,north in degrees; west is greater than east across the antimeridian")
 	cmd.Flags().StringVar(&f.geojson, "geojson", "", "a file with the area as GeoJSON or WKT, at most 32 MiB and 32 nested collections; - is standard input")
@@ -49,6 +50,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 	cmd.Flags().Float64Var(&f.options.Reach, "reach", 0, "also match every feature of up to this diameter, in metres, that only touches the area")
 	cmd.Flags().BoolVar(&f.options.Markers, "markers", false, "add the filter for a table's markers; the default for a configured table")
 	asJSON := addJSON(cmd)
+
 	printCover := func() error {
 		a, err := f.area(cmd.InOrStdin())
 		if err != nil {
@@ -58,6 +60,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 		if err := f.complete(cmd, s); err != nil {
 			return err
 		}
+
 		cover, err := f.cover(a)
 		if err != nil {
 			return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "tidegate area --help explains the flags"}
@@ -74,6 +77,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(cover.Filters, "\n"))
 		return err
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return untilSignal(cmd.Context(), printCover) }
 	return cmd
 }

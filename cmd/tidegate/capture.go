@@ -32,6 +32,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			return nil
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.StringSliceVar(&c.Columns, "columns", nil, "the columns of the payload; name=column renames one")
 	flags.StringVar(&c.Outbox, "outbox", "", "the outbox to write to (default public.outbox, for features public.feature_outbox)")
@@ -42,12 +43,14 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 	remove := flags.Bool("remove", false, "drop the triggers")
 	sql := flags.Bool("sql", false, "print the SQL, and change nothing")
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.Table = args[0]
 		cfg, _, err := m.target(cmd)
 		if err != nil {
 			return err
 		}
+
 		if *sql {
 			script := c.SQL
 			if *remove {
@@ -63,6 +66,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 			return err
 		}
+
 		run := c.Create
 		if *remove {
 			run = c.Remove
@@ -73,6 +77,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 		if err != nil {
 			return explainCapture(err)
 		}
+
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), r)
 		}

@@ -48,6 +48,7 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		Args: noArgs,
 	}
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, origins, err := s.read(cmd)
 		warnings := []config.Problem{}
@@ -61,6 +62,7 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		for _, p := range warnings {
 			warn(s.errs, p.String(), p.Hint)
 		}

@@ -26,6 +26,7 @@ func newConsoleCmd(s *settings) *cobra.Command {
 			"  tidegate console --listen 127.0.0.1:9470 --host ops.example.org --prefix /tidegate",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	o := console.Options{Version: readBuild().Version}
 	flags := cmd.Flags()
@@ -36,6 +37,7 @@ func newConsoleCmd(s *settings) *cobra.Command {
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "do not retry or discard parked rows")
 	flags.BoolVar(&o.NoPayloads, "no-payloads", false, "do not show bodies of events, places of features (but subjects) and values of parked rows")
 	inboxes := addInboxURLs(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !console.Built() {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("console: this program was built without the page"), Hint: "build it with: make build"}
@@ -44,11 +46,13 @@ func newConsoleCmd(s *settings) *cobra.Command {
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}
+
 		o.Inboxes = *inboxes
 		server, err := console.New(cfg, o)
 		if err != nil {
 			return err
 		}
+
 		if _, err := fmt.Fprintln(cmd.OutOrStdout(), server.URL()); err != nil {
 			return err
 		}

@@ -33,20 +33,24 @@ func newConsumersCmd(s *settings) *cobra.Command {
 		Example: "  tidegate consumers\n  tidegate consumers --inbox-url postgres://billing@127.0.0.1/billing --json",
 		Args:    knownCommand,
 	}
+
 	s.addFlags(cmd)
 	urls := addInboxURLs(cmd)
 	addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		reader, err := s.consumerReader(cmd, *urls)
 		if err != nil {
 			return err
 		}
+
 		defer s.working("reading the consumers")()
 		conn, err := reader.Source.DialNATS(cmd.Context(), publish.Hooks{})
 		if err != nil {
 			return errorpolicy.ToExit(errorpolicy.FromNATS(err))
 		}
 		defer conn.Close()
+
 		report := reader.Read(cmd.Context(), conn)
 		if err := cmd.Context().Err(); err != nil {
 			return err
@@ -57,6 +61,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 		printConsumers(s.out, report, *urls)
 		return cmp.Or(err, judgeConsumers(report))
 	}
+
 	cmd.AddCommand(newInboxCmds(s, urls)...)
 	return cmd
 }

@@ -54,6 +54,7 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 		Long: "Deletes parked events of a consumer. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
 			"An ID may also name a waiting event that is the next of its aggregate. --all covers only failed events.",
 	}
+
 	retry.Flags().DurationVar(&c.timeout.Duration, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
 	discard.Flags().BoolVar(&c.yes, "yes", false, "discard the events")
 	all := []*cobra.Command{show, retry, discard}

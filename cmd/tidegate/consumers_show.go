@@ -88,12 +88,14 @@ func noConsumer(name string, report *consumers.Report) error {
 func (c *inboxCmd) printPosition(one *consumers.Consumer, first *consumers.Unfinished, now time.Time) {
 	out := c.settings.out
 	printLevel(out, one.Level, one.Name+": "+cmp.Or(one.Problem, "it is neither late nor failing"))
+
 	var facts screen.Facts
 	row := consumerRow(one, now, true)
 	for i := 1; i < len(row)-1; i++ { // name and problem are in the verdict
 		facts.AddValue(strings.ToLower(consumerColumns()[i]), row[i])
 	}
 	addWait(&facts, one.Wait)
+
 	next := one.Next
 	if one.NextIsShow() {
 		next = ""
@@ -112,6 +114,7 @@ func (c *inboxCmd) printPosition(one *consumers.Consumer, first *consumers.Unfin
 		}
 		next = cmp.Or(next, explain)
 	}
+
 	out.Facts("", facts)
 	if one.Advice != "" {
 		out.Break()

@@ -28,6 +28,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 			"slot, if there is one, is dropped. You see what status, monitor and recover say, and then the same comparison.",
 		Args: noArgs,
 	}
+
 	o := demo.Options{Bridge: bridge, Console: demoConsole}
 	flags := cmd.Flags()
 	flags.DurationVar(&o.Duration, "duration", 20*time.Second, "how long to write rows; 0 writes until Ctrl-C")
@@ -36,6 +37,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 	flags.BoolVar(&o.Keep, "keep", false, "keep data, log and configuration in a folder, and print at the end how to inspect them")
 	flags.BoolVar(&o.JSON, "json", false, "print only the summary, as JSON")
 	flags.BoolVar(&o.Story, "story", false, "show how tidegate gets through failures, in about 40 seconds")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !(o.Rate > 0) || o.Duration < 0 {
 			return &exitcode.Error{
@@ -49,6 +51,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 		if o.Story && flags.Changed("duration") {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("demo: --story ends by itself"), Hint: "leave out --duration or --story"}
 		}
+
 		if !config.HasH3() {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("demo: its map " + config.NoH3), Hint: config.GetH3}
 		}

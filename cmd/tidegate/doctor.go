@@ -20,12 +20,14 @@ func newDoctorCmd(s *settings) *cobra.Command {
 			"Exit code 3 if a check fails or times out.",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	var o doctor.Options
 	cmd.Flags().StringVar(&o.Provider, "provider", "", "where PostgreSQL runs: "+strings.Join(doctor.Providers(), ", ")+" (default: detected)")
 	cmd.Flags().StringVar(&o.Monitor, "nats-monitor", "", "URL of nats-server's monitoring port, for settings that clients cannot read: http://HOST:8222")
 	passed := cmd.Flags().Bool("all", false, "list every check, with the reason and the fix of each that did not pass")
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Provider != "" && !slices.Contains(doctor.Providers(), o.Provider) {
 			return &exitcode.Error{
@@ -37,12 +39,14 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		end := s.working("checking PostgreSQL and NATS")
 		all, err := doctor.Run(cmd.Context(), cfg, o)
 		end()
 		if err != nil {
 			return err
 		}
+
 		if *asJSON {
 			err = printJSON(cmd.OutOrStdout(), map[string]any{"findings": all})
 		}

@@ -36,12 +36,14 @@ func newExplainCmd(s *settings) *cobra.Command {
 			"  tidegate explain public.orders_outbox:42 --json",
 		Args: oneOutboxID,
 	}
+
 	s.addFlags(cmd)
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long the search may take")
 	aggregate := cmd.Flags().String("aggregate", "", "list the events of this aggregate, as type/id")
 	full := cmd.Flags().Bool("full", false, "print the whole body, and all consumers; with --aggregate, search and list everything")
 	inboxes := addInboxURLs(cmd)
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, _, err := s.load(cmd)
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
@@ -52,6 +54,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 			return err
 		}
 		src.OnlyReads = true
+
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
 		run := explainRun{settings: s, src: src, stdout: cmd.OutOrStdout(), inboxes: *inboxes, full: *full, asJSON: *asJSON}

@@ -43,6 +43,7 @@ func printHistoryVerdict(out *screen.Screen, h *explain.History) {
 		out.Verdict(screen.Bad, "NOT FOUND", "no event of "+name+" is in what was searched")
 		return
 	}
+
 	var states []string
 	counts, failed := map[string]int{}, 0
 	for _, e := range h.Events {
@@ -54,6 +55,7 @@ func printHistoryVerdict(out *screen.Screen, h *explain.History) {
 			failed++
 		}
 	}
+
 	for i, state := range states {
 		states[i] = fmt.Sprintf("%d %s", counts[state], spaced(state))
 	}
@@ -64,6 +66,7 @@ func printHistoryVerdict(out *screen.Screen, h *explain.History) {
 	if len(h.NotSearched) > 0 {
 		text += "; not everything was searched"
 	}
+
 	tone := screen.Doubtful
 	if counts[explain.StatePublished] == len(h.Events) && failed == 0 {
 		tone = screen.Good

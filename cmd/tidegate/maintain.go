@@ -42,11 +42,13 @@ func newMaintainCmd(s *settings) *cobra.Command {
 			"  tidegate maintain --every 10m --listen 127.0.0.1:9466",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	cmd.Flags().BoolVar(&m.DryRun, "dry-run", false, "print what would be deleted, created and dropped, and change nothing")
 	cmd.Flags().DurationVar(&m.Timeout, "timeout", time.Minute, "how long to wait until the bridge has confirmed all rows committed so far")
 	every := cmd.Flags().Duration("every", 0, "repeat at this interval, such as 10m, until stopped")
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, _, err := s.load(cmd)
 		if err != nil {
@@ -61,6 +63,7 @@ func newMaintainCmd(s *settings) *cobra.Command {
 			}
 			return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return maintainEvery(ctx, m, *every) })
 		}
+
 		m.Progress = func(doing string, rows int64) { s.progress.Set(doing, rows, 0) }
 		end := s.working("reading the outboxes")
 		zones := retentionZones(cmd.Context(), m.Source)
@@ -149,6 +152,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "the bridge may use this address; choose another with --listen"}
 	}
 	m.Source.Log.Info("maintaining outboxes", "address", srv.Addr(), "every", every.String())
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var running sync.WaitGroup
@@ -178,6 +182,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 			_ = retry.Sleep(ctx, every) // the loop ends with ctx
 		}
 	})
+
 	err = srv.Serve(ctx)
 	cancel()
 	running.Wait()

@@ -82,9 +82,11 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 			"and drops old ones. Tables that exist are not converted.",
 		Args: noArgs,
 	}
+
 	postgis := cmd.Flags().Bool("postgis", false, "create the extension PostGIS if it is missing, which takes a superuser")
 	partition := cmd.Flags().String("partition", "", "create partitioned outbox tables: "+migrations.Daily+" or "+migrations.Hourly)
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !slices.Contains([]string{"", migrations.Daily, migrations.Hourly}, *partition) {
 			return usage(fmt.Sprintf("migrate up: unknown --partition %q", *partition), migrations.Daily+" or "+migrations.Hourly)
@@ -93,6 +95,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		end := m.settings.working("applying migrations")
 		r, err := loggedIn(cmd.Context(), cfg, func(ctx context.Context, url string) (*migrations.Result, error) {
 			return migrations.Up(ctx, url, migrations.Options{

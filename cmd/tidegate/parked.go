@@ -137,11 +137,13 @@ func newParkedListCmd(s *settings) *cobra.Command {
 			"  tidegate parked list --aggregate order/1001 --json",
 		Args: noArgs,
 	}
+
 	var f parkedFilter
 	f.addFlags(cmd)
 	states := cmd.Flags().StringSlice("state", []string{"parked", "waiting"}, "only rows in these states")
 	limit := cmd.Flags().Uint("limit", 100, "maximum number of rows; 0 lists all")
 	asJSON := addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s.warnOfEmpty(emptyFlags(cmd, "aggregate", "table"))
 		*states = currentStates(s.errs, *states)

@@ -31,6 +31,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 			return usage(cmd.CommandPath()+": name one row", "such as 17, or public.outbox:42; tidegate parked lists both")
 		},
 	}
+
 	full := cmd.Flags().Bool("full", false, "print whole values")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

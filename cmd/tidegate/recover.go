@@ -38,6 +38,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			"  tidegate recover --json | jq .steps",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	var o recovery.Options
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan")
@@ -46,6 +47,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	cmd.Flags().Float64Var(&o.Rate, "rate", 0, "maximum rows per second; 0 is unlimited")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", time.Hour, "how long to wait until the bridge has confirmed all rows committed so far")
 	addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.All && o.Dismiss {
 			return usage("recover: --all and --dismiss contradict each other", "leave one out")
@@ -75,18 +77,21 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 	o.OnWhole = func(why string) { printWhyWhole(s.out, why) }
 	o.OnFlow = func() { s.out.Done(flowsAgain) }
 	o.OnMore = func(more recovery.More) { printMore(s.out, r, more) }
+
 	defer s.working("checking the slot and the streams")()
 	if r, err = recovery.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), o); err != nil {
 		return err
 	}
 	defer r.Close()
 	printPlan(s.out, r, yes)
+
 	var done recovery.Result
 	if yes {
 		if done, err = r.Apply(cmd.Context()); err != nil {
 			return err
 		}
 	}
+
 	left := judgeRecovery(r.Plan, &done)
 	switch {
 	case s.json:

@@ -41,6 +41,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			return nil
 		},
 	}
+
 	s.addFlags(cmd)
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan; needs the name of the source")
 	force := cmd.Flags().Bool("force", false, "accept the risks that the plan lists")
@@ -49,6 +50,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 	cmd.Flags().BoolVar(&scope.reset, "reset", false, "start afresh in development: also delete the source's own streams and inbox rows, and grant access again")
 	cmd.Flags().StringVar(&scope.adminURL, "admin-url", "", "with --reset: URL of the source's database for a superuser or the owner of the tables, with that role's password")
 	addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, _, err := s.load(cmd)
 		switch {
@@ -59,6 +61,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		case len(args) == 0 && *yes:
 			return usage("remove: --yes needs the name of the source", "tidegate remove shows the plan, and the name")
 		}
+
 		stop := s.working("reading what the source has, and checking that no bridge runs")
 		r, err := scope.read(cmd.Context(), cfg, s.logger(cmd, cfg.Log))
 		stop()
@@ -66,6 +69,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			return err
 		}
 		defer r.Close(cmd.Context())
+
 		acts := *yes && (*force || len(r.Risks) == 0)
 		if acts {
 			err = r.Apply(cmd.Context(), func(step *remove.Step) { s.out.Done("Removed %s", step.What) })
@@ -76,6 +80,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		printRemoval(s.out, &r.Plan, acts)
 		if !*yes && (len(r.Steps) > 0 || scope.reset) {
 			s.out.Next(nextOfRemoval(&r.Plan))
@@ -157,6 +162,7 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 		printList(out, "Risks:", p.Risks)
 		out.Heading("To remove:")
 	}
+
 	for _, step := range open {
 		switch {
 		case !step.ByHand || risky: // a command to copy would bypass --force
@@ -169,6 +175,7 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 			out.Exact(screen.Plain, "      ", step.Command)
 		}
 	}
+
 	if p.SetUp != nil && !acted {
 		heading := fmt.Sprintf("To set up in database %q at %s:", p.SetUp.Database, p.SetUp.Address)
 		printList(out, heading, []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
@@ -181,6 +188,7 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 		}
 		return
 	}
+
 	printList(out, "To start afresh:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
 	if len(p.Uninstall) > 0 {
 		out.Heading("To uninstall, also drop the role:")

@@ -46,6 +46,7 @@ func newReplayCmd(s *settings) *cobra.Command {
 			"  tidegate replay --redeliver --aggregate order/1001",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	f.add(cmd)
 	fl := cmd.Flags()
@@ -57,6 +58,7 @@ func newReplayCmd(s *settings) *cobra.Command {
 	fl.DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait until the bridge has confirmed all rows committed so far")
 	f.list = fl.Bool("list", false, "print all missing rows, not only the first 20")
 	f.json = addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return s.withBridge(cmd, func(cfg *config.Config, b *relay.Relay) error {
 			limitMemory(cfg)
@@ -234,6 +236,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		out.Next("this command without --dry-run publishes " + them(n))
 		return nil
 	}
+
 	run := time.Now().UTC().Format("20060102T150405.000Z")
 	end := f.settings.working("publishing")
 	done, err := v.Redeliver(ctx, verify.Redelivery{Window: window, Unordered: f.unordered, Run: run, Rate: f.rate, OnPublished: f.showPublished})
@@ -246,6 +249,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 			return err
 		}
 	}
+
 	if done.Given+done.Parked == 0 {
 		f.printNoMatch(out, "nothing was published")
 		f.printLeftOut()

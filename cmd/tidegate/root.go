@@ -32,6 +32,7 @@ func newRootCmd() *cobra.Command {
 		SilenceErrors:      true,
 		SilenceUsage:       true,
 	}
+
 	root.SetVersionTemplate("tidegate {{.Version}}\n")
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		out, _, _ := screen.New(cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -41,6 +42,7 @@ func newRootCmd() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: cmd.CommandPath() + " --help lists the flags"}
 	})
+
 	addGroup(root, "Set up", newDemoCmd(runBridge), newInitCmd(s), newMigrateCmd(s), newDoctorCmd(s), newConfigCmd(s), newRemoveCmd(s))
 	addGroup(root, "Publish", newRunCmd(s), newMaintainCmd(s))
 	addGroup(root, "Consume", newDeliverCmd(s))

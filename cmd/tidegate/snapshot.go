@@ -40,10 +40,12 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 			return nil
 		},
 	}
+
 	s.addFlags(cmd)
 	bbox := cmd.Flags().String("bbox", "", "only rows whose bounding box touches west,south,east,north, in degrees for any SRID")
 	cmd.Flags().DurationVar(&q.timeout, "timeout", time.Minute, "how long to wait while the copy does not advance")
 	q.json = addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if q.timeout <= 0 {
 			return usage("--timeout: must be positive", "such as --timeout 5m")
@@ -54,6 +56,7 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 			}
 			q.box, _ = boxNumbers(*bbox)
 		}
+
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err

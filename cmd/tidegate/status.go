@@ -32,11 +32,13 @@ func newStatusCmd(s *settings) *cobra.Command {
 			"  tidegate status --json | jq .slot.eta_seconds",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	bridge := cmd.Flags().String("bridge", "", "address of the bridge's HTTP server (default http.listen)")
 	watch := cmd.Flags().Bool("watch", false, "refresh every 2 seconds until Ctrl-C")
 	ready := cmd.Flags().Bool("ready", false, "only ask the bridge whether it is ready; exit code 3 if it is not")
 	addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, _, err := s.load(cmd)
 		if err != nil {
@@ -110,6 +112,7 @@ func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen stri
 		whole, st, tablesSaved = read, &read.Summary, read.TablesSaved
 	}
 	st.CountLeftOut(cmd.Context(), cfg)
+
 	before()
 	printStatus(s.out, st, listen, givenConfig(cmd), tablesSaved)
 	if s.json {
@@ -117,6 +120,7 @@ func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen stri
 			return err
 		}
 	}
+
 	switch f := &st.Facts; {
 	case f.PostgresErr != nil && f.Bridge == nil && cmd.Context().Err() == nil:
 		if !s.json {

@@ -48,6 +48,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	if len(findings) == 0 && f.Bridge != nil {
 		out.Verdict(screen.Good, "OK", status.Healthy(f)+".")
 	}
+
 	var facts screen.Facts
 	if !out.IsTerminal() {
 		facts.Add("level", "%s", strings.ToUpper(string(st.Level)))
@@ -61,6 +62,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	}
 	addBridge(&facts, f, listen)
 	addConsumers(&facts, readers)
+
 	for _, v := range st.Verified {
 		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
 	}
@@ -83,6 +85,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 		facts.Add("table", "%s: %s", t.Table, strings.TrimSuffix(f.TableState(t)+", "+t.Copied(), ", "))
 	}
 	out.Facts("", facts)
+
 	if i := slices.IndexFunc(findings, func(found status.Finding) bool { return found.Next() != "" }); i >= 0 {
 		out.Next(advisedCommand.ReplaceAllStringFunc(findings[i].Next(), func(command string) string { return command + flags }))
 	} else if readers.InTrouble > 0 {

@@ -63,6 +63,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			"  tidegate verify --repair",
 		Args: noArgs,
 	}
+
 	s.addFlags(cmd)
 	f.add(cmd)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait until the bridge has confirmed all rows committed so far")
@@ -70,6 +71,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 	cmd.Flags().Float64Var(&f.rate, "rate", 0, "maximum rows per second that a repair publishes; 0 is unlimited")
 	f.list = cmd.Flags().Bool("list", false, "print all findings, not only the first 20 of each kind")
 	f.json = addJSON(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return s.withVerifier(cmd, func(v *verify.Verifier) error {
 			window, err := f.chosen(time.Now(), v.Source.Outboxes)

@@ -84,6 +84,7 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 	if givenUpInStream {
 		sentences = append(sentences, readAgain)
 	}
+
 	givenUpAndGone := c.GivenUp > 0 && !givenUpInStream
 	if c.State != Reading {
 		command = c.command("show")

@@ -53,6 +53,7 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	info := stream.CachedInfo()
 	s.streams[name] = info
 	if age := info.Config.MaxAge; age > 0 {
@@ -64,6 +65,7 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 	if s.conn.BehindLeaf() && min(info.State.Consumers, pageSize)*entrySize > s.conn.MaxPayload() {
 		return &exitcode.Error{Err: errors.New("the list may exceed max_payload, which would close the leaf node's connection"), Hint: "connect to a server that has the stream"}
 	}
+
 	seen := map[string]bool{}
 	for offset := 0; ; {
 		p, err := s.readPage(ctx, name, offset)
@@ -116,6 +118,7 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 	if info.Config.MaxDeliver > 0 {
 		c.GivenUp = int64(info.NumRedelivered) - c.Failing
 	}
+
 	c.after = info.Delivered.Stream
 	if info.NumAckPending > 0 {
 		c.after = max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)
@@ -123,11 +126,13 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 		c.OldestAtMost = c.after == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy
 	}
 	c.OldestAtMost = c.OldestAtMost || info.Config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy
+
 	// A consumer with a filter stays at its last message while others expire, so only the position of one without shows a loss.
 	if c.takesAll(stream) && stream.Config.Retention == jetstream.LimitsPolicy {
 		c.Dropped = max(stream.State.FirstSeq, info.Delivered.Stream+1) - info.Delivered.Stream - 1
 		c.Lost = c.Dropped > 0
 	}
+
 	delivering := info.Delivered.Last != nil && time.Since(*info.Delivered.Last) < activeWithin
 	switch {
 	case info.Paused:

@@ -80,6 +80,7 @@ func lossBetween(was, now look) certainty {
 	if was.At.IsZero() || was.Filter != now.Filter || rewound {
 		return noLoss
 	}
+
 	steps := now.Steps - was.Steps
 	unmoved := steps == 0
 	exact := was.Dense && !now.removesAcked
@@ -87,6 +88,7 @@ func lossBetween(was, now look) certainty {
 	if exact && overtaken && now.Position > was.Position+steps {
 		return certain // it has passed more messages than it got
 	}
+
 	if was.Oldest == 0 || now.Oldest == was.Oldest {
 		return noLoss
 	}

@@ -41,6 +41,7 @@ func (s *survey) findOldest(ctx context.Context) {
 			groups[key] = append(groups[key], c)
 		}
 	}
+
 	// Those that are furthest back come first.
 	keys := slices.SortedFunc(maps.Keys(groups), func(a, b unread) int { return cmp.Compare(s.progress(a), s.progress(b)) })
 	found, failed, lookups := make([]position, len(keys)), make([]error, len(keys)), 0
@@ -61,6 +62,7 @@ func (s *survey) findOldest(ctx context.Context) {
 		}
 	}
 	_ = all.Wait() // the errors are in failed
+
 	s.reader.oldest = map[unread]position{}
 	for i, key := range keys {
 		s.reader.oldest[key] = found[i]

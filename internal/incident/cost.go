@@ -71,18 +71,21 @@ func (p *Plan) count(s *State) {
 		p.countLost(s, o)
 		p.countTwice(s, o)
 	}
+
 	for _, t := range s.Tables {
 		if p.concerns(s, t.Stream) || t.Problem != "" {
 			p.lose("table_changes", t.Name, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", t.Name)
 		}
 		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
 	}
+
 	for _, st := range s.Streams {
 		if st.Missing || st.Emptied {
 			p.lose("mirrors", "", 0, "if stream %s was deleted or restored, delete its mirrors and create them again. A mirror waits at its old position, and skips "+
 				"new events without reporting a lag. Check streams that have it among their sources too", st.Name)
 		}
 	}
+
 	if n := s.ForeignEvents; n > 0 {
 		p.lose("foreign_events", "", n, "%s of %s in the streams; tidegate accept --list lists %s. "+
 			"A new row with the id of such an event may count as published, so move the sequences past %s",
@@ -109,6 +112,7 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %s:ID publishes %s, from the row with that id on",
 			plural(n, "row"), o.Table, agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), o.Table, them(n))
 	}
+
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists %s",
 			o.Stream, plural(o.Extra, "message"), o.Table, them(o.Extra))
@@ -116,6 +120,7 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 		p.lose("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of %s may have the ids of undone events, and then count as published. "+
 			"tidegate replay --redeliver sends them", o.Table)
 	}
+
 	if s.Dismiss && o.Doubtful > 0 {
 		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)
 	}

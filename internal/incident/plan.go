@@ -94,6 +94,7 @@ func happened(s *State) []Incident {
 	if s.Phase == Replaying {
 		all = append(all, ReplayUnfinished.Incident(""))
 	}
+
 	all = append(all, s.Divergences...)
 	if s.Publication.SQL != "" && !s.diverges(PublicationAltered) {
 		all = append(all, PublicationAltered.Incident(s.Publication.Why))
@@ -103,6 +104,7 @@ func happened(s *State) []Incident {
 			all = append(all, StreamLost.Incident("stream "+st.Name+" does not exist"))
 		}
 	}
+
 	if s.Gap != "" {
 		all = append(all, GapOpen.Incident(s.Gap))
 	}
@@ -146,6 +148,7 @@ func (p *Plan) prepare(s *State) {
 			p.add(AddStream, "create stream %s with the subjects %s, because streams[].create is false", st.Name, strings.Join(st.Subjects, ", ")).ByHand = true
 		}
 	}
+
 	if s.Publication.SQL != "" {
 		step := p.add(FixPublication, "make the publication yield every row")
 		step.SQL = s.Publication.SQL
@@ -154,6 +157,7 @@ func (p *Plan) prepare(s *State) {
 			step.What = "unless another program relies on the publication as it is, " + step.What
 		}
 	}
+
 	if s.needsAccept() {
 		p.add(Accept, "record which rows may be missing, and accept the present state of database and streams")
 	}

@@ -105,6 +105,7 @@ func (s *Server) event(r *http.Request) (any, error) {
 	if err != nil || !slices.ContainsFunc(s.config.Streams, func(c config.Stream) bool { return c.Name == name }) {
 		return nil, refuse(http.StatusBadRequest, "read event %s of stream %q: not a sequence of a configured stream", r.FormValue("seq"), name)
 	}
+
 	conn, err := s.nats.get(r.Context())
 	if err != nil {
 		return nil, err
@@ -116,6 +117,7 @@ func (s *Server) event(r *http.Request) (any, error) {
 	if m == nil {
 		return nil, refuse(http.StatusNotFound, "read event %d of stream %s: the stream does not have it any more", seq, name)
 	}
+
 	out := &eventJSON{Event: s.eventOf(m), Headers: headers(m)}
 	if out.Event == nil {
 		return nil, refuse(http.StatusNotFound, "read event %d of stream %s: it is not an event of source %s", seq, name, s.config.Source.Name)
@@ -123,6 +125,7 @@ func (s *Server) event(r *http.Request) (any, error) {
 	if s.NoPayloads {
 		return out, nil
 	}
+
 	var body struct {
 		Geometry   json.RawMessage
 		Properties map[string]json.RawMessage
@@ -278,6 +281,7 @@ func (s *Server) resolve(r *http.Request) (any, error) {
 	if q.Action != parking.Retry && q.Action != parking.Discard {
 		return nil, refuse(http.StatusBadRequest, "action %q is neither retry nor discard", q.Action)
 	}
+
 	conn, rows, err := s.rows(r.Context())
 	if err != nil {
 		return nil, err
@@ -286,6 +290,7 @@ func (s *Server) resolve(r *http.Request) (any, error) {
 	if len(chosen) == 0 {
 		return nil, refuse(http.StatusNotFound, "%s parked rows: no such row is parked", q.Action)
 	}
+
 	outcome, err := parking.Resolve(r.Context(), conn, s.config.Source.Name, q.Action, chosen, answerTimeout)
 	if err != nil {
 		return nil, err

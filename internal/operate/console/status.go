@@ -117,6 +117,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	both.Go(func() { f, out.Tables, out.Verified = s.readSource(ctx) })
 	both.Wait()
 	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
+
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
 	if f.Bridge != nil {
 		f.Bridge.Rate = slotmonitor.Number(t.rare.steady(out.At, float64(f.Bridge.Rate)))
@@ -124,6 +125,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f, s.Options.Bridge)
 	out.judgeParts(&f)
 	out.Sample = sampleOf(out.At, &f)
+
 	b := f.Backlog
 	if f.Slot != nil {
 		b = f.Slot.Backlog
@@ -137,6 +139,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 			out.WAL.Cause = r.Causes[0].Text
 		}
 	}
+
 	out.Verdict = verdictOf(&f)
 	return &out
 }

@@ -78,6 +78,7 @@ func (t *tail) next(ctx context.Context) *batch {
 	if err != nil {
 		return nil // the status shows why
 	}
+
 	b, stored := &batch{Events: []*Event{}}, uint64(0)
 	limit := maxEvents
 	if len(t.seen) == 0 {
@@ -109,10 +110,12 @@ func (t *tail) next(ctx context.Context) *batch {
 		}
 		b.Events, b.Skipped = append(b.Events, events...), b.Skipped+skipped
 	}
+
 	slices.SortStableFunc(b.Events, func(a, b *Event) int { return a.StoredAt.Compare(b.StoredAt) })
 	all := len(b.Events)
 	b.Events = newest(b.Events, limit)
 	b.Skipped += uint64(all - len(b.Events))
+
 	now := time.Now()
 	b.Rate = t.rare.steady(now, t.measure(now, stored))
 	t.addLatency(b.Events)

@@ -127,6 +127,7 @@ func (t *tracing) trace(ctx context.Context) error {
 			others = append(others, o.Table.Name+typeOf(o))
 		}
 	}
+
 	progress, err := t.readProgress(ctx)
 	if err != nil {
 		return err
@@ -137,6 +138,7 @@ func (t *tracing) trace(ctx context.Context) error {
 	} else {
 		t.searched("the parked rows")
 	}
+
 	passes := map[[2]string]*pass{}
 	for _, found := range all {
 		p := t.search(ctx, found.outbox, passes)
@@ -147,6 +149,7 @@ func (t *tracing) trace(ctx context.Context) error {
 		}
 		t.list(found)
 	}
+
 	if len(others) > 0 && len(t.out.Events) == 0 {
 		t.notSearched("%s, whose aggregates are of another type", strings.Join(others, ", "))
 	}

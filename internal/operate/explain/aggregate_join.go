@@ -103,6 +103,7 @@ func (f *outboxEvents) inOrder() []*Event {
 			lastStored = i
 		}
 	}
+
 	var previous uint64
 	for i, e := range f.events {
 		switch {
@@ -122,6 +123,7 @@ func (f *outboxEvents) inOrder() []*Event {
 			places[e] = place{previous, 1}
 		}
 	}
+
 	return slices.SortedStableFunc(slices.Values(f.events), func(a, b *Event) int {
 		return cmp.Or(cmp.Compare(places[a].seq, places[b].seq), cmp.Compare(places[a].queue, places[b].queue))
 	})

@@ -38,6 +38,7 @@ func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 		}
 		return x.out, x.explainKey(ctx)
 	}
+
 	var read []*explaining
 	var failed error
 	for _, x := range all {
@@ -51,6 +52,7 @@ func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 	if len(read) == 0 {
 		return nil, cmp.Or(failed, nameTable(all, "not a valid id for any outbox"))
 	}
+
 	inTable := slices.ContainsFunc(read, func(x *explaining) bool { return x.out.InTable })
 	var found []*explaining
 	for _, x := range read {
@@ -64,6 +66,7 @@ func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 			found = append(found, x)
 		}
 	}
+
 	switch len(found) {
 	case 0:
 		for _, x := range read[1:] {

@@ -35,6 +35,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	if err := x.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
 		return err
 	}
+
 	if err := x.findObstacles(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -48,6 +49,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	if s := ledger.Status(out.Table); s.State != changes.Streaming {
 		out.Notes = append(out.Notes, strings.TrimSuffix("the table's state is "+s.State+": "+s.Problem, ": "))
 	}
+
 	switch {
 	case out.Parked != nil:
 		out.State, out.Detail = string(out.Parked.State), strings.TrimSuffix("a change of this key is "+string(out.Parked.State)+": "+parking.Readable(out.Parked.Reason), ": ")

@@ -22,6 +22,7 @@ func (x *explaining) judge(ctx context.Context) error {
 	if t == nil {
 		return err
 	}
+
 	var recorded rowstate.Records
 	if !x.Source.Polls() {
 		counter := unsent.Counter{Source: x.Source, Timeout: source.AnswerTimeout}
@@ -33,6 +34,7 @@ func (x *explaining) judge(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return outboxsql.Reading(ctx, x.sql, func(tx pgx.Tx) (err error) {
 		if gap != nil {
 			if recorded.Doubtful, recorded.InGap, err = gap.Rows(ctx, tx, t, x.outbox.StreamName); err != nil {

@@ -30,17 +30,20 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	tx, err := outboxsql.BeginRead(ctx, x.sql)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
+
 	columns := make([]string, len(shape.Columns))
 	for i, column := range shape.Columns {
 		columns[i] = outboxsql.Column(column.Name)
 	}
 	sizes := outboxsql.List(columns, func(column string) string { return "octet_length(" + column + "::text)" })
 	fits := fmt.Sprintf("(SELECT coalesce(sum(n), 0) FROM unnest(ARRAY[%s]) AS n) <= %d", sizes, x.Source.Config.Publish.MaxRow)
+
 	var r *inflight.Row
 	query := "SELECT " + strings.Join(columns, ", ") + " FROM " + outboxsql.Quote(c.Table) + " AS t WHERE " + outboxsql.And("("+catalog.Selected(shape)+")", fits) + " LIMIT 1"
 	err = outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {

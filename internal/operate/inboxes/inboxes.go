@@ -59,6 +59,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 			in.Wait = c.Wait
 		}
 	}
+
 	switch {
 	case len(found) == 1:
 		return in, in.connect(ctx, found[0])

@@ -56,6 +56,7 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	if len(m.Source.Outboxes) == 0 {
 		return []*Result{}, nil
 	}
+
 	if m.change, err = m.Source.ConnectSQL(ctx, "maintain"); err != nil {
 		return nil, err
 	}
@@ -67,6 +68,7 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	if err := m.read.QueryRow(ctx, "SELECT now()").Scan(&m.now); err != nil {
 		return nil, fmt.Errorf("read the server's time: %w", err)
 	}
+
 	var tables []*outbox
 	var failed []error
 	for _, o := range m.Source.Outboxes {
@@ -77,6 +79,7 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 		}
 		failed = append(failed, err)
 	}
+
 	failed = append(failed, m.clean(ctx, tables))
 	for _, t := range tables {
 		failed = append(failed, m.measure(ctx, t))
@@ -95,6 +98,7 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 	if len(due) == 0 {
 		return nil
 	}
+
 	p, err := m.prove(ctx, due)
 	if err != nil {
 		return fmt.Errorf("no row is deleted: %w", err)
@@ -167,6 +171,7 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	}
 	t := &outbox{name: sql.Quoted(), sql: sql, source: o}
 	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}, KeptRows: []KeptRows{}}
+
 	var sharded bool
 	if err := m.read.QueryRow(ctx, "SELECT "+pgcatalog.Sharded("$1::text::regclass::oid"), t.name).Scan(&sharded); err != nil {
 		return nil, fmt.Errorf("check whether Citus distributes %s: %w", t.Table, err)
@@ -186,6 +191,7 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 			Hint: "map one as outboxes[].columns.created_at",
 		}
 	}
+
 	t.partitions, err = m.partitionsOf(ctx, t)
 	return t, err
 }

@@ -66,6 +66,7 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 		return nil
 	}
 	t.Ahead = &ahead
+
 	if managed, err := m.managedByPartman(ctx, t); err != nil || managed {
 		t.needed = last.Name
 		if err != nil {
@@ -73,6 +74,7 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 		}
 		return nil
 	}
+
 	from, length := *last.To, last.To.Sub(*last.From)
 	// ATTACH PARTITION locks and reads the whole default partition. All inserts go there if no partition covers the present. A new
 	// partition begins at least a minute from now: otherwise inserts waiting for the default partition would fail.
@@ -83,6 +85,7 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 	if !from.After(soon) {
 		from = from.Add(soon.Sub(from).Truncate(length) + length)
 	}
+
 	for end := m.now.Add(min(aheadTime, aheadCount*length)); from.Before(end); from = from.Add(length) {
 		name := partitionName(t.Table, from, length)
 		m.showProgress("creating partition "+name, 0)
@@ -152,6 +155,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		t.Dropped = append(t.Dropped, published...)
 		return err
 	}
+
 	var dropped []string
 	err := m.briefly(ctx, t, func(tx pgx.Tx) error {
 		// Once the lock is granted, every transaction that has written to the partitions has ended, and no other can. So a proof that is

@@ -46,6 +46,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		}
 		return &proof{published: "true", missing: "false"}, nil // each row shows it: see outboxsql.Table.Stays
 	}
+
 	if _, err := m.inspectSlot(ctx); err != nil {
 		return nil, err
 	}
@@ -55,6 +56,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		return nil, errorpolicy.FromNATS(err)
 	}
 	defer conn.Close()
+
 	// The server takes the snapshot before it reads the LSN. So the commits of all transactions before the snapshot's xmin lie before
 	// the LSN, those of their subtransactions too.
 	var (
@@ -73,6 +75,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 	if err != nil {
 		return nil, err
 	}
+
 	// A pooler may lead to another server after a failover, where the same ids can belong to other transactions.
 	p := &proof{missing: fmt.Sprintf("pg_postmaster_start_time() <> '%s'", server)}
 	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", server, outboxsql.RowXID, horizon)
@@ -80,6 +83,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 	if err != nil {
 		return nil, err
 	}
+
 	for _, t := range tables {
 		if err := m.findReasons(ctx, conn, cp, t); err != nil {
 			p.failed = append(p.failed, fmt.Errorf("no row of %s is deleted: %w", t.Table, err))
@@ -150,6 +154,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	if cp == nil {
 		return nil, m.unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
 	}
+
 	switch here := history.Named(srv, m.Source.Slot.Slot); {
 	case !history.Relate(cp, here).OfSlot():
 		return nil, history.OfAnother(cp, here.Identity)
@@ -161,11 +166,13 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	case cp.Confirmable < upto:
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
+
 	if gap, err := records.Of(m.Source, conn).ReadGap(ctx); err != nil {
 		return nil, err
 	} else if gap != nil {
 		return nil, m.unproven("a gap is open: "+gap.String(), records.GapHint)
 	}
+
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
 		return nil, m.unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")

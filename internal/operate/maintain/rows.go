@@ -33,6 +33,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	if err != nil {
 		return err
 	}
+
 	gone := "DELETE FROM ONLY " + from + " WHERE ctid = ANY (ARRAY (SELECT at FROM page WHERE old AND reason IS NULL)) RETURNING 1"
 	if m.DryRun {
 		gone = "SELECT FROM page WHERE old AND reason IS NULL"
@@ -40,6 +41,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 			return err
 		}
 	}
+
 	reason := m.reasonOf(t, p.published)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
 	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order), typ)
@@ -56,6 +58,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last, &reasons, &kept); err != nil {
 			return m.adviseOnRefusal(ctx, t, fmt.Errorf("delete rows of %s: %w", from, err))
 		}
+
 		t.Deleted += deleted
 		t.keep(reasons, kept)
 		m.showProgress("deleting rows of "+t.Table, t.Deleted)

@@ -36,6 +36,7 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 	if err != nil || provenFrom == selfcheck.NoProof {
 		return uncompared{}, err
 	}
+
 	terms := []string{
 		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
 		t.sql.Created("<", m.cutoff()), t.sql.Ours(), judged + " IS NOT TRUE",
@@ -46,6 +47,7 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 		}
 	}
 	where := outboxsql.And(terms...)
+
 	var keys missing.Keys
 	err = outboxsql.Reading(ctx, m.read, func(tx pgx.Tx) error {
 		return keys.Read(ctx, tx, t.sql, where, rowstate.Missing)
@@ -60,6 +62,7 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 			Next: "a later run deletes them; tidegate status shows how far the bridge has verified",
 		}}}, nil
 	}
+
 	err = unsent.DropStored(ctx, m.Source, conn, t.source, &keys)
 	return uncompared{missing: keys.IDs(rowstate.Missing)}, err
 }

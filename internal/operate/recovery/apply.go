@@ -83,6 +83,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			err = r.dismissDeleted(ctx)
 		case incident.Wait, incident.Grant, incident.AddStream, incident.Start: // not for this process
 		}
+
 		if err != nil {
 			return false, err
 		}

@@ -119,6 +119,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if err := r.readIncidents(ctx); err != nil {
 		return err
 	}
+
 	s := &r.State
 	*s = r.accepted.State
 	r.Compared = nil
@@ -131,6 +132,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 			s.Slot, s.SlotWhy = incident.Stuck, why
 		}
 	}
+
 	if err := r.readOutboxes(ctx); err != nil {
 		return err
 	}
@@ -141,6 +143,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if s.Unused && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 }) {
 		s.Unused = r.verifier.Source.Config.Slot.Snapshot == "skip" && !s.All
 	}
+
 	var err error
 	switch {
 	case s.CanCount():

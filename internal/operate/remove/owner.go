@@ -28,6 +28,7 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	if r.last, r.claimedAt, err = owner.LastClaim(ctx, r.conn, r.Source); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
+
 	const unknown = ". A database that was reset, restarted or restored cannot be told from a copy of production"
 	switch relation := history.Relate(r.checkpoint, history.Named(r.server, r.source.Slot.Slot)); {
 	case relation == history.OtherSlot && r.checkpoint.Identity.Slot != r.source.Slot.Slot:
@@ -47,6 +48,7 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 		r.ownerDoubt = fmt.Sprintf("NATS has no record that source %s belongs to database %q at %q. Unless NATS was reset, these things may be another environment's",
 			r.Source, r.here.Database, r.here.Address)
 	}
+
 	r.others, err = r.readOthers(ctx)
 	return err
 }

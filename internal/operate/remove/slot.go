@@ -45,12 +45,14 @@ func (r *Removal) planSlot(ctx context.Context) error {
 	if !r.usesSlot() {
 		return nil
 	}
+
 	rows, _ := r.sql.Query(ctx, "SELECT pubname, pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = ANY($1) ORDER BY 1",
 		[]string{c.Publication, c.FeaturesPublication, c.TablesPublication}) // CollectRows returns the error
 	publications, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publication])
 	if err != nil {
 		return fmt.Errorf("read the publications: %w", err)
 	}
+
 	switch {
 	case r.ownsSlot():
 		if err := r.planDrop(ctx); err != nil {
@@ -63,6 +65,7 @@ func (r *Removal) planSlot(ctx context.Context) error {
 	default:
 		r.keep("slot %s, which is not of this database", c.Name)
 	}
+
 	for _, p := range publications {
 		switch {
 		case r.otherSlot != "":
