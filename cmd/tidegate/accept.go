@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // acceptFlags holds the flags of accept.
@@ -147,7 +148,7 @@ func printEvents(out *screen.Screen, events []history.Event, all bool) {
 	if len(events) == 0 {
 		return
 	}
-	out.Say("%s in the streams that the database does not have:", count(len(events), "event", "events"))
+	out.Say("%s in the streams that the database does not have:", units.Count(len(events), "event", "events"))
 	shown := events
 	if !all {
 		shown = events[:min(len(events), shownEvents)]

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -109,10 +110,10 @@ func printCaptured(s *settings, r *migrations.Captured) {
 		s.out.Verdict(screen.Good, "", "Nothing to do: "+r.Table+" has no capture triggers.")
 	}
 	if r.Published > 0 {
-		s.out.Say("Wrote the events of %s for which that had failed.", count(r.Published, "earlier change", "earlier changes"))
+		s.out.Say("Wrote the events of %s for which that had failed.", units.Count(r.Published, "earlier change", "earlier changes"))
 	}
 	if r.Waiting > 0 {
-		warn(s.errs, "no event could be written for "+count(r.Waiting, "change", "changes")+" of "+r.Table, "SELECT problem FROM tidegate.uncaptured; -- says why")
+		warn(s.errs, "no event could be written for "+units.Count(r.Waiting, "change", "changes")+" of "+r.Table, "SELECT problem FROM tidegate.uncaptured; -- says why")
 	}
 	if r.Warning != "" {
 		s.errs.Warn(r.Warning)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func newConfigCmd(s *settings) *cobra.Command {
@@ -66,11 +67,11 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		for _, p := range warnings {
 			warn(s.errs, p.String(), p.Hint)
 		}
-		inputs := count(len(cfg.Outboxes), "outbox", "outboxes")
+		inputs := units.Count(len(cfg.Outboxes), "outbox", "outboxes")
 		if len(cfg.Tables) > 0 {
-			inputs += ", " + count(len(cfg.Tables), "table", "tables")
+			inputs += ", " + units.Count(len(cfg.Tables), "table", "tables")
 		}
-		s.out.Verdict(screen.Good, "", fmt.Sprintf("The configuration is ok: source %s, %s, %s.", cfg.Source.Name, inputs, count(len(cfg.Streams), "stream", "streams")))
+		s.out.Verdict(screen.Good, "", fmt.Sprintf("The configuration is ok: source %s, %s, %s.", cfg.Source.Name, inputs, units.Count(len(cfg.Streams), "stream", "streams")))
 		return nil
 	}
 	return cmd

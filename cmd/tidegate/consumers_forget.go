@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // alertMemoryDays is how long the alert rules go by the last metrics of a consumer that no bridge sees.
@@ -50,7 +51,7 @@ func (c *inboxCmd) forget(cmd *cobra.Command, args []string) error {
 	out := c.settings.out
 	name := screen.InLine(in.Name + " in database " + in.Database)
 	if !c.yes {
-		out.Say("This would delete the position of consumer %s, and discard %s.", name, count(in.Unapplied, "parked or waiting event", "parked or waiting events"))
+		out.Say("This would delete the position of consumer %s, and discard %s.", name, units.Count(in.Unapplied, "parked or waiting event", "parked or waiting events"))
 		return usage("consumers forget: nothing was changed", "if the consumer will not run again, repeat the command with --yes")
 	}
 
@@ -65,7 +66,7 @@ func (c *inboxCmd) forget(cmd *cobra.Command, args []string) error {
 	if c.settings.json {
 		return printJSON(cmd.OutOrStdout(), map[string]any{"name": in.Name, "discarded": discarded, "alerts_to_silence": alerts})
 	}
-	out.Verdict(screen.Good, "", "Forgot consumer "+name+", and discarded "+count(discarded, "event", "events")+".")
+	out.Verdict(screen.Good, "", "Forgot consumer "+name+", and discarded "+units.Count(discarded, "event", "events")+".")
 	out.Say("Its rows in tidegate_inbox.processed and tidegate_inbox.version stay, so that it applies nothing twice if it starts again. You may delete them.")
 	if len(alerts) > 0 {
 		printSilence(out, in, alerts)

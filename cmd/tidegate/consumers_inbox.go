@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // inboxCmd holds what the subcommands of consumers share.
@@ -135,7 +136,7 @@ func (c *inboxCmd) printNoneFailed(withWait bool) {
 	if c.inbox.Unapplied == 0 {
 		out.Verdict(screen.Plain, "", "No event of "+name+" is parked.")
 	} else {
-		out.Verdict(screen.Plain, "", "No event of "+name+" has failed, but "+count(c.inbox.Unapplied, "event waits", "events wait")+" in its table.")
+		out.Verdict(screen.Plain, "", "No event of "+name+" has failed, but "+units.Count(c.inbox.Unapplied, "event waits", "events wait")+" in its table.")
 	}
 	if withWait {
 		c.printWait()
@@ -193,7 +194,7 @@ func inboxEventFacts(e *inboxes.Event) (facts screen.Facts) {
 	facts.AddValue("event", e.Event)
 	facts.AddValue("subject", e.Subject)
 
-	later := count(e.Waiting, "later event", "later events")
+	later := units.Count(e.Waiting, "later event", "later events")
 	if e.NotFailed {
 		facts.Add("waiting", "since %s, with %s of its aggregate; it has not failed", render.Time(e.ParkedAt), later)
 	} else {
@@ -211,7 +212,7 @@ func pastAttempts(e *inboxes.Event) string {
 	if e.Attempts == 0 {
 		return "without using up an attempt"
 	}
-	return "after " + count(e.Attempts, "attempt", "attempts")
+	return "after " + units.Count(e.Attempts, "attempt", "attempts")
 }
 
 func nextAttempt(e *inboxes.Event) string {
@@ -263,8 +264,8 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 	c.events = append(c.events, later.Failed...)
 	failed := c.with(inboxes.Failed)
 	if later.Draining && len(failed)+requested == 0 {
-		out.Verdict(screen.Good, "", count(len(c.events), "event is", "events are")+" no longer parked.")
-		out.Say("The consumer is working off %s. None has failed so far.", count(later.Untried, "later event", "later events"))
+		out.Verdict(screen.Good, "", units.Count(len(c.events), "event is", "events are")+" no longer parked.")
+		out.Say("The consumer is working off %s. None has failed so far.", units.Count(later.Untried, "later event", "later events"))
 		out.Next(withInboxURLs("tidegate consumers", *c.urls))
 		return nil
 	}
@@ -274,16 +275,16 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 		tone = screen.Plain
 	}
 	if n := len(c.with(inboxes.Finished)); n > 0 {
-		out.Verdict(tone, "", count(n, "event is", "events are")+" no longer parked.")
+		out.Verdict(tone, "", units.Count(n, "event is", "events are")+" no longer parked.")
 	}
 	if len(again) > 0 {
-		out.Verdict(screen.Bad, "", count(len(again), "event has", "events have")+" failed again.")
+		out.Verdict(screen.Bad, "", units.Count(len(again), "event has", "events have")+" failed again.")
 	}
 	if len(later.Failed) > 0 {
-		out.Verdict(screen.Bad, "", count(len(later.Failed), "later event has", "later events have")+" failed, so the aggregate is still held up.")
+		out.Verdict(screen.Bad, "", units.Count(len(later.Failed), "later event has", "later events have")+" failed, so the aggregate is still held up.")
 	}
 	if open > 0 {
-		out.Verdict(screen.Doubtful, "", count(open, "event is", "events are")+" due, but not finished yet.")
+		out.Verdict(screen.Doubtful, "", units.Count(open, "event is", "events are")+" due, but not finished yet.")
 		c.printWait()
 	}
 	found := &exitcode.Error{Code: exitcode.Found, Err: errors.New("consumers retry: events are still parked")}
@@ -317,9 +318,9 @@ func (c *inboxCmd) discard(ctx context.Context) error {
 		return err
 	}
 
-	out.Verdict(screen.Good, "", "Discarded "+count(len(c.with(inboxes.Discarded)), "event", "events")+".")
+	out.Verdict(screen.Good, "", "Discarded "+units.Count(len(c.with(inboxes.Discarded)), "event", "events")+".")
 	if n := len(c.with(inboxes.Finished)); n > 0 {
-		out.Verdict(screen.Doubtful, "", count(n, "event was", "events were")+" no longer parked: applied meanwhile, unless another command came first.")
+		out.Verdict(screen.Doubtful, "", units.Count(n, "event was", "events were")+" no longer parked: applied meanwhile, unless another command came first.")
 	}
 	for _, e := range c.events {
 		if e.MayBeApplied {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // maxWaitingShown limits the list of waiting events, because a backlog can have thousands of aggregates.
@@ -22,7 +23,7 @@ func (c *inboxCmd) listWaiting() {
 	out.Say("These events are waiting, and have not failed. Each is the next one of its aggregate.")
 	printWaitingEvents(out, shown)
 	if more := len(c.waiting) - len(shown); more > 0 {
-		out.Say("%s not listed.", count(more, "newer one is", "newer ones are"))
+		out.Say("%s not listed.", units.Count(more, "newer one is", "newer ones are"))
 	}
 
 	out.Break()

@@ -100,25 +100,25 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	case len(results) == 0:
 		out.Verdict(screen.Good, "", "There is nothing to maintain: the configuration has no outbox.")
 	case denied:
-		out.Verdict(screen.Doubtful, "", count(total, "published row", "published rows")+" would be deleted, but a real run with this role fails. Nothing was changed.")
+		out.Verdict(screen.Doubtful, "", units.Count(total, "published row", "published rows")+" would be deleted, but a real run with this role fails. Nothing was changed.")
 	case dryRun:
-		out.Verdict(screen.Plain, "", count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
+		out.Verdict(screen.Plain, "", units.Count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
 	case total == 0:
 		out.Verdict(screen.Plain, "", "No row was deleted.")
 	default:
-		out.Verdict(screen.Good, "", "Deleted "+count(total, "published row", "published rows")+", older than retention.keep.")
+		out.Verdict(screen.Good, "", "Deleted "+units.Count(total, "published row", "published rows")+", older than retention.keep.")
 	}
 	if dryRun {
 		deleted, created, dropped = "would delete", "would create", "would drop"
 	}
 	for _, r := range results {
-		heading := r.Table + ": " + deleted + " " + rows(r.Deleted)
+		heading := r.Table + ": " + deleted + " " + units.Rows(r.Deleted)
 		if r.Kept != "" {
 			heading = r.Table + ": no row is deleted: " + r.Kept
 		}
 		var facts screen.Facts
 		for _, k := range r.KeptRows {
-			facts.AddAll("kept", rows(k.Rows)+": "+k.Why, k.Hint)
+			facts.AddAll("kept", units.Rows(k.Rows)+": "+k.Why, k.Hint)
 		}
 		facts.AddAll(created, strings.Join(r.Created, ", "))
 		facts.AddAll(dropped, strings.Join(r.Dropped, ", "))
@@ -134,7 +134,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	}
 	realRunWorks := complete && !denied
 	if dryRun && realRunWorks && total > 0 {
-		out.Next("this command without --dry-run deletes " + them(total))
+		out.Next("this command without --dry-run deletes " + units.Agree(total, "it", "them"))
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -208,7 +209,7 @@ func printMigrations(out *screen.Screen, list []migrations.Status) {
 		}
 	}
 	if out.IsTerminal() && pending > 0 { // in a pipe, the header is the first line
-		out.Verdict(screen.Doubtful, "", count(pending, "migration is", "migrations are")+" not applied yet.")
+		out.Verdict(screen.Doubtful, "", units.Count(pending, "migration is", "migrations are")+" not applied yet.")
 	} else if out.IsTerminal() {
 		out.Verdict(screen.Good, "", "The outbox is up to date.")
 	}

@@ -170,7 +170,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 		}
 	}
 	if out.IsTerminal() && len(troubled) > 0 { // in a pipe, the header is the first line
-		out.Verdict(worst, "", count(len(troubled), "slot needs", "slots need")+" attention: "+strings.Join(troubled, ", ")+".")
+		out.Verdict(worst, "", units.Count(len(troubled), "slot needs", "slots need")+" attention: "+strings.Join(troubled, ", ")+".")
 	} else if out.IsTerminal() {
 		out.Verdict(worst, "", "No slot retains too much WAL.")
 	}

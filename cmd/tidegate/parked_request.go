@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // parkedRequest is what retry, discard and forget have in common: flags that select rows, and a request that the bridge answers.
@@ -113,7 +114,7 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 
 // preview prints the rows that --yes would discard or forget.
 func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
-	listed, pronoun := rows(len(chosen)), them(len(chosen))
+	listed, pronoun := units.Rows(len(chosen)), units.Agree(len(chosen), "it", "them")
 	effect := "it discards " + listed + ". A discarded row is never published, and the rows that wait behind it are"
 	err := usage("discard parked rows: nothing was done without --yes", "this command with --yes discards "+pronoun+"; tidegate parked show prints what is in a row")
 	if q.action == parking.Forget {
@@ -229,7 +230,7 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 }
 
 func (q *parkedRequest) printAnswer(asked []*parking.Row, refused map[uint64]string, answered bool) {
-	out, done := q.settings.out, rows(len(asked)-len(refused))
+	out, done := q.settings.out, units.Rows(len(asked)-len(refused))
 	verb := map[parking.Action]string{parking.Retry: "Published", parking.Discard: "Discarded", parking.Forget: "Forgot"}[q.action]
 	switch {
 	case !answered:

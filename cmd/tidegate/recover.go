@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func newRecoverCmd(s *settings) *cobra.Command {
@@ -134,7 +135,7 @@ func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 	}
 	for i := range done.Verified {
 		if c := &done.Verified[i]; c.Missing > 0 {
-			return found(fmt.Sprintf("stream %s still lacks %s of %s", c.Stream, rows(c.Missing), c.Table),
+			return found(fmt.Sprintf("stream %s still lacks %s of %s", c.Stream, units.Rows(c.Missing), c.Table),
 				"fix the cause of each refused row, and run tidegate recover --yes again; if none was refused, the stream's limits have removed the messages already")
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // printPlan prints what has happened, and what that costs. If the plan is going to be carried out, its steps are printed when they are done.
@@ -30,7 +31,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 	}
 	for _, o := range r.State.Outboxes {
 		if n := o.Missing + o.Doubtful; n > 0 && r.State.Counted {
-			out.Say("Stream %s lacks %s of %s.", o.Stream, rows(n), o.Table)
+			out.Say("Stream %s lacks %s of %s.", o.Stream, units.Rows(n), o.Table)
 		}
 	}
 	printAllCosts(out, r.Plan, &r.State)
@@ -65,7 +66,7 @@ func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 	}
 	for _, c := range more.Tables {
 		if lacks(c) {
-			out.Say("Stream %s lacks %s of %s, which consumers may get after newer events.", c.Stream, rows(c.Missing+c.LeftOut), c.Table)
+			out.Say("Stream %s lacks %s of %s, which consumers may get after newer events.", c.Stream, units.Rows(c.Missing+c.LeftOut), c.Table)
 		}
 	}
 	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
@@ -98,7 +99,7 @@ func printNoIncident(out *screen.Screen, tables []missing.Counts) {
 	out.Verdict(tone, "", "No incident was found, and no row that was examined is missing.")
 	for i := range tables {
 		c := &tables[i]
-		out.Say("Examined %d of %s of %s%s.", c.Rows, rows(c.Rows+c.NotCompared()), c.Table, whyNotCompared(c))
+		out.Say("Examined %d of %s of %s%s.", c.Rows, units.Rows(c.Rows+c.NotCompared()), c.Table, whyNotCompared(c))
 	}
 }
 
@@ -170,16 +171,22 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
 	late := ""
 	if done.Published > 0 && r.Has(incident.Repair) {
-		late = "; consumers may get " + them(done.Published) + " after newer events"
+		late = "; consumers may get " + units.Agree(done.Published, "it", "them") + " after newer events"
 	}
-	out.Done("Published %s from the outboxes%s", rows(done.Published), late)
+	out.Done("Published %s from the outboxes%s", units.Rows(done.Published), late)
 	for i := range done.Verified {
 		c := &done.Verified[i]
-		text := fmt.Sprintf("Compared %s with stream %s: %s, %d missing", c.Table, c.Stream, rows(c.Rows), c.Missing)
+		text := fmt.Sprintf("Compared %s with stream %s: %s, %d missing", c.Table, c.Stream, units.Rows(c.Rows), c.Missing)
+		older := c.NotExamined - c.UnknownAge
 		for _, other := range []struct {
 			n    int64
 			what string
-		}{{c.Duplicated, "stored twice"}, {c.Parked, "parked"}, {c.NotExamined - c.UnknownAge, "older ones not examined"}, {c.UnknownAge, "of unknown age not examined"}} {
+		}{
+			{c.Duplicated, "stored twice"},
+			{c.Parked, "parked"},
+			{older, units.Agree(older, "older one", "older ones") + " not examined"},
+			{c.UnknownAge, "of unknown age not examined"},
+		} {
 			if other.n > 0 {
 				text += fmt.Sprintf(", %d %s", other.n, other.what)
 			}

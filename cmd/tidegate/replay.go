@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // replayFlags holds the flags of replay.
@@ -151,7 +152,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		out.Verdict(screen.Good, "", "Published "+rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
+		out.Verdict(screen.Good, "", "Published "+units.Rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
 	}
 	if window.IsUnrestricted() {
 		if err := f.finish(ctx, cmd, v, replay); err != nil {
@@ -160,14 +161,14 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	}
 
 	if replay.Parked > 0 {
-		out.Say("Parked %s: tidegate parked lists %s.", rows(replay.Parked), them(replay.Parked))
+		out.Say("Parked %s: tidegate parked lists %s.", units.Rows(replay.Parked), units.Agree(replay.Parked, "it", "them"))
 	}
 	if window.Bounded() && replay.Missing > replay.Parked {
-		out.Say("Consumers may get %s after newer events.", them(replay.Missing-replay.Parked))
+		out.Say("Consumers may get %s after newer events.", units.Agree(replay.Missing-replay.Parked, "it", "them"))
 	}
 	if replay.NotExamined > 0 {
 		out.Say("Not examined: %s without a message, older than the stream or more than a day older than the gap. "+
-			"tidegate recover shows whether any is missing.", rows(replay.NotExamined))
+			"tidegate recover shows whether any is missing.", units.Rows(replay.NotExamined))
 	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
@@ -204,9 +205,9 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 	replay.Missing += done.Published.Total
 	replay.Parked += done.Published.Total - done.Published.Rows
 	if done.Published.Total == 0 {
-		out.Say("Compared %s, and found none missing.", rows(done.Compared))
+		out.Say("Compared %s, and found none missing.", units.Rows(done.Compared))
 	} else {
-		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", rows(done.Compared), done.Published.Rows)
+		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", units.Rows(done.Compared), done.Published.Rows)
 	}
 	replay.NotExamined = done.NotExamined
 	return nil
@@ -230,10 +231,10 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 			f.printLeftOut()
 			return nil
 		}
-		out.Verdict(screen.Plain, "", rows(n)+" would be published again. Nothing was changed.")
+		out.Verdict(screen.Plain, "", units.Rows(n)+" would be published again. Nothing was changed.")
 		f.printParked(parked)
 		f.printLeftOut()
-		out.Next("this command without --dry-run publishes " + them(n))
+		out.Next("this command without --dry-run publishes " + units.Agree(n, "it", "them"))
 		return nil
 	}
 
@@ -255,7 +256,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		f.printLeftOut()
 		return nil
 	}
-	out.Verdict(screen.Good, "", "Published "+rows(done.Rows)+" again.")
+	out.Verdict(screen.Good, "", "Published "+units.Rows(done.Rows)+" again.")
 	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)
 	f.printParked(done.Parked)
 	printRefused(out, done.Refused)
@@ -266,6 +267,6 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 // printParked says how many of the selected rows a redelivery leaves out.
 func (f *replayFlags) printParked(n int64) {
 	if n > 0 {
-		f.settings.out.Say("Left out %s: parked, waiting or discarded.", rows(n))
+		f.settings.out.Say("Left out %s: parked, waiting or discarded.", units.Rows(n))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 type snapshotRequest struct {
@@ -96,7 +97,7 @@ func (q *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked
 	if *q.json {
 		return printJSON(cmd.OutOrStdout(), map[string]any{"table": q.table, "run": run.ID, "bbox": q.box, "rows": run.Rows})
 	}
-	q.settings.out.Verdict(screen.Good, "", "Copied "+rows(run.Rows)+" of "+q.table+" to its stream.")
+	q.settings.out.Verdict(screen.Good, "", "Copied "+units.Rows(run.Rows)+" of "+q.table+" to its stream.")
 	return nil
 }
 

@@ -113,7 +113,7 @@ func addBacklog(facts *screen.Facts, f *status.Facts) {
 		facts.Add("unpublished", "not known: %s", screen.Cause(b.Why))
 		return
 	}
-	text := rows(int64(b.Rows))
+	text := units.Rows(int64(b.Rows))
 	if b.More {
 		text = "more than " + text
 	} else if b.Rows > 0 && f.Slot != nil { // published rows count until their WAL is confirmed
@@ -124,9 +124,9 @@ func addBacklog(facts *screen.Facts, f *status.Facts) {
 	}
 	facts.Add("unpublished", "%s", text)
 	if b.MoreNotDue {
-		facts.Add("not due", "more than %d rows", b.NotDue)
+		facts.Add("not due", "more than %s", units.Rows(b.NotDue))
 	} else if b.NotDue > 0 {
-		facts.Add("not due", "%s", rows(b.NotDue))
+		facts.Add("not due", "%s", units.Rows(b.NotDue))
 	}
 }
 
@@ -189,12 +189,12 @@ func addBridge(facts *screen.Facts, f *status.Facts, listen string) {
 		facts.Add("publishing", "%s rows per second", b.Rate.Count())
 	}
 	if b.Rows > 0 {
-		facts.Add("in flight", "%s, %s of %s", rows(b.Rows), units.Size(b.Bytes), units.Size(b.Budget))
+		facts.Add("in flight", "%s, %s of %s", units.Rows(b.Rows), units.Size(b.Bytes), units.Size(b.Budget))
 	}
 	if b.HotRows > 1 {
 		facts.Add("", "%d of them belong to one aggregate", b.HotRows)
 	}
-	parked := rows(b.Parked - b.Waiting)
+	parked := units.Rows(b.Parked - b.Waiting)
 	if b.Waiting > 0 {
 		parked += fmt.Sprintf(", and %d waiting", b.Waiting)
 	}

@@ -22,23 +22,6 @@ func age(d time.Duration) string {
 	}
 }
 
-func count[N int | int64](n N, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
-func rows[N int | int64](n N) string { return count(n, "row", "rows") }
-
-// them returns the pronoun for n things, as the object of a sentence.
-func them[N int | int64](n N) string {
-	if n == 1 {
-		return "it"
-	}
-	return "them"
-}
-
 // sentence returns a text with a capital letter and a full stop. It must not begin with a name.
 func sentence(text string) string {
 	first, n := utf8.DecodeRuneInString(text)

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // verifyFlags holds the flags of verify.
@@ -181,10 +182,14 @@ func judgeUnknownAge(found *missing.Found) error {
 	if all.Suspect == "" {
 		return nil
 	}
+
+	hint := units.Agree(all.UnknownAge,
+		"tidegate verify --all --list lists it; tidegate recover --all --yes publishes it, even if it was skipped or has expired",
+		"tidegate verify --all --list lists them; tidegate recover --all --yes publishes them, also those that were skipped or have expired")
 	return &exitcode.Error{
 		Code: exitcode.Found,
-		Err:  fmt.Errorf("verify: the streams lack %s of unknown age, and %s", rows(all.UnknownAge), all.Suspect),
-		Hint: "tidegate verify --all --list lists them; tidegate recover --all --yes publishes them, also those that were skipped or have expired",
+		Err:  fmt.Errorf("verify: the streams lack %s of unknown age, and %s", units.Rows(all.UnknownAge), all.Suspect),
+		Hint: hint,
 	}
 }
 
@@ -195,7 +200,7 @@ func judgeLeftOut(n int64) error {
 	}
 	return &exitcode.Error{
 		Code: exitcode.Found,
-		Err:  fmt.Errorf("the streams lack %s that may never have been published, or whose messages have expired", rows(n)),
+		Err:  fmt.Errorf("the streams lack %s", describeDoubtful(n)),
 		Hint: "tidegate recover --yes publishes the rows that the streams lack; with --dismiss it leaves them out",
 	}
 }
@@ -203,7 +208,7 @@ func judgeLeftOut(n int64) error {
 func judgePublished(done verify.Published) error {
 	if n := len(done.Refused); n > 0 {
 		return &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("publish rows: %s cannot be published", rows(n)),
+			Code: exitcode.Found, Err: fmt.Errorf("publish rows: %s cannot be published", units.Rows(n)),
 			Hint: "fix the cause of each refused row; tidegate parked lists those that are parked now",
 		}
 	}

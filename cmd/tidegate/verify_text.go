@@ -10,19 +10,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	out, repaired := f.settings.out, r.After != r.Before
 	if repaired {
-		out.Verdict(screen.Plain, "", fmt.Sprintf("Published %s; %d still missing.", rows(r.Published.Rows), r.After.Missing()))
+		out.Verdict(screen.Plain, "", fmt.Sprintf("Published %s; %d still missing.", units.Rows(r.Published.Rows), r.After.Missing()))
 	}
 	f.printVerdict(r)
 	for i := range r.Before.Tables {
 		c := &r.Before.Tables[i]
-		heading := fmt.Sprintf("Compared %s (%s) with stream %s (%s)", c.Table, rows(c.Rows), c.Stream, count(c.Messages, "message", "messages"))
+		heading := fmt.Sprintf("Compared %s (%s) with stream %s (%s)", c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
 		if repaired {
-			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s", c.Table, rows(c.Rows), c.Stream, count(c.Messages, "message", "messages"))
+			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s", c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
 		}
 		out.Facts(heading, f.countsOf(c))
 	}
@@ -37,7 +38,7 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	printRefused(out, r.Published.Refused)
 	f.printLeftOut()
 	if r.ClosedGap {
-		out.Say("Closed the gap, and dismissed %s. Rows that were deleted before the repair are lost, if there were any.", rows(r.After.LeftOut()))
+		out.Say("Closed the gap, and dismissed %s. Rows that were deleted before the repair are lost, if there were any.", units.Rows(r.After.LeftOut()))
 	} else if gap := f.gap(); gap != nil {
 		out.Say("A gap is open: %s.", gap)
 	} else if f.late == "replay" {
@@ -51,26 +52,31 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired) {
 		out.Verdict(screen.Bad, "", faultsOf(r.After))
 	}
 	if all.LeftOut > 0 && !r.ClosedGap && r.After.Clean() {
-		out.Verdict(screen.Bad, "", "The streams lack "+rows(all.LeftOut)+" that may never have been published, or whose messages have expired.")
+		out.Verdict(screen.Bad, "", "The streams lack "+describeDoubtful(all.LeftOut)+".")
 	}
 	printUnknownAge(out, r.After.Tables)
 	if r.After.Clean() && all.Suspect == "" {
 		f.printClean(&all)
 	}
 	if n := all.NotCompared(); n > all.UnknownAge && all.Rows > 0 {
-		out.Say("%s not compared; the counts below say why.", count(n, "row was", "rows were"))
+		out.Say("%s not compared; the counts below say why.", units.Count(n, "row was", "rows were"))
 	}
+}
+
+// describeDoubtful names n rows of a gap of which the stream cannot show whether they were published.
+func describeDoubtful(n int64) string {
+	return units.Rows(n) + " that may never have been published, or whose " + units.Agree(n, "message has", "messages have") + " expired"
 }
 
 // printUnknownAge says of which tables rows were not compared although they may be recent.
 func printUnknownAge(out *screen.Screen, tables []missing.Counts) {
 	for i := range tables {
 		c := &tables[i]
-		text := fmt.Sprintf("Not compared: %s of %s without a message, whose age nothing shows.", rows(c.UnknownAge), c.Table)
+		text := fmt.Sprintf("Not compared: %s of %s without a message, whose age nothing shows.", units.Rows(c.UnknownAge), c.Table)
 		if c.Suspect != "" {
-			out.Verdict(screen.Bad, "", text+" Some seem to be lost, because "+c.Suspect+".")
+			out.Verdict(screen.Bad, "", text+units.Agree(c.UnknownAge, " It seems", " Some seem")+" to be lost, because "+c.Suspect+".")
 		} else if c.UnknownAge > 0 {
-			out.Verdict(screen.Doubtful, "", text+" They may be skipped, expired or lost.")
+			out.Verdict(screen.Doubtful, "", text+units.Agree(c.UnknownAge, " It", " They")+" may be skipped, expired or lost.")
 		}
 	}
 }
@@ -95,11 +101,11 @@ func (f *verifyFlags) printClean(all *missing.Counts) {
 	}
 	if all.Republished > 0 {
 		out.Say("A repair or a replay has published %s late, so consumers may get %s after newer events.",
-			count(all.Republished, "message", "messages"), them(all.Republished))
+			units.Count(all.Republished, "message", "messages"), units.Agree(all.Republished, "it", "them"))
 	}
 	if all.Parked > 0 {
 		out.Say("But %s not published. The bridge has parked %[2]s, and does not retry %[2]s by itself; or you have discarded %[2]s.",
-			count(all.Parked, "row is", "rows are"), them(all.Parked))
+			units.Count(all.Parked, "row is", "rows are"), units.Agree(all.Parked, "it", "them"))
 	}
 }
 
@@ -115,7 +121,7 @@ func faultsOf(found *missing.Found) string {
 	var sentences []string
 	add := func(n int64, one, many string) {
 		if n > 0 {
-			sentences = append(sentences, count(n, one, many))
+			sentences = append(sentences, units.Count(n, one, many))
 		}
 	}
 	all := sum(found)

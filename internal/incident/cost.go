@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Cost is something that a recovery cannot restore, or may deliver twice.
@@ -89,8 +91,8 @@ func (p *Plan) count(s *State) {
 	if n := s.ForeignEvents; n > 0 {
 		p.lose("foreign_events", "", n, "%s of %s in the streams; tidegate accept --list lists %s. "+
 			"A new row with the id of such an event may count as published, so move the sequences past %s",
-			plural(n, "event"), agree(n, "a transaction that the database has lost stays", "transactions that the database has lost stay"),
-			them(n), agree(n, "that id", "these ids"))
+			units.Count(n, "event", "events"), units.Agree(n, "a transaction that the database has lost stays", "transactions that the database has lost stay"),
+			them(n), units.Agree(n, "that id", "these ids"))
 	}
 	if s.diverges(BucketLost) {
 		p.lose("parked", "", 0, "the records of parked and discarded rows are lost; such rows count as missing, or as not examined")
@@ -105,28 +107,28 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 	}
 	if n := o.Older; n > 0 {
 		p.lose("not_examined", o.Table, n, "not examined: %s of %s, whose %s the stream may have removed. %s; --all publishes %s",
-			plural(n, "row"), o.Table, agree(n, "message", "messages"), riskOfOlder(s, o), them(n))
+			units.Rows(n), o.Table, units.Agree(n, "message", "messages"), riskOfOlder(s, o), them(n))
 	}
 	if n := o.DoneBefore; n > 0 && !st.Trimmed {
 		p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done before the first start, at %s. If that was no takeover, "+
 			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %s:ID publishes %s, from the row with that id on",
-			plural(n, "row"), o.Table, agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), o.Table, them(n))
+			units.Rows(n), o.Table, units.Agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), o.Table, them(n))
 	}
 
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists %s",
-			o.Stream, plural(o.Extra, "message"), o.Table, them(o.Extra))
+			o.Stream, units.Count(o.Extra, "message", "messages"), o.Table, them(o.Extra))
 	} else if o.ReusesIDs && s.Slot == Missing && s.ForeignEvents == 0 { // a restore on the same timeline may have left no other trace
 		p.lose("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of %s may have the ids of undone events, and then count as published. "+
 			"tidegate replay --redeliver sends them", o.Table)
 	}
 
 	if s.Dismiss && o.Doubtful > 0 {
-		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)
+		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", units.Rows(o.Doubtful), o.Table)
 	}
 	if s.Dismiss && o.Unproven > 0 {
 		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete %s",
-			plural(o.Unproven, "old row"), o.Table, them(o.Unproven))
+			units.Count(o.Unproven, "old row", "old rows"), o.Table, them(o.Unproven))
 	}
 	if o.Unordered && s.toPublish(o) > 1 {
 		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)
@@ -138,17 +140,17 @@ func riskOfOlder(s *State, o *Outbox) string {
 	n := o.Older
 	risk := "No known incident concerns " + them(n)
 	if s.lostRecords() {
-		risk = agree(n, "It", "Some") + " may never have been published, because the records of that are lost"
+		risk = units.Agree(n, "It", "Some") + " may never have been published, because the records of that are lost"
 	}
 	if o.Suspect != "" {
-		risk = agree(n, "It seems", "Some seem") + " to be lost, because " + o.Suspect
+		risk = units.Agree(n, "It seems", "Some seem") + " to be lost, because " + o.Suspect
 	}
 
 	if o.UnknownAge {
-		risk = "Nothing shows " + agree(n, "its", "their") + " age. " + risk
+		risk = "Nothing shows " + units.Agree(n, "its", "their") + " age. " + risk
 	}
 	if st := s.stream(o.Stream); !st.removesMessages() && !st.FirstAt.IsZero() {
-		risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, " + agree(n, "the row is", "they are") + " missing"
+		risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, " + units.Agree(n, "the row is", "they are") + " missing"
 	}
 	return risk
 }
@@ -158,22 +160,22 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	twice := func(kind string, rows int64, why string) {
 		if rows > 0 {
-			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", plural(rows, "row"), o.Table, o.underID(), why)})
+			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", units.Rows(rows), o.Table, o.underID(), why)})
 		}
 	}
 	doubt := func(rows int64) string {
-		return agree(rows, "it may have been published, and its message removed since", "they may have been published, and their messages removed since")
+		return units.Agree(rows, "it may have been published, and its message removed since", "they may have been published, and their messages removed since")
 	}
 	dismissible := func(rows int64) string { return doubt(rows) + ". --dismiss leaves " + them(rows) + " out" }
 
 	n := s.toPublish(o)
 	switch {
 	case st.Consumed:
-		twice("consumed", n, "the stream removes consumed messages, so it cannot show "+agree(n, "whether the row was", "which were")+" published")
+		twice("consumed", n, "the stream removes consumed messages, so it cannot show "+units.Agree(n, "whether the row was", "which were")+" published")
 	case st.lostMessages():
 		twice("lost", n, "consumers may have read "+them(n)+" before the stream lost "+them(n))
 	case s.lostRecords() || s.diverges(SlotAhead) || s.lacksRowsWithoutCause():
-		twice("lost", n, "NATS may have lost "+agree(n, "its message", "their messages")+" after consumers had read "+them(n))
+		twice("lost", n, "NATS may have lost "+units.Agree(n, "its message", "their messages")+" after consumers had read "+them(n))
 	case s.All:
 		twice("doubtful", n, doubt(n))
 	case st.InDoubt && !s.Dismiss:
@@ -185,18 +187,18 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 	if n := o.OlderDoubtful; n > 0 {
 		p.Twice = append(p.Twice, Cost{"doubtful", o.Table, n, fmt.Sprintf("up to %s of %s, %s: %s older than the stream's first message, and may have been "+
 			"published before. The last step publishes such a row if it has no message. --dismiss leaves it out, and its plan has the exact count",
-			plural(n, "row"), o.Table, o.underID(), agree(n, "it is", "they are"))})
+			units.Rows(n), o.Table, o.underID(), units.Agree(n, "it is", "they are"))})
 	}
 	if n := min(o.Redated, s.toPublish(o)); n > 0 {
 		p.Twice = append(p.Twice, Cost{"redated", o.Table, n, fmt.Sprintf("%s of %s whose id the stream has with another created_at. "+
-			"If that column was changed, so was the message id, and consumers cannot recognize the repeat", plural(n, "row"), o.Table)})
+			"If that column was changed, so was the message id, and consumers cannot recognize the repeat", units.Rows(n), o.Table)})
 	}
 
 	// Polling sets marks itself, so they point to another relay only if no incident explains the missing messages.
 	if o.Marked > 0 && (s.Slot != Polled || s.lacksRowsWithoutCause()) {
 		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent %s, "+
 			"under %s of its own. --yes publishes %s, even with --dismiss",
-			plural(o.Marked, "row"), o.Table, them(o.Marked), agree(o.Marked, "a message id", "message ids"), them(o.Marked))})
+			units.Rows(o.Marked), o.Table, them(o.Marked), units.Agree(o.Marked, "a message id", "message ids"), them(o.Marked))})
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
 	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0
@@ -240,18 +242,5 @@ func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 	}
 }
 
-// plural returns a number with its noun: "1 row", "2 rows".
-func plural(n int64, noun string) string {
-	return fmt.Sprintf("%d %s", n, agree(n, noun, noun+"s"))
-}
-
 // them returns the pronoun for n things, as the object of a sentence.
-func them(n int64) string { return agree(n, "it", "them") }
-
-// agree returns the words that fit a count of n.
-func agree(n int64, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
-}
+func them(n int64) string { return units.Agree(n, "it", "them") }

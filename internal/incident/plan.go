@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Plan is the way from a State to a source whose bridge can run and has no gap.
@@ -56,7 +58,7 @@ func Make(s *State) *Plan {
 		for _, o := range s.Outboxes {
 			if o.Older > 0 {
 				p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, which slot.snapshot: skip leaves out. "+
-					"If this source has run before, and has lost both its slot and its NATS, --all publishes %s", plural(o.Older, "row"), o.Table, them(o.Older))
+					"If this source has run before, and has lost both its slot and its NATS, --all publishes %s", units.Rows(o.Older), o.Table, them(o.Older))
 			}
 		}
 		return p
@@ -111,11 +113,11 @@ func happened(s *State) []Incident {
 	for _, o := range s.Outboxes {
 		if o.Unsent > 0 {
 			details := fmt.Sprintf("%s of %s, which %s requeued, attached, written before the outbox was added, or found missing by the bridge",
-				plural(o.Unsent, "row"), o.Table, agree(o.Unsent, "was", "were"))
+				units.Rows(o.Unsent), o.Table, units.Agree(o.Unsent, "was", "were"))
 			all = append(all, RowsUnsent.Incident(details))
 		}
 		if o.Unproven > 0 && s.Dismiss {
-			all = append(all, RowsUnproven.Incident(plural(o.Unproven, "row")+" of "+o.Table))
+			all = append(all, RowsUnproven.Incident(units.Rows(o.Unproven)+" of "+o.Table))
 		}
 	}
 	for _, o := range s.Outboxes {
@@ -208,7 +210,7 @@ func (p *Plan) reportDeleted(s *State) {
 		p.Happened = append(p.Happened, RowsDeleted.Incident(o.DeletedText))
 		n := int64(o.Deleted)
 		p.lose("deleted_unpublished", o.Table, n, "%s of %s; write %s again if consumers need %s",
-			agree(n, "the event of the deleted row", "the events of the deleted rows"), o.Table, them(n), them(n))
+			units.Agree(n, "the event of the deleted row", "the events of the deleted rows"), o.Table, them(n), them(n))
 		if s.Dismiss && !p.Has(DismissDeleted) {
 			p.add(DismissDeleted, "end the report of the deleted rows")
 		}

@@ -3,7 +3,6 @@ package accept
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -67,8 +67,8 @@ func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
 
 	a.discard = append(a.discard, copied...)
 	a.Findings = append(a.Findings, history.Finding{
-		What: fmt.Sprintf("%d parked rows belong to earlier copies of tables", len(copied)),
-		Lost: "nothing: they are discarded, and the next copy replaces them",
+		What: units.Count(len(copied), "parked row belongs to an earlier copy of a table", "parked rows belong to earlier copies of tables"),
+		Lost: "nothing: " + units.Agree(len(copied), "it is discarded, and the next copy replaces it", "they are discarded, and the next copy replaces them"),
 	})
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // These follow the rules for Prometheus. An alert waits two more minutes by itself.
@@ -154,7 +155,7 @@ func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 		a.Next = askBridge
 	}
 	if found.Kind == status.Parked && a.Level == alert.Critical {
-		a.Title += fmt.Sprintf("; at %d rows, the bridge stops", j.config.Park.MaxRows)
+		a.Title += fmt.Sprintf("; at %s, the bridge stops", units.Rows(j.config.Park.MaxRows))
 	}
 	return a
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 const leftOutTimeout = 3 * time.Second
@@ -28,7 +29,7 @@ func (l LeftOut) String() string {
 	if l.Unknown != "" {
 		return "not known: " + l.Unknown
 	}
-	text := fmt.Sprintf("%d of the newest %d rows, by outboxes[].only", l.Rows, l.Sampled)
+	text := fmt.Sprintf("%d of the newest %s, by outboxes[].only", l.Rows, units.Rows(l.Sampled))
 	if l.Stopped {
 		text += fmt.Sprintf(". It selects none of the last %d; one has %s", l.Newest, l.Example)
 	}

@@ -338,7 +338,7 @@ function Outcome({ outcome, onClose }) {
             <strong>Row {id} was refused:</strong> {why}
           </p>
         ))}
-        {refused.length > 5 && <p>{count(refused.length - 5)} more were refused. The list shows the reasons.</p>}
+        {refused.length > 5 && <p>{plural(refused.length - 5, "more was", "more were")} refused. The list shows the reasons.</p>}
       </div>
       <button type="button" class="close" onClick={onClose} aria-label="Close">
         ×
