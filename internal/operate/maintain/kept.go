@@ -27,60 +27,79 @@ type KeptRows struct {
 // isParked is the condition for the rows whose ids are in the parameter $1.
 func isParked(t *outboxsql.Table) string { return "format('%s', " + t.ID() + ") = ANY ($1::text[])" }
 
-// parkedIn returns the parameter for isParked.
+// parkedIn returns the parameter for isParked. It is never nil, which would be sent as NULL.
 func (p *proof) parkedIn(t *outbox) []string { return append([]string{}, p.parked[t.Table]...) }
 
-// reasonOf returns the expression for the index of the reason why a row stays. It is NULL if the row may be deleted, and -1 if it only has to
-// wait for a later run. proven is the condition that the bridge has passed the row.
-func (m *Maintainer) reasonOf(t *outbox, proven string) string {
-	waits := "(" + proven + ") IS NOT TRUE"
-	if t.sql.Due != "" { // a row that had to wait for its time is kept as long after that as others are after they were created
-		waits = outboxsql.Or(waits, t.sql.Ready(">=", m.cutoff()))
+// keptForLaterRun is the value of keepReasonSQL for a row that no rule keeps, but that may not be deleted yet.
+const keptForLaterRun = -1
+
+// keepReasonSQL returns an SQL expression that says whether an old row may be deleted. passed is the SQL condition that the bridge has
+// passed the row. The value is the first of these that applies:
+//
+//   - 0, 1, …: the row stays, and is reported. The number is the index of the first rule in t.reasons that it meets.
+//   - keptForLaterRun: the row stays, and is not reported, because it needs only time.
+//   - NULL: the row may be deleted.
+//
+// The statement must call the table t, and pass proof.parkedIn as $1.
+func (m *Maintainer) keepReasonSQL(t *outbox, passed string) string {
+	tooEarly := "(" + passed + ") IS NOT TRUE"
+	if t.sql.Due != "" {
+		// A scheduled row's retention begins when it is due. With a retention.keep of 7 days, a row that was created on 1 May for 20 May
+		// stays until 27 May.
+		tooEarly = outboxsql.Or(tooEarly, t.sql.Ready(">=", m.cutoff()))
 	}
-	return t.reasons.First("CASE WHEN " + waits + " THEN -1 END")
+	return t.reasons.First(fmt.Sprintf("CASE WHEN %s THEN %d END", tooEarly, keptForLaterRun))
 }
 
-// keep adds the numbers of rows that stay, by the index of their reason.
-func (t *outbox) keep(reasons []int, rows []int64) {
+// countKept adds to the report that rows[n] rows stay for reasons[n], a value of keepReasonSQL. Rules with the same text share an entry.
+func (t *outbox) countKept(reasons []int, rows []int64) {
 	for n, index := range reasons {
-		if index < 0 {
+		if index == keptForLaterRun {
 			continue
 		}
 		rule := &t.reasons[index]
 		kept := KeptRows{Reason: rule.Reason, Why: rule.OfRows(), Hint: rule.Next}
 		i := slices.IndexFunc(t.KeptRows, func(k KeptRows) bool { return k.Why == kept.Why })
 		if i < 0 {
-			i, t.KeptRows = len(t.KeptRows), append(t.KeptRows, kept)
+			i = len(t.KeptRows)
+			t.KeptRows = append(t.KeptRows, kept)
 		}
 		t.KeptRows[i].Rows += rows[n]
 	}
 }
 
-// findReasons reads the boundary of an outbox, and sets why its rows may have to stay.
-func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (err error) {
+// findKeepReasons sets t.reasons, the rules that keep an old row although the slot has passed it. It also sets t.boundary and t.attached.
+// After an error, t.reasons stays nil, and no row of the outbox is deleted.
+func (m *Maintainer) findKeepReasons(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (err error) {
 	if t.boundary, err = m.readBoundary(ctx, conn, cp, t); err != nil {
 		return err
 	}
 	if t.attached, err = t.sql.Attachments(ctx, m.read); err != nil {
 		return err
 	}
+
 	recorded := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
-	recorded.Boundary.Parts = nil // see requireSent
-	newest, err := m.readUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, recorded).Only(rowstate.NotSent, rowstate.Unknown).Any())
+	recorded.Boundary.Parts = nil // requireSent decides about attached partitions, each as a whole
+
+	// The records lack the missing rows that the bridge has not verified yet.
+	unverified, err := m.readUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, recorded).Only(rowstate.NotSent, rowstate.Unknown).Any())
 	if err != nil {
 		return err
 	}
-	recorded.Boundary.Missing.IDs = slices.Concat(recorded.Boundary.Missing.IDs, newest.missing)
+	recorded.Boundary.Missing.IDs = slices.Concat(recorded.Boundary.Missing.IDs, unverified.missing)
+
+	// A row that the slot may not have sent can go if the stream has its message.
 	rules := rowstate.Of(t.sql, recorded)
-	bypassed := rules.Only(rowstate.NotSent, rowstate.Unknown)
-	notStored, err := m.notStored(ctx, conn, t, bypassed.Any())
+	maybeUnsent := rules.Only(rowstate.NotSent, rowstate.Unknown)
+	notStored, err := m.notStored(ctx, conn, t, maybeUnsent.Any())
 	if err != nil {
 		return err
 	}
-	for i := range bypassed {
-		bypassed[i].Where = outboxsql.And(bypassed[i].Where, notStored)
+	for i := range maybeUnsent {
+		maybeUnsent[i].Where = outboxsql.And(maybeUnsent[i].Where, notStored)
 	}
-	t.reasons = slices.Concat(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), bypassed, newest.waiting)
+
+	t.reasons = slices.Concat(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), maybeUnsent, unverified.waiting)
 	return nil
 }
 
@@ -99,11 +118,12 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 }
 
 // notStored looks in the stream for the old rows that meet a condition. It returns a condition that is true for those of them that it has
-// not found, and for those that have changed since.
+// not found, and for those that have changed since. If the rows are too many to be searched or listed, it returns "true", which keeps them all.
 func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbox, where string) (string, error) {
 	if where == "false" {
 		return "true", nil
 	}
+
 	var keys missing.Keys
 	var before outboxsql.RowSet
 	err := outboxsql.Reading(ctx, m.read, func(tx pgx.Tx) (err error) {
@@ -115,15 +135,16 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	if err != nil || len(keys.Incomplete) > 0 {
 		return "true", err
 	}
+
 	m.showProgress("looking for rows of "+t.Table+" in stream "+t.source.StreamName, 0)
 	if err := unsent.DropStored(ctx, m.Source, conn, t.source, &keys); err != nil {
 		return "", errorpolicy.FromNATS(err)
 	}
-	if len(keys.Labels) > mostLacking {
+	if len(keys.Labels) > maxListedIDs {
 		return "true", nil
 	}
 	return outboxsql.Or(t.sql.HasID(keys.IDs(rowstate.Unproven)), fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
 }
 
-// mostLacking limits the rows without a message, because every statement lists their ids. If there are more, the rows with a message stay too.
-const mostLacking = 10_000
+// maxListedIDs limits the rows without a message, because every statement lists their ids. If there are more, the rows with a message stay too.
+const maxListedIDs = 10_000

@@ -79,10 +79,11 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 	// ATTACH PARTITION locks and reads the whole default partition. All inserts go there if no partition covers the present. A new
 	// partition begins at least a minute from now: otherwise inserts waiting for the default partition would fail.
 	limit, soon := 500*time.Millisecond, m.now.Add(time.Minute)
-	if slices.ContainsFunc(t.partitions, func(p partition) bool { return p.To != nil && !p.From.After(m.now) && p.To.After(soon) }) {
+	coversPresent := func(p partition) bool { return p.To != nil && !p.From.After(m.now) && p.To.After(soon) }
+	if slices.ContainsFunc(t.partitions, coversPresent) {
 		limit = 10 * time.Second
 	}
-	if !from.After(soon) {
+	if !from.After(soon) { // skip whole ranges, so that daily partitions still begin at the same hour
 		from = from.Add(soon.Sub(from).Truncate(length) + length)
 	}
 
@@ -128,7 +129,7 @@ func (m *Maintainer) attach(ctx context.Context, t *outbox, name, options string
 		options = "WITH (" + options + ")"
 	}
 	const bound = "2006-01-02 15:04:05.999999Z07:00"
-	return m.briefly(ctx, t, func(tx pgx.Tx) error {
+	return m.inOwnerTx(ctx, t, func(tx pgx.Tx) error {
 		sql := fmt.Sprintf(`SET LOCAL statement_timeout = %[6]d; CREATE TABLE %[1]s (LIKE %[2]s INCLUDING ALL EXCLUDING INDEXES EXCLUDING IDENTITY) %[3]s;
 			%[7]s ALTER TABLE %[2]s ATTACH PARTITION %[1]s FOR VALUES FROM ('%[4]s') TO ('%[5]s')`,
 			outboxsql.Quote(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(outboxsql.Quote(name)))
@@ -157,7 +158,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 	}
 
 	var dropped []string
-	err := m.briefly(ctx, t, func(tx pgx.Tx) error {
+	err := m.inOwnerTx(ctx, t, func(tx pgx.Tx) error {
 		// Once the lock is granted, every transaction that has written to the partitions has ended, and no other can. So a proof that is
 		// made now is one for all of their rows.
 		if _, err := tx.Exec(ctx, "LOCK TABLE ONLY "+strings.Join(names, ", ONLY ")+" IN SHARE ROW EXCLUSIVE MODE"); err != nil {
@@ -191,12 +192,12 @@ func (m *Maintainer) allPublished(ctx context.Context, sql outboxsql.Querier, t 
 	for _, name := range names {
 		var reasons []int
 		var rows []int64
-		query := "SELECT array_agg(reason), array_agg(n) FROM (SELECT " + m.reasonOf(t, "NOT ("+p.missing+")") + " AS reason, count(*) AS n FROM ONLY " + name +
+		query := "SELECT array_agg(reason), array_agg(n) FROM (SELECT " + m.keepReasonSQL(t, "NOT ("+p.missing+")") + " AS reason, count(*) AS n FROM ONLY " + name +
 			" AS t GROUP BY 1) AS counted WHERE reason IS NOT NULL"
 		if err := sql.QueryRow(ctx, query, p.parkedIn(t)).Scan(&reasons, &rows); err != nil {
 			return nil, err
 		}
-		t.keep(reasons, rows)
+		t.countKept(reasons, rows)
 		if len(reasons) == 0 {
 			published = append(published, name)
 		}
@@ -209,8 +210,8 @@ const (
 	lockPause = time.Second
 )
 
-// briefly changes partitions in a transaction, as the owner of the outbox. It tries again if it does not get a lock at once.
-func (m *Maintainer) briefly(ctx context.Context, t *outbox, do func(pgx.Tx) error) error {
+// inOwnerTx changes partitions in a transaction, as the owner of the outbox. It tries again if it does not get a lock at once.
+func (m *Maintainer) inOwnerTx(ctx context.Context, t *outbox, do func(pgx.Tx) error) error {
 	var owner, user string
 	const query = "SELECT quote_ident(pg_get_userbyid(relowner)), quote_ident(session_user) FROM pg_class WHERE oid = $1::text::regclass"
 	if err := m.change.QueryRow(ctx, query, t.name).Scan(&owner, &user); err != nil {

@@ -48,7 +48,7 @@ func (m *Maintainer) checkMayPartition(ctx context.Context, t *outbox) error {
 		return nil
 	}
 
-	err := m.briefly(ctx, t, func(pgx.Tx) error { return nil })
+	err := m.inOwnerTx(ctx, t, func(pgx.Tx) error { return nil })
 	if sqlState(err) == insufficientPrivilege {
 		t.Denied = exitcode.Hint(err)
 		return nil

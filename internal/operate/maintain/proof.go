@@ -38,7 +38,7 @@ type proof struct {
 }
 
 // prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
-// longer than m.Timeout. It sets the reasons of some outboxes.
+// longer than m.Timeout. It sets outbox.reasons for each of tables, which may be nil.
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Source.Polls() {
 		for _, t := range tables {
@@ -85,7 +85,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 	}
 
 	for _, t := range tables {
-		if err := m.findReasons(ctx, conn, cp, t); err != nil {
+		if err := m.findKeepReasons(ctx, conn, cp, t); err != nil {
 			p.failed = append(p.failed, fmt.Errorf("no row of %s is deleted: %w", t.Table, err))
 		}
 	}

@@ -14,6 +14,9 @@ import (
 // deletePage reads the next page of rows in the table's order, and deletes those that are published and old enough. It deletes
 // by ctid, so the id needs no index. A page includes all rows that are equal to its last one in the order column, because the
 // next page begins after that value.
+//
+// Its arguments are: 1 the table, 2 the order column, 3 the condition for an old row, 4 keepReasonSQL, 5 the WHERE clause that skips earlier
+// pages, 6 the rows of a page, and 7 the DELETE, or a SELECT in a dry run.
 const deletePage = `
 WITH page AS MATERIALIZED (
 	SELECT t.ctid AS at, t.%[2]s AS place, %[3]s AS old, %[4]s AS reason
@@ -42,7 +45,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		}
 	}
 
-	reason := m.reasonOf(t, p.published)
+	reason := m.keepReasonSQL(t, p.published)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
 	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order), typ)
 	for where, last := "", (*string)(nil); ; where = behind {
@@ -60,7 +63,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		}
 
 		t.Deleted += deleted
-		t.keep(reasons, kept)
+		t.countKept(reasons, kept)
 		m.showProgress("deleting rows of "+t.Table, t.Deleted)
 		if old == 0 || last == nil {
 			return nil

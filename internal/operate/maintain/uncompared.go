@@ -26,8 +26,9 @@ type uncompared struct {
 	waiting rowstate.Rules
 }
 
-// readUncompared looks for these rows in the stream. judged is the condition for the rows that stay for other reasons.
-func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, judged string) (uncompared, error) {
+// readUncompared looks in the stream for the old rows that the bridge has not verified yet.
+// keptAnyway is the condition for the rows that stay for other reasons.
+func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, keptAnyway string) (uncompared, error) {
 	record, err := records.Of(m.Source, conn).ReadVerified(ctx, t.Table)
 	if err != nil {
 		return uncompared{}, err
@@ -39,7 +40,7 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 
 	terms := []string{
 		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
-		t.sql.Created("<", m.cutoff()), t.sql.Ours(), judged + " IS NOT TRUE",
+		t.sql.Created("<", m.cutoff()), t.sql.Ours(), keptAnyway + " IS NOT TRUE",
 	}
 	for _, a := range t.attached {
 		if a.Released {
