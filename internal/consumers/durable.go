@@ -40,6 +40,7 @@ type page struct {
 	Offline      map[string]string
 }
 
+// listDurables adds the stream with this name, and its consumers, to the survey.
 func (s *survey) listDurables(ctx context.Context, name string) error {
 	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -75,7 +76,8 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 		s.addReaders(p.Consumers)
 		for _, c := range p.consumers(info) {
 			if !seen[c.Name] {
-				seen[c.Name], s.Consumers = true, append(s.Consumers, c)
+				seen[c.Name] = true
+				s.Consumers = append(s.Consumers, c)
 			}
 		}
 		if p.Limit == 0 || offset+p.Limit >= p.Total {
@@ -111,6 +113,7 @@ func filtersOf(info *jetstream.ConsumerInfo) []string {
 	return info.Config.FilterSubjects
 }
 
+// setDurable sets the backlog, position, loss and state of a durable consumer from what NATS reports now.
 func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
 	c.durable, c.Subjects = info, filtersOf(info)
 	c.Behind = new(info.NumPending + uint64(info.NumAckPending))

@@ -34,8 +34,8 @@ func (s *survey) dropKnownReaders() {
 	slices.SortFunc(s.OnlyInNATS, func(a, b *Consumer) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// judgeReader returns the level and the problem of an inbox of which only the filters are known.
-func (c *Consumer) judgeReader() (Level, string) {
+// readerLevel returns the level and the problem of an inbox of which only the filters are known.
+func (c *Consumer) readerLevel() (Level, string) {
 	if c.mismatch != "" {
 		return Warn, c.mismatch
 	}

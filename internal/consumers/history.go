@@ -32,6 +32,7 @@ type start struct {
 	Gained time.Time `json:"gained"`
 }
 
+// loss is the messages that the stream has removed before the consumer finished them. Seen is the time of the last evidence.
 type loss struct {
 	Seen time.Time `json:"seen"`
 	// Since is Consumer.LostSince.
@@ -42,6 +43,7 @@ type loss struct {
 	Certain bool   `json:"certain,omitempty"`
 }
 
+// givenUp counts the events that have reached max_deliver. Seen is when NATS last showed any.
 type givenUp struct {
 	Seen  time.Time `json:"seen"`
 	Count int64     `json:"count"`
@@ -51,7 +53,8 @@ func (s start) isRecent(now time.Time, maxAge time.Duration) bool {
 	return now.Sub(s.At) < inboxnote.StartGrace(maxAge)
 }
 
-// isGaining turns false before a consumer that has stopped has used up its lead over the expiry.
+// isGaining reports whether the consumer has recently reduced its lag. It turns false before the events of one that has stopped expire:
+// with a max_age of 60 minutes and a lag of 50, 10 minutes are left, and it turns false 5 minutes after the last gain.
 func (s start) isGaining(now time.Time, maxAge time.Duration) bool {
 	allowed := inboxnote.StartGrace(maxAge)
 	if maxAge > 0 {
@@ -60,8 +63,8 @@ func (s start) isGaining(now time.Time, maxAge time.Duration) bool {
 	return now.Sub(s.Gained) < allowed
 }
 
-// fade returns the history without the losses that are too old to be reported.
-func (h history) fade(now time.Time) history {
+// withoutOldLosses returns the history without the losses that are too old to be reported.
+func (h history) withoutOldLosses(now time.Time) history {
 	if now.Sub(h.Loss.Seen) > RememberedFor {
 		h.Loss = loss{}
 	}
@@ -124,6 +127,9 @@ func (l loss) extend(was, now look, evident bool) loss {
 	if found == noLoss && !evident {
 		return l
 	}
+
+	// The lost messages are among the stream sequences after+1 to upTo. If the consumer was at message 11, and the stream now begins
+	// at 21, those are 11 to 20.
 	after := now.Position
 	if found != noLoss {
 		after = cmp.Or(was.Oldest, was.Position+1) - 1
@@ -132,10 +138,11 @@ func (l loss) extend(was, now look, evident bool) loss {
 	if upTo <= after { // they were removed from the middle of the stream
 		upTo = cmp.Or(now.Oldest, now.Last+1) - 1
 	}
+
 	if l.Count == 0 {
 		l.Since = was.Stored
 	}
-	after = max(after, l.UpTo)
+	after = max(after, l.UpTo) // no sequence is counted twice
 	l.UpTo = max(upTo, after)
 	l.Count = max(l.Count+l.UpTo-after, 1)
 	l.Seen = now.At

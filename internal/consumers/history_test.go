@@ -103,7 +103,7 @@ func TestTheRecordCarriesAJudgementToTheNextProcess(t *testing.T) {
 			if s.Level != v.want {
 				t.Errorf("%s, minute %d: got %s (%s), want %s", name, v.at, s.Level, s.Summary, v.want)
 			}
-			if record, err = json.Marshal(after.notable(s.Consumers, 1)); err != nil {
+			if record, err = json.Marshal(after.worthRecording(s.Consumers, 1)); err != nil {
 				t.Fatal(err)
 			}
 		}

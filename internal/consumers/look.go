@@ -83,28 +83,29 @@ func lossBetween(was, now look) certainty {
 
 	steps := now.Steps - was.Steps
 	unmoved := steps == 0
-	exact := was.Dense && !now.removesAcked
+	oneStepPerSequence := was.Dense && !now.removesAcked
 	overtaken := now.first > was.Position+1
-	if exact && overtaken && now.Position > was.Position+steps {
-		return certain // it has passed more messages than it got
+	if oneStepPerSequence && overtaken && now.Position > was.Position+steps {
+		return certain // it has passed more messages than it got, as from position 10 to 20 with 4 deliveries
 	}
 
+	// The other signs need an unfinished message that is no longer the oldest: it was either finished or removed.
 	if was.Oldest == 0 || now.Oldest == was.Oldest {
 		return noLoss
 	}
 	undelivered := !now.inbox && was.Oldest > was.Position
-	fewer := steps+now.Undelivered < was.Undelivered
+	backlogVanished := steps+now.Undelivered < was.Undelivered // as when 10 were to come, 3 have come, and only 5 are left
 	expired := now.maxAge > 0 && now.At.Sub(was.Stored) >= now.maxAge
 	gone := now.first > was.Oldest || expired
 	neverGot := undelivered && unmoved
 	switch {
-	case neverGot && (gone || fewer):
+	case neverGot && (gone || backlogVanished):
 		return certain
 	case !gone || now.removesAcked:
 		return noLoss
-	case fewer, now.inbox && now.Position < was.Oldest:
+	case backlogVanished, now.inbox && now.Position < was.Oldest:
 		return certain
-	case undelivered && (exact || now.Last == was.Last):
+	case undelivered && (oneStepPerSequence || now.Last == was.Last):
 		return noLoss // the deliveries account for every message
 	case was.Stuck && (unmoved || watchedToTheEnd(was, now)):
 		return probable

@@ -49,7 +49,7 @@ func (s *survey) compare(before memory) memory {
 	for key, h := range before {
 		hidden := slices.ContainsFunc(s.Unseen, func(u Unseen) bool { return u.Kind == h.Kind })
 		if hidden && s.At.Sub(h.Look.At) <= RememberedFor {
-			after[key] = h.fade(s.At)
+			after[key] = h.withoutOldLosses(s.At)
 		}
 	}
 	watched := map[string]bool{}
@@ -63,7 +63,7 @@ func (s *survey) compare(before memory) memory {
 		if c.ByURL && watched[key] { // the history is of its namesake in the source's database
 			continue
 		}
-		h := before[key].fade(s.At)
+		h := before[key].withoutOldLosses(s.At)
 		if c.unknown == "" {
 			h = h.extend(c, s.streams[c.Stream], s.At, s.reader.Records)
 		}
@@ -73,9 +73,9 @@ func (s *survey) compare(before memory) memory {
 	return after
 }
 
-// notable returns up to limit histories that another process needs: first those with a loss, then those of consumers that may soon have
+// worthRecording returns up to limit histories that another process needs: first those with a loss, then those of consumers that may soon have
 // one, in the order of a report. It is nil while all consumers keep up.
-func (m memory) notable(all []*Consumer, limit int) memory {
+func (m memory) worthRecording(all []*Consumer, limit int) memory {
 	var keys []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
 		if m[key].hasLoss() {
@@ -100,10 +100,10 @@ func (m memory) notable(all []*Consumer, limit int) memory {
 	return chosen
 }
 
-// record stores the notable histories in NATS.
+// record stores the worthRecording histories in NATS.
 func (s *survey) record(ctx context.Context, m memory) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	limit := min(mostRecorded, s.conn.MaxPayload()/historySize)
-	return records.WriteConsumers(ctx, records.Of(s.reader.Source, s.conn), m.notable(s.Consumers, limit))
+	return records.WriteConsumers(ctx, records.Of(s.reader.Source, s.conn), m.worthRecording(s.Consumers, limit))
 }

@@ -18,17 +18,23 @@ func (db *Database) readNotes(ctx context.Context, inboxes []inboxRow) error {
 
 	var batch pgx.Batch
 	for _, c := range inboxes {
-		batch.Queue(inboxnote.ReadSQL, c.Name, inboxnote.Names()).QueryRow(func(row pgx.Row) error {
-			var text string
-			if err := row.Scan(&text); err != nil {
-				return err
-			}
-			err := json.Unmarshal([]byte(text), &c.notes)
+		batch.Queue(inboxnote.ReadSQL, c.Name, inboxnote.Names()).QueryRow(func(row pgx.Row) (err error) {
+			c.notes, err = ScanNotes(row)
 			c.delivers = c.notes[inboxnote.Deliver] == 1
 			return err
 		})
 	}
 	return db.Conn.SendBatch(ctx, &batch).Close()
+}
+
+// ScanNotes decodes the result of inboxnote.ReadSQL.
+func ScanNotes(row pgx.Row) (notes inboxnote.Notes, err error) {
+	var text string
+	if err := row.Scan(&text); err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal([]byte(text), &notes)
+	return notes, err
 }
 
 // Program returns the consumer's kind as its user knows it. That is "deliver" for the inbox of tidegate deliver.
@@ -42,7 +48,7 @@ func (id Identity) Program() string {
 // hasRival reports whether an instance with other subjects stands by under the consumer's name.
 func (c *Consumer) hasRival() bool { return c.notes.Within(inboxnote.RivalAt, inboxnote.RivalLasts) }
 
-// wasSkipped reports whether such an instance has been active, and has passed over events.
+// wasSkipped reports whether an instance with the consumer's name and other subjects has been active, and has passed over events.
 func (c *Consumer) wasSkipped() bool {
 	return c.notes.Within(inboxnote.SkippedAt, inboxnote.ReportedFor)
 }

@@ -49,7 +49,7 @@ func (s *survey) findOldest(ctx context.Context) {
 	all.SetLimit(lookupsAtOnce)
 	for i, key := range keys {
 		switch known := s.reader.oldest[key]; {
-		case known.seq >= max(s.streams[key.stream].State.FirstSeq, 1):
+		case known.seq >= max(s.streams[key.stream].State.FirstSeq, 1): // the last round has found it, and it has not expired
 			found[i] = known
 		case s.reader.Background && lookups >= mostLookups:
 			failed[i] = errors.New("too many consumers are behind")
@@ -79,6 +79,7 @@ func (s *survey) progress(u unread) float64 {
 	return (float64(u.after) - float64(state.FirstSeq)) / float64(state.Msgs+1)
 }
 
+// setOldest takes the result of a lookup: when the first unread message was stored, or zero if there is none.
 func (c *Consumer) setOldest(at time.Time, err error) {
 	switch {
 	case err != nil:
@@ -92,6 +93,7 @@ func (c *Consumer) setOldest(at time.Time, err error) {
 	}
 }
 
+// first returns the earliest of the unread messages. It makes one request for each filter.
 func (s *survey) first(ctx context.Context, u unread) (first position, err error) {
 	for subject := range strings.SplitSeq(cmp.Or(u.subjects, ">"), " ") {
 		m, err := s.conn.NextMessage(ctx, u.stream, subject, u.after)

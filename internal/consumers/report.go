@@ -161,7 +161,7 @@ func (c *Consumer) used(now time.Time) float64 {
 
 // judge returns the level and the problem. A wait is always named, after what is more urgent.
 func (c *Consumer) judge(now time.Time) (Level, string) {
-	level, problem := c.judgeLoss(now)
+	level, problem := c.lossLevel(now)
 	switch {
 	case level != OK && c.Wait != nil:
 		return level, problem + ", and " + c.Wait.Problem
@@ -170,11 +170,11 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 	case c.Wait != nil:
 		return Warn, c.Wait.Problem
 	}
-	return c.judgeProgress(now)
+	return c.progressLevel(now)
 }
 
-// judgeLoss returns OK unless the consumer has missed events, or is in danger of that.
-func (c *Consumer) judgeLoss(now time.Time) (Level, string) {
+// lossLevel returns OK unless the consumer has missed events, or is in danger of that.
+func (c *Consumer) lossLevel(now time.Time) (Level, string) {
 	paused := !c.PausedUntil.IsZero()
 	switch {
 	case c.ProbablyLost, c.Lost:
@@ -199,8 +199,8 @@ func (c *Consumer) judgeLoss(now time.Time) (Level, string) {
 	return OK, ""
 }
 
-// judgeProgress returns OK if the consumer is known to be neither failing nor late.
-func (c *Consumer) judgeProgress(now time.Time) (Level, string) {
+// progressLevel returns OK if the consumer is known to be neither failing nor late.
+func (c *Consumer) progressLevel(now time.Time) (Level, string) {
 	expectedToLag := !c.PausedUntil.IsZero() || c.CatchingUp
 	switch {
 	case c.Failing == 1 && c.Kind == Inbox:
@@ -252,7 +252,7 @@ func (r *Report) judge() {
 		c.Level, c.Problem = c.judge(r.At)
 	}
 	for _, c := range r.OnlyInNATS {
-		c.Level, c.Problem = c.judgeReader()
+		c.Level, c.Problem = c.readerLevel()
 	}
 
 	slices.SortStableFunc(r.Consumers, func(a, b *Consumer) int {

@@ -91,8 +91,8 @@ func (s *Self) lateness(p inbox.Progress, now time.Time) Consumer {
 	}
 
 	// The rules for Prometheus allow an inbox that reports itself five minutes without a gain.
-	const patience = 5 * time.Minute
-	gains := now.Sub(s.start.Gained) < min(patience, inboxnote.StartGrace(c.MaxAge))
+	const maxWithoutGain = 5 * time.Minute
+	gains := now.Sub(s.start.Gained) < min(maxWithoutGain, inboxnote.StartGrace(c.MaxAge))
 	c.CatchingUp = gains && c.Oldest.Before(s.start.At)
 	return c
 }

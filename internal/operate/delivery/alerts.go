@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -60,8 +59,8 @@ func (r *run) watch(ctx context.Context, pool *pgxpool.Pool) {
 	}
 }
 
-// readNotes returns nil if the role may keep none.
-func readNotes(ctx context.Context, pool *pgxpool.Pool, name string) (notes inboxnote.Notes, err error) {
+// readNotes returns what the inbox with this name has written down about itself. It returns nil if the role may keep no notes.
+func readNotes(ctx context.Context, pool *pgxpool.Pool, name string) (inboxnote.Notes, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkEvery)
 	defer cancel()
 
@@ -69,12 +68,7 @@ func readNotes(ctx context.Context, pool *pgxpool.Pool, name string) (notes inbo
 	if err := pool.QueryRow(ctx, inboxnote.AllowedSQL).Scan(&allowed); err != nil || !allowed {
 		return nil, err
 	}
-	var text string
-	if err := pool.QueryRow(ctx, inboxnote.ReadSQL, name, inboxnote.Names()).Scan(&text); err != nil {
-		return nil, err
-	}
-	err = json.Unmarshal([]byte(text), &notes)
-	return notes, err
+	return consumers.ScanNotes(pool.QueryRow(ctx, inboxnote.ReadSQL, name, inboxnote.Names()))
 }
 
 // findings returns what is wrong. self judges as tidegate consumers does.
