@@ -88,7 +88,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 	return cmd
 }
 
-// explainCapture does the same as explainMigration, with a hint of its own for missing privileges.
+// explainCapture adds an exit code and a hint to an error of migrate capture. If a privilege is missing, the hint asks for the table's owner.
 func explainCapture(err error) error {
 	explained := explainMigration(err)
 	var pg *pgconn.PgError

@@ -59,7 +59,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 			err = printJSON(cmd.OutOrStdout(), report)
 		}
 		printConsumers(s.out, report, *urls)
-		return cmp.Or(err, judgeConsumers(report))
+		return cmp.Or(err, consumersExitError(report))
 	}
 
 	cmd.AddCommand(newInboxCmds(s, urls)...)
@@ -93,8 +93,8 @@ func (s *settings) consumerReader(cmd *cobra.Command, urls []string) (*consumers
 	return &consumers.Reader{Source: src, URLs: urls}, err
 }
 
-// judgeConsumers returns the error that carries the exit code.
-func judgeConsumers(r *consumers.Report) error {
+// consumersExitError returns the error that carries the exit code.
+func consumersExitError(r *consumers.Report) error {
 	switch {
 	case r.Level == consumers.Critical:
 		return &exitcode.Error{Code: exitcode.Found, Err: errReported}

@@ -69,7 +69,7 @@ func TestIncompleteRecoveryEndsWithItsReason(t *testing.T) {
 		}
 	}
 	r.Steps = nil
-	left := judgeRecovery(plan, &recovery.Result{})
+	left := recoveryExitError(plan, &recovery.Result{})
 	printOutcome(out, r, left)
 	wantAll(t, text.String(), []string{"ORDERS", strings.TrimPrefix(left.Error(), "recover: ")})
 }

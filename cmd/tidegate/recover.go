@@ -93,7 +93,7 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 		}
 	}
 
-	left := judgeRecovery(r.Plan, &done)
+	left := recoveryExitError(r.Plan, &done)
 	switch {
 	case s.json:
 		err = printJSON(cmd.OutOrStdout(), struct {
@@ -119,8 +119,8 @@ type incompleteError string
 
 func (e incompleteError) Error() string { return "recover: " + string(e) }
 
-// judgeRecovery returns the error that carries the exit code.
-func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
+// recoveryExitError returns the error that carries the exit code.
+func recoveryExitError(p *incident.Plan, done *recovery.Result) error {
 	found := func(why, hint string) error {
 		return &exitcode.Error{Code: exitcode.Found, Err: incompleteError(why), Hint: hint}
 	}

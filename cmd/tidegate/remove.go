@@ -75,7 +75,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			err = r.Apply(cmd.Context(), func(step *remove.Step) { s.out.Done("Removed %s", step.What) })
 		}
 		if s.json {
-			return cmp.Or(printJSON(cmd.OutOrStdout(), r.Plan), err, judgeRemoval(&r.Plan, *yes, acts))
+			return cmp.Or(printJSON(cmd.OutOrStdout(), r.Plan), err, removalExitError(&r.Plan, *yes, acts))
 		}
 		if err != nil {
 			return err
@@ -85,7 +85,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		if !*yes && (len(r.Steps) > 0 || scope.reset) {
 			s.out.Next(nextOfRemoval(&r.Plan))
 		}
-		return s.conclude(judgeRemoval(&r.Plan, *yes, acts))
+		return s.conclude(removalExitError(&r.Plan, *yes, acts))
 	}
 	return cmd
 }
@@ -128,8 +128,8 @@ func nextOfRemoval(p *remove.Plan) string {
 	return "repeat this command with --yes " + p.Source
 }
 
-// judgeRemoval returns the error that carries the exit code.
-func judgeRemoval(p *remove.Plan, yes, acted bool) error {
+// removalExitError returns the error that carries the exit code.
+func removalExitError(p *remove.Plan, yes, acted bool) error {
 	switch {
 	case yes && !acted:
 		return usage("remove: nothing was removed, because the plan has risks", nextOfRemoval(p))

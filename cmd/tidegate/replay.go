@@ -176,7 +176,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing - replay.Parked, "parked": replay.Parked, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
 	}
 	if err == nil && !window.Bounded() { // otherwise the operator has chosen where to begin
-		err = judgeLeftOut(replay.LeftOut)
+		err = doubtfulRowsError(replay.LeftOut)
 	}
 	if err == nil {
 		out.Next("start the bridge with tidegate run")
@@ -261,7 +261,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 	f.printParked(done.Parked)
 	printRefused(out, done.Refused)
 	f.printLeftOut()
-	return f.settings.conclude(judgePublished(done))
+	return f.settings.conclude(refusedRowsError(done))
 }
 
 // printParked says how many of the selected rows a redelivery leaves out.

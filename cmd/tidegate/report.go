@@ -33,8 +33,8 @@ func report(errs *screen.Screen, err error, args []string) {
 	if rest, repeats := strings.CutPrefix(text, "tidegate"); repeats && strings.IndexAny(rest, ": ") == 0 {
 		text = strings.TrimLeft(rest, ": ")
 	}
-	if lead := incidentOf(err); lead != "" {
-		errs.Labelled(screen.Bad, "tidegate: ", lead)
+	if headline := incidentOf(err); headline != "" {
+		errs.Labelled(screen.Bad, "tidegate: ", headline)
 		errs.Advice(screen.Plain, "  details: ", text)
 	} else {
 		errs.Advice(screen.Bad, "tidegate: ", text)

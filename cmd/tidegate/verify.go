@@ -130,7 +130,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	if err != nil {
 		return err
 	}
-	return f.settings.conclude(f.judge(r))
+	return f.settings.conclude(f.exitError(r))
 }
 
 // compared returns the result of a comparison without a repair.
@@ -165,19 +165,19 @@ func (f *verifyFlags) showPublished(p verify.Published) {
 	f.settings.progress.Set("publishing", p.Rows, p.Total)
 }
 
-// judge returns the error that carries the exit code. Findings that the repair has resolved do not count.
-func (f *verifyFlags) judge(r *verify.Repaired) error {
-	if err := judgePublished(r.Published); err != nil {
+// exitError returns the error that carries the exit code. Findings that the repair has resolved do not count.
+func (f *verifyFlags) exitError(r *verify.Repaired) error {
+	if err := refusedRowsError(r.Published); err != nil {
 		return err
 	}
-	if err := judgeFound(r.After, f.repair, f.window != (missing.Window{}) || *f.since+*f.until != ""); err != nil || r.ClosedGap {
+	if err := comparisonError(r.After, f.repair, f.window != (missing.Window{}) || *f.since+*f.until != ""); err != nil || r.ClosedGap {
 		return err
 	}
-	return cmp.Or(judgeLeftOut(r.After.LeftOut()), judgeUnknownAge(r.After))
+	return cmp.Or(doubtfulRowsError(r.After.LeftOut()), unknownAgeError(r.After))
 }
 
-// judgeUnknownAge returns an error if rows that were not compared seem to be lost.
-func judgeUnknownAge(found *missing.Found) error {
+// unknownAgeError returns an error if rows that were not compared seem to be lost.
+func unknownAgeError(found *missing.Found) error {
 	all := sum(found)
 	if all.Suspect == "" {
 		return nil
@@ -193,8 +193,8 @@ func judgeUnknownAge(found *missing.Found) error {
 	}
 }
 
-// judgeLeftOut returns an error if rows of a gap need a decision.
-func judgeLeftOut(n int64) error {
+// doubtfulRowsError returns an error if rows of a gap need a decision.
+func doubtfulRowsError(n int64) error {
 	if n == 0 {
 		return nil
 	}
@@ -205,7 +205,7 @@ func judgeLeftOut(n int64) error {
 	}
 }
 
-func judgePublished(done verify.Published) error {
+func refusedRowsError(done verify.Published) error {
 	if n := len(done.Refused); n > 0 {
 		return &exitcode.Error{
 			Code: exitcode.Found, Err: fmt.Errorf("publish rows: %s cannot be published", units.Rows(n)),
@@ -215,8 +215,8 @@ func judgePublished(done verify.Published) error {
 	return nil
 }
 
-// judgeFound returns an error unless a comparison is clean. selected is set if flags have chosen its rows.
-func judgeFound(found *missing.Found, repaired, selected bool) error {
+// comparisonError returns an error unless a comparison is clean. selected is set if flags have chosen its rows.
+func comparisonError(found *missing.Found, repaired, selected bool) error {
 	if found.Clean() {
 		return nil
 	}

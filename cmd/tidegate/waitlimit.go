@@ -27,7 +27,8 @@ func limitWaits(cmd *cobra.Command) context.Context {
 	}
 
 	onlyPlans := cmd.Flags().Lookup("yes") != nil && !given("yes")
-	if onlyPlans || given("dry-run") || given("once") || given("sql") {
+	onlyPrints := given("dry-run") || given("once") || given("sql")
+	if onlyPlans || onlyPrints {
 		return waitlimit.Long().With(ctx)
 	}
 	return ctx

@@ -33,6 +33,7 @@ func (p *Plan) Losses(s *State) (losses, checks []Cost) {
 	return losses, checks
 }
 
+// isCheck reports whether a cost is only a precaution, with no sign of a loss.
 func (p *Plan) isCheck(s *State, c Cost) bool {
 	switch c.Kind {
 	case "mirrors", "done_before", "not_compared":
@@ -142,8 +143,8 @@ func riskOfOlder(s *State, o *Outbox) string {
 	if s.lostRecords() {
 		risk = units.Agree(n, "It", "Some") + " may never have been published, because the records of that are lost"
 	}
-	if o.Suspect != "" {
-		risk = units.Agree(n, "It seems", "Some seem") + " to be lost, because " + o.Suspect
+	if o.LossEvidence != "" {
+		risk = units.Agree(n, "It seems", "Some seem") + " to be lost, because " + o.LossEvidence
 	}
 
 	if o.UnknownAge {

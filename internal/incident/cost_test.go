@@ -31,7 +31,7 @@ func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
 		"skipped by the first start": {state: State{Unused: true}, outbox: Outbox{Older: 1}},
 		"older":                      {outbox: Outbox{Older: 1, UnknownAge: true}, stream: Stream{FirstAt: time.Unix(1, 0)}},
 		"older, without records":     {state: State{Divergences: lostRecords}, outbox: Outbox{Older: 1}},
-		"older, and suspect":         {outbox: Outbox{Older: 1, Suspect: "of evidence"}},
+		"older, and suspect":         {outbox: Outbox{Older: 1, LossEvidence: "of evidence"}},
 		"done before":                {outbox: Outbox{DoneBefore: 1}},
 		"without a row":              {outbox: Outbox{Extra: 1}},
 		"undone":                     {state: State{ForeignEvents: 1}},

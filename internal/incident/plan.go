@@ -84,6 +84,7 @@ func (p *Plan) Has(a Action) bool {
 	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Action == a })
 }
 
+// happened returns the incidents that a state shows. Missing rows are an incident of their own only if no other explains them.
 func happened(s *State) []Incident {
 	all := []Incident{}
 	switch s.Slot {

@@ -134,9 +134,9 @@ type Outbox struct {
 	OlderDoubtful int64
 	// Older counts the rows that were not examined, because the stream cannot show whether they were published.
 	Older int64
-	// UnknownAge means that nothing shows the age of those rows. Suspect says why some of them seem to be lost, if there is evidence.
-	UnknownAge bool
-	Suspect    string
+	// UnknownAge means that nothing shows the age of those rows. LossEvidence says why some of them seem to be lost, if there is evidence.
+	UnknownAge   bool
+	LossEvidence string
 	// Pending counts the rows that polling has not marked.
 	Pending int64
 	// Unsent counts the rows without a message that the slot has not sent. They are among the missing and the doubtful ones.
@@ -219,9 +219,9 @@ func (s *State) isIntact(name string) bool {
 	examined := s.Slot != Polled && s.Counted && st.Name != ""
 	// Emptied is not set for a loss whose time is unknown, but each such divergence names its stream.
 	named := slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Stream == name })
-	suspect := named || st.lostMessages() || st.InDoubt
+	mayHaveLost := named || st.lostMessages() || st.InDoubt
 	lacksRows := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Stream == name && o.Missing+o.Doubtful > 0 })
-	return examined && !suspect && !lacksRows
+	return examined && !mayHaveLost && !lacksRows
 }
 
 func (s *State) needsAccept() bool {

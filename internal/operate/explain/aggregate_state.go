@@ -84,5 +84,5 @@ func (x *explaining) concludeUnstored(ctx context.Context, at progress) error {
 	if x.out.State == StateWaiting && at.running() && x.state.First > 1 {
 		x.out.State, x.out.Detail = StateUnknown, "it is not published yet, or was removed from stream "+x.out.Stream
 	}
-	return x.judge(ctx)
+	return x.correctFromRecords(ctx)
 }

@@ -36,7 +36,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 		return err
 	}
 
-	if err := x.findObstacles(ctx); err != nil {
+	if err := x.findParkedChange(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	x.blocked = out.Parked != nil
@@ -117,7 +117,10 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 			continue
 		}
 		action := changes.Action(m.Header.Get(event.HeaderEventType))
-		if _, key, _ := m.Aggregate(); key == x.out.ID && !action.IsMarker() || exists && action == changes.Truncated {
+		_, key, _ := m.Aggregate()
+		changesRow := key == x.out.ID && !action.IsMarker()
+		truncatesRow := exists && action == changes.Truncated
+		if changesRow || truncatesRow {
 			newest, exists = m, action != changes.Removed && action != changes.Truncated
 			x.out.Copies = append(x.out.Copies[max(0, len(x.out.Copies)+1-shownChanges):], m)
 		}
@@ -125,8 +128,8 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 	return newest, nil
 }
 
-// findObstacles looks for a parked change of the key.
-func (x *explaining) findObstacles(ctx context.Context) error {
+// findParkedChange looks for a parked change of the key.
+func (x *explaining) findParkedChange(ctx context.Context) error {
 	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (x *explaining) locate(ctx context.Context) error {
 		defer x.noteDue()
 		return x.locatePolled(ctx)
 	}
-	behind, err := insertLSN(ctx, x.sql)
+	afterCommit, err := insertLSN(ctx, x.sql)
 	if err != nil {
 		return err
 	}
@@ -40,12 +40,14 @@ func (x *explaining) locate(ctx context.Context) error {
 		if err != nil || known {
 			return err
 		}
-		confirmed := srv.Slot != nil && srv.Slot.Confirmed >= behind
-		if !x.out.InTable || confirmed || srv.Slot == nil || srv.Slot.ActivePID == 0 || time.Since(began) >= confirmPatience {
+		confirmed := srv.Slot != nil && srv.Slot.Confirmed >= afterCommit
+		bridgeRuns := srv.Slot != nil && srv.Slot.ActivePID != 0
+		mayStillArrive := x.out.InTable && !confirmed && bridgeRuns
+		if !mayStillArrive || time.Since(began) >= confirmTimeout {
 			x.conclude(srv, confirmed)
-			return x.judge(ctx)
+			return x.correctFromRecords(ctx)
 		}
-		if err := retry.Sleep(ctx, confirmStep); err != nil {
+		if err := retry.Sleep(ctx, confirmInterval); err != nil {
 			return err
 		}
 	}
@@ -60,7 +62,7 @@ func insertLSN(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
 	return decoder.ParseLSN(text)
 }
 
-// locatePolled is locate for a polling source, whose table shows whether a row is published.
+// locatePolled determines where a row of a polling source is. It does not wait, because the table shows whether the row is published.
 func (x *explaining) locatePolled(ctx context.Context) error {
 	known, err := x.find(ctx)
 	if err != nil || known {
@@ -71,7 +73,7 @@ func (x *explaining) locatePolled(ctx context.Context) error {
 
 const pendingDetail = "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
 
-// concludePolled is conclude for a polling source.
+// concludePolled sets the state of a polled row that is neither in the stream nor parked, from its mark.
 func (x *explaining) concludePolled(ctx context.Context) error {
 	switch {
 	case !x.out.InTable:
@@ -79,7 +81,7 @@ func (x *explaining) concludePolled(ctx context.Context) error {
 	case x.marked:
 		x.out.State = StateGone
 		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand or by another relay"
-		return x.judge(ctx)
+		return x.correctFromRecords(ctx)
 	case !x.pending:
 		x.out.State, x.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
 	default:
@@ -89,8 +91,8 @@ func (x *explaining) concludePolled(ctx context.Context) error {
 }
 
 const (
-	confirmStep     = 250 * time.Millisecond
-	confirmPatience = 3 * time.Second // a little longer than a checkpoint and a status update take
+	confirmInterval = 250 * time.Millisecond
+	confirmTimeout  = 3 * time.Second // a little longer than a checkpoint and a status update take
 )
 
 // find looks for the row among the parked rows, and then in the stream.
@@ -215,8 +217,9 @@ func (x *explaining) isCopy(m *publish.Message) bool {
 	if x.isOtherKey(id.Key) {
 		return false
 	}
-	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
-		(x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
+	namesRow := ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID
+	isOriginal := id.Run == "" && !id.Left
+	return namesRow && isOriginal && (x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
 }
 
 // isOtherKey reports whether a key differs from that in the message id of a row that is not in its table.
@@ -235,7 +238,12 @@ func (x *explaining) findParked(ctx context.Context) error {
 	waitsInTable := x.Source.Polls() && x.pending && slices.ContainsFunc(rows, x.blocksAggregate)
 	undated := string(event.AppendKey(nil, x.event.ID, event.Undated)) // if it was parked without its created_at
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
-		return r.State == parking.Released || x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key) && (r.Key != undated || !r.State.Unresolved())
+		if r.State == parking.Released {
+			return true
+		}
+		hasOtherKey := x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key)
+		parkedUndated := r.Key == undated && r.State.Unresolved()
+		return hasOtherKey && !parkedUndated
 	})
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool { return x.isOtherKey(r.Key) })
 	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)

@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// judge corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
-func (x *explaining) judge(ctx context.Context) error {
+// correctFromRecords corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
+func (x *explaining) correctFromRecords(ctx context.Context) error {
 	keepsRows := x.outbox.Replayable() == nil
 	if !x.out.InTable || x.out.State == StateExcluded || !keepsRows {
 		return nil

@@ -9,7 +9,8 @@ import (
 
 // findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.
 func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error) {
-	if !x.out.InTable || x.pending || x.Source.Polls() && !x.marked { // polling publishes a row in a third state once it is pending again
+	mayBePolledLater := x.Source.Polls() && !x.marked // polling publishes a row in a third state once it is pending again
+	if !x.out.InTable || x.pending || mayBePolledLater {
 		return false, nil
 	}
 	if x.Source.Polls() && x.state.Last == 0 {

@@ -79,10 +79,13 @@ func (r *Recovery) takeCounts(found *missing.Found) {
 	for i := range found.Tables {
 		c := &found.Tables[i]
 		out := r.outbox(c.Table)
-		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
+		out.Missing, out.Extra = c.Missing, c.Extra
+		out.Doubtful = c.LeftOut
+		out.Older = c.NotExamined
+		out.Pending = c.Unpublished + c.Parked
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
-		out.UnknownAge, out.Suspect = c.UnknownAge > 0, c.Suspect
+		out.UnknownAge, out.LossEvidence = c.UnknownAge > 0, c.Suspect
 		out.Marked, out.Redated = c.Marked, c.Redated
 		out.OlderDoubtful = c.OlderDoubtful
 		as := found.PublishedAs(i)

@@ -20,7 +20,7 @@ import (
 
 // planRecords plans the removal of the source's keys from both buckets.
 func (r *Removal) planRecords(ctx context.Context) error {
-	if err := r.judgeRecords(ctx); err != nil {
+	if err := r.addRecordRisks(ctx); err != nil {
 		return err
 	}
 	names := map[string]string{"row": "parked rows", "part": "parts of parked rows", "request": "requests", "answer": "records about its tables", "poll": "records of polling"}
@@ -40,7 +40,8 @@ func (r *Removal) planRecords(ctx context.Context) error {
 	return nil
 }
 
-func (r *Removal) judgeRecords(ctx context.Context) error {
+// addRecordRisks adds a risk for unresolved parked rows and for an open gap, whose records a removal deletes.
+func (r *Removal) addRecordRisks(ctx context.Context) error {
 	rows, err := parking.List(ctx, r.conn, r.Source)
 	if err != nil {
 		return errorpolicy.FromNATS(err)

@@ -91,7 +91,7 @@ type Removal struct {
 func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []string) (*Removal, error) {
 	r := &Removal{streams: streams}
 	return r.read(ctx, cfg, log,
-		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planRoles)
+		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords, r.planRoles)
 }
 
 // ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,
@@ -99,7 +99,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 func ReadReset(ctx context.Context, cfg *config.Config, log *slog.Logger, adminURL string) (*Removal, error) {
 	r := &Removal{adminURL: adminURL}
 	return r.read(ctx, cfg, log,
-		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords,
+		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords,
 		r.planGrants, r.foreseeInboxGrants)
 }
 

@@ -8,8 +8,8 @@ import (
 // maxSessionName is the length at which PostgreSQL cuts an application_name.
 const maxSessionName = 63
 
-// judgeSessions looks for a bridge that waits, and therefore holds no slot and renews no claim.
-func (r *Removal) judgeSessions(ctx context.Context) error {
+// checkWaitingBridge looks for a bridge that waits, and therefore holds no slot and renews no claim.
+func (r *Removal) checkWaitingBridge(ctx context.Context) error {
 	name := r.sessionName(r.source.GuardPurpose())
 	pid, err := r.findSession(ctx, name)
 	if err != nil {

@@ -58,7 +58,7 @@ func (r *Removal) planSlot(ctx context.Context) error {
 		if err := r.planDrop(ctx); err != nil {
 			return err
 		}
-		r.judgeUnread(ctx, publications)
+		r.reportUndelivered(ctx, publications)
 	case r.server.Slot == nil:
 	case r.slotsSource() != "":
 		r.keep("slot %s, which belongs to source %s", c.Name, r.slotsSource())
@@ -145,14 +145,14 @@ func execute(ctx context.Context, conn *pgx.Conn, sql string) error {
 	})
 }
 
-// judgeUnread says what becomes of the changes that the slot has not delivered.
-func (r *Removal) judgeUnread(ctx context.Context, publications []publication) {
+// reportUndelivered says what becomes of the changes that the slot has not delivered.
+func (r *Removal) reportUndelivered(ctx context.Context, publications []publication) {
 	if r.ownerDoubt == "" && r.isDrained(ctx, publications) { // another environment's slot is not even read
 		return
 	}
-	fleeting := slices.Concat(r.source.LeftOut(), r.source.TableNames())
-	if len(fleeting) > 0 {
-		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up", r.source.Slot.Slot, strings.Join(fleeting, ", "))
+	onlyInSlot := slices.Concat(r.source.LeftOut(), r.source.TableNames())
+	if len(onlyInSlot) > 0 {
+		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up", r.source.Slot.Slot, strings.Join(onlyInSlot, ", "))
 	} else if !r.resets() {
 		r.keep("the outbox rows that were written since the bridge stopped, which are not published")
 	}

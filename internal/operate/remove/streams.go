@@ -116,7 +116,7 @@ func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (
 	return "", nil
 }
 
-// recordedWriter is otherWriter for the records of other sources alone.
+// recordedWriter returns a clause that names another source whose records in NATS show that it publishes to a stream, or "".
 func (r *Removal) recordedWriter(ctx context.Context, name string) (string, error) {
 	writers, err := r.othersWith(ctx, parking.StreamRecordKey("*", name))
 	if err != nil {

@@ -59,12 +59,12 @@ func (q *Request) ask(ctx context.Context) (string, error) {
 		return "", natsError(err)
 	}
 
-	patience := min(q.Timeout, answerWithin)
-	bounded, cancel := context.WithTimeout(ctx, patience)
+	answerTimeout := min(q.Timeout, answerWithin)
+	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	switch err := asked.Wait(bounded, nil); {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "", errors.Join(q.failed("no answer from a bridge within "+patience.String(), hint), asked.Withdraw(ctx))
+		return "", errors.Join(q.failed("no answer from a bridge within "+answerTimeout.String(), hint), asked.Withdraw(ctx))
 	case err != nil:
 		return "", natsError(err)
 	case asked.Refused[0] != "":
