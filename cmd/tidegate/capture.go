@@ -113,7 +113,8 @@ func printCaptured(s *settings, r *migrations.Captured) {
 		s.out.Say("Wrote the events of %s for which that had failed.", units.Count(r.Published, "earlier change", "earlier changes"))
 	}
 	if r.Waiting > 0 {
-		warn(s.errs, "no event could be written for "+units.Count(r.Waiting, "change", "changes")+" of "+r.Table, "SELECT problem FROM tidegate.uncaptured; -- says why")
+		warn(s.errs, "no event could be written for "+units.Count(r.Waiting, "change", "changes")+" of "+r.Table,
+			"SELECT problem FROM tidegate.uncaptured; -- says why")
 	}
 	if r.Warning != "" {
 		s.errs.Warn(r.Warning)

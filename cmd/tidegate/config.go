@@ -71,7 +71,8 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		if len(cfg.Tables) > 0 {
 			inputs += ", " + units.Count(len(cfg.Tables), "table", "tables")
 		}
-		s.out.Verdict(screen.Good, "", fmt.Sprintf("The configuration is ok: source %s, %s, %s.", cfg.Source.Name, inputs, units.Count(len(cfg.Streams), "stream", "streams")))
+		s.out.Verdict(screen.Good, "", fmt.Sprintf("The configuration is ok: source %s, %s, %s.",
+			cfg.Source.Name, inputs, units.Count(len(cfg.Streams), "stream", "streams")))
 		return nil
 	}
 	return cmd

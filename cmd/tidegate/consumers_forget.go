@@ -51,7 +51,8 @@ func (c *inboxCmd) forget(cmd *cobra.Command, args []string) error {
 	out := c.settings.out
 	name := screen.InLine(in.Name + " in database " + in.Database)
 	if !c.yes {
-		out.Say("This would delete the position of consumer %s, and discard %s.", name, units.Count(in.Unapplied, "parked or waiting event", "parked or waiting events"))
+		out.Say("This would delete the position of consumer %s, and discard %s.",
+			name, units.Count(in.Unapplied, "parked or waiting event", "parked or waiting events"))
 		return usage("consumers forget: nothing was changed", "if the consumer will not run again, repeat the command with --yes")
 	}
 

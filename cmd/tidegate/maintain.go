@@ -100,7 +100,8 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	case len(results) == 0:
 		out.Verdict(screen.Good, "", "There is nothing to maintain: the configuration has no outbox.")
 	case denied:
-		out.Verdict(screen.Doubtful, "", units.Count(total, "published row", "published rows")+" would be deleted, but a real run with this role fails. Nothing was changed.")
+		out.Verdict(screen.Doubtful, "", units.Count(total, "published row", "published rows")+
+			" would be deleted, but a real run with this role fails. Nothing was changed.")
 	case dryRun:
 		out.Verdict(screen.Plain, "", units.Count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
 	case total == 0:

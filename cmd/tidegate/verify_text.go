@@ -23,7 +23,8 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 		c := &r.Before.Tables[i]
 		heading := fmt.Sprintf("Compared %s (%s) with stream %s (%s)", c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
 		if repaired {
-			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s", c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
+			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s",
+				c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
 		}
 		out.Facts(heading, f.countsOf(c))
 	}
@@ -181,7 +182,7 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 			facts.Add(label, "%d (%s)", n, note)
 		}
 	}
-	add("parked", c.Parked, "tidegate parked lists them, and says what to do; --state discarded lists the others")
+	add("parked", c.Parked, "tidegate parked lists "+units.Agree(c.Parked, "it", "them")+", and says what to do; --state discarded lists the others")
 	add("unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status shows why")
 	add("not due", c.NotDue, "they wait for their time, which is in the column of outboxes[].due")
 	add("late", c.Late, "published after newer events, and marked Tidegate-Late")

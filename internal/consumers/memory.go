@@ -100,7 +100,7 @@ func (m memory) worthRecording(all []*Consumer, limit int) memory {
 	return chosen
 }
 
-// record stores the worthRecording histories in NATS.
+// record stores in NATS the histories that another process needs.
 func (s *survey) record(ctx context.Context, m memory) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

@@ -151,7 +151,8 @@ func riskOfOlder(s *State, o *Outbox) string {
 		risk = "Nothing shows " + units.Agree(n, "its", "their") + " age. " + risk
 	}
 	if st := s.stream(o.Stream); !st.removesMessages() && !st.FirstAt.IsZero() {
-		risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, " + units.Agree(n, "the row is", "they are") + " missing"
+		risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, " +
+			units.Agree(n, "the row is", "they are") + " missing"
 	}
 	return risk
 }

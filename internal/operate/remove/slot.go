@@ -152,7 +152,8 @@ func (r *Removal) reportUndelivered(ctx context.Context, publications []publicat
 	}
 	onlyInSlot := slices.Concat(r.source.LeftOut(), r.source.TableNames())
 	if len(onlyInSlot) > 0 {
-		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up", r.source.Slot.Slot, strings.Join(onlyInSlot, ", "))
+		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up",
+			r.source.Slot.Slot, strings.Join(onlyInSlot, ", "))
 	} else if !r.resets() {
 		r.keep("the outbox rows that were written since the bridge stopped, which are not published")
 	}
