@@ -182,18 +182,20 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 			facts.Add(label, "%d (%s)", n, note)
 		}
 	}
-	add("parked", c.Parked, "tidegate parked lists "+units.Agree(c.Parked, "it", "them")+", and says what to do; --state discarded lists the others")
-	add("unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status shows why")
-	add("not due", c.NotDue, "they wait for their time, which is in the column of outboxes[].due")
+	them := func(n int64) string { return units.Agree(n, "it", "them") }
+
+	add("parked", c.Parked, "tidegate parked lists "+them(c.Parked)+", and says what to do; --state discarded lists the others")
+	add("unpublished", c.Unpublished, "the bridge has not published "+them(c.Unpublished)+" yet: tidegate status shows why")
+	add("not due", c.NotDue, units.Agree(c.NotDue, "it waits for its", "they wait for their")+" time, which is in the column of outboxes[].due")
 	add("late", c.Late, "published after newer events, and marked Tidegate-Late")
 	add("redelivered", c.Redelivered, "published again on request, by replay --redeliver")
 	add("superseded", c.Superseded, "the stream keeps only the newest messages of a subject")
-	add("older", c.Older-c.UnknownAge, "older than the stream's first message, so not checked; --all checks them")
-	add("unknown age", c.UnknownAge, "without a message, and not checked; --all checks them. tidegate doctor says which column the table lacks")
-	add("left out", c.LeftOut, "outside the selection and not in the stream; they may never have been published")
+	add("older", c.Older-c.UnknownAge, "older than the stream's first message, so not checked; --all checks "+them(c.Older-c.UnknownAge))
+	add("unknown age", c.UnknownAge, "without a message, and not checked; --all checks "+them(c.UnknownAge)+". tidegate doctor says which column the table lacks")
+	add("left out", c.LeftOut, "outside the selection and not in the stream; "+units.Agree(c.LeftOut, "it", "they")+" may never have been published")
 	add("not taken over", c.DoneBefore, "further rows, which were already marked as sent or failed when tidegate first started. It never publishes them; tidegate explain ID shows one")
 	add("excluded", c.Excluded, "outside outboxes[].only, or neither pending nor done, so not checked")
 	add("row deleted", c.BeforeTable, "messages that are older than the table's oldest row, so not checked")
-	add("without id", c.WithoutID, "their id is NULL, so they cannot be published")
+	add("without id", c.WithoutID, units.Agree(c.WithoutID, "its id is NULL, so it", "their id is NULL, so they")+" cannot be published")
 	return facts
 }
