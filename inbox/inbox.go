@@ -27,7 +27,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // Schema is the SQL that creates the consumer's tables, in the schema tidegate_inbox. It is safe to run again. A semicolon

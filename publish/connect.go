@@ -17,7 +17,7 @@ import (
 	"github.com/synadia-io/orbit.go/natscontext"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 

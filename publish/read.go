@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 

@@ -11,7 +11,8 @@ tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 cp -R go.mod go.sum decoder event publish "$tree"
 mkdir -p "$tree/internal/process"
-cp -R internal/process/prefetch internal/process/retry "$tree/internal/process"
+cp -R internal/process/prefetch "$tree/internal/process"
+cp -R internal/retry "$tree/internal"
 rm -f "$tree/$file" "$tree/publish/deprecated_lanes.go"
 bundle=$(go -C test/tools tool -n bundle)
 code=$(cd "$tree/publish" && "$bundle" -prefix ordered ./ordered)

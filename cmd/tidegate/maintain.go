@@ -15,7 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"

@@ -146,20 +146,20 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote",
-		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/process/retry",
+		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
-		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/process/retry",
+		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
 		"internal/text/wildcard",
 	},
 	"outbox": {"internal/pg/pgquote"},
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
 	"router": {"internal/text/spelling"},
 
-	"publish/ordered":       {"internal/process/prefetch", "internal/process/retry"},
+	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
 	"internal/incident":     {"internal/text/units"},
-	"internal/pg/pgsession": {"internal/pg/pgquote", "internal/process/retry"},
+	"internal/pg/pgsession": {"internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // Connections is how many connections to PostgreSQL a Delivery uses at most. None of them is busy during a request.

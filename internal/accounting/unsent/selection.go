@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )

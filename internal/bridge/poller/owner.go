@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"

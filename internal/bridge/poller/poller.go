@@ -25,7 +25,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"

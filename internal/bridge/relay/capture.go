@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 

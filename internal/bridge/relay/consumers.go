@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"

@@ -14,7 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"

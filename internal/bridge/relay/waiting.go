@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 const (

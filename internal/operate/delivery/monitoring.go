@@ -17,7 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // monitoring answers /metrics, /livez, /readyz, /status and /alertz. Readiness does not depend on the application: as a sidecar, this process

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 	"github.com/tidegate-cdc/tidegate/publish"

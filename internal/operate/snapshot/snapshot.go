@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"

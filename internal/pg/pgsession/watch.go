@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // SQLSTATEs of lock_timeout and statement_timeout.

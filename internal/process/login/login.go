@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // rotationGrace is how long the server and the source of a secret may disagree before a login fails. They never change at the same moment.

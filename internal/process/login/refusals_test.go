@@ -20,7 +20,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // awaitVerified returns the bridge's own evidence once it covers a number of rows, or the evidence so far after a while. It is nil with polling.

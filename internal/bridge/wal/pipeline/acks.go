@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
