@@ -1,10 +1,10 @@
 // Package earlier decides whether a source or an outbox was published before, perhaps under another name. A missing checkpoint does not
 // prove a first start: NATS may have lost it, and rows may then be missing. So every other trace counts too: events in the stream, records
-// in NATS, and marked rows. Search reads the traces into Facts, and Judge draws the conclusion, which is a Life.
+// in NATS, and marked rows. Search reads these Traces, and Classify draws the conclusion, which is a PriorUse.
 package earlier
 
-// Facts holds the traces of a source, or of one of its outboxes. A trace that was not looked for is false.
-type Facts struct {
+// Traces holds what is left of a source, or of one of its outboxes. A trace that was not looked for is false.
+type Traces struct {
 	// Progress means that the checkpoint, or the record of polling, covers it.
 	Progress bool
 	// OtherName means that its rows were published under the name of another source or table.
@@ -23,49 +23,49 @@ type Facts struct {
 	Trimmed bool
 }
 
-// Life says whether a source or an outbox was published before, and what is left of that.
-type Life string
+// PriorUse says whether a source or an outbox was published before, and what is left of that.
+type PriorUse string
 
-// The values of Life. Each comment describes the source or outbox that has the value.
+// The values of PriorUse. Each comment describes the source or outbox that has the value.
 const (
 	// None has left no trace. Marked rows are another relay's.
-	None Life = "none"
+	None PriorUse = "none"
 	// Unknown has left no trace, but its events may have expired.
-	Unknown Life = "unknown"
+	Unknown PriorUse = "unknown"
 	// Continues goes on from its recorded progress.
-	Continues Life = "continues"
+	Continues PriorUse = "continues"
 	// Renamed would store its events again, under other message ids.
-	Renamed Life = "renamed"
+	Renamed PriorUse = "renamed"
 	// Removed has published events, and an operator has deleted its progress.
-	Removed Life = "removed"
+	Removed PriorUse = "removed"
 	// Published has lost its progress. The stream shows how far it came at least.
-	Published Life = "published"
+	Published PriorUse = "published"
 	// Recorded has lost its progress, and no event shows how far it came.
-	Recorded Life = "recorded"
+	Recorded PriorUse = "recorded"
 	// Wiped has published rows, and NATS has lost all of them.
-	Wiped Life = "wiped"
+	Wiped PriorUse = "wiped"
 )
 
-// Judge returns what the strongest trace shows. The cases go from the strongest to the weakest.
-func Judge(f Facts) Life {
+// Classify returns what the strongest trace shows. The cases go from the strongest to the weakest.
+func Classify(t Traces) PriorUse {
 	switch {
-	case f.OtherName && !f.Released:
+	case t.OtherName && !t.Released:
 		return Renamed
-	case f.Progress:
+	case t.Progress:
 		return Continues
-	case f.Events && f.BucketKept:
+	case t.Events && t.BucketKept:
 		return Removed
-	case f.Events:
+	case t.Events:
 		return Published
-	case f.OwnMarks && !f.Trimmed:
+	case t.OwnMarks && !t.Trimmed:
 		return Wiped
-	case f.Records || f.OwnMarks:
+	case t.Records || t.OwnMarks:
 		return Recorded
-	case f.Trimmed:
+	case t.Trimmed:
 		return Unknown
 	}
 	return None
 }
 
 // IsProven reports whether a trace shows that the source or outbox has run before.
-func (l Life) IsProven() bool { return l != None && l != Unknown }
+func (u PriorUse) IsProven() bool { return u != None && u != Unknown }

@@ -78,7 +78,7 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if Judge(Facts{OtherName: same, Released: other.released}) == Renamed {
+		if Classify(Traces{OtherName: same, Released: other.released}) == Renamed {
 			return other.refuse(own)
 		}
 	}

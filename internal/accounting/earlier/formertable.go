@@ -46,7 +46,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if Judge(Facts{Progress: known, OtherName: same}) == Renamed {
+		if Classify(Traces{Progress: known, OtherName: same}) == Renamed {
 			return c.refuse("it was published as "+former+", and renamed since", renameBack(c.search.source, former), name, former)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// OpenPolledGap opens a gap of earlier.Search.PolledLives, unless a recovery has done so already. It could not close one that is written again.
+// OpenPolledGap opens a gap of earlier.Search.PolledUses, unless a recovery has done so already. It could not close one that is written again.
 func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := r.readGap(ctx)
 	if err != nil {

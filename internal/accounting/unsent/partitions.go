@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// Judge returns what is known of an attached partition. If the boundary does not list it, Judge reads its rows.
-func Judge(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
+// ExaminePartition returns what is known of an attached partition. If the boundary does not list it, ExaminePartition reads its rows.
+func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
 	part, listed := b.Parts[a.OID]
 	listed = listed && part.Token == a.Token
 	if !listed {
@@ -61,7 +61,7 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 				part.PassedOver = part.Unsent
 			}
 		default:
-			part, err = Judge(ctx, tx, t, b, a, ignoresAttach)
+			part, err = ExaminePartition(ctx, tx, t, b, a, ignoresAttach)
 		}
 
 		needsNewWalsender := ignoresAttach && (!a.Fresh || part.Unsent)

@@ -46,18 +46,18 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 		return err
 	}
 
-	var facts earlier.Facts
+	var traces earlier.Traces
 	switch {
 	case !stored.AddedOutbox.IsZero(): // the rows of an earlier absence are still unsent
 		left = stored.AddedOutbox.After
-		facts.Records = !left.At.IsZero()
+		traces.Records = !left.At.IsZero()
 	case !left.At.IsZero():
-		facts.Records = true
+		traces.Records = true
 	default:
 		left.At, err = earlier.In(s.Source, s.NATS).LastSent(ctx, o)
-		facts.Events = !left.At.IsZero()
+		traces.Events = !left.At.IsZero()
 	}
-	if err != nil || b.AddedOutbox.IsZero() || !earlier.Judge(facts).IsProven() {
+	if err != nil || b.AddedOutbox.IsZero() || !earlier.Classify(traces).IsProven() {
 		return err
 	}
 

@@ -36,10 +36,10 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	store := b.records()
 	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
 	first, err := neverPolled()
-	var lives map[*source.Outbox]earlier.PolledLife
+	var uses map[*source.Outbox]earlier.PolledUse
 	var lost *missing.Gap
 	if err == nil && first {
-		lives, lost, err = b.earlier().PolledLives(ctx)
+		uses, lost, err = b.earlier().PolledUses(ctx)
 	}
 	if lost != nil {
 		err = store.OpenPolledGap(ctx, lost)
@@ -65,7 +65,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 			return err
 		}
 
-		before := lives[o]
+		before := uses[o]
 		namesMark := o.Spec().Published.Column != ""
 		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
 		ownEventsLost := streamLost && (!gap.Why.IsFromMarks() || !before.TakesOver)
@@ -74,9 +74,9 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 			if namesMark {
 				err = store.RecordNoTakeover(ctx, o)
 			}
-		case before.Life == earlier.Published && before.TakesOver:
+		case before.PriorUse == earlier.Published && before.TakesOver:
 			err = store.RecordTakeover(ctx, o, before.Began, neverPolled)
-		case before.Life == earlier.Published, ownEventsLost: // the marks are our own
+		case before.PriorUse == earlier.Published, ownEventsLost: // the marks are our own
 			err = store.RecordNoTakeover(ctx, o)
 		case namesMark || before.TakesOver: // the record also tells new rows with an unknown status from old ones
 			err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)

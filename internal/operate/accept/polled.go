@@ -56,7 +56,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	// Without records, only the traces that an earlier poller has left in the tables and streams show a loss.
 	var traced *missing.Gap
 	if noRecords {
-		if _, traced, err = earlier.In(a.source, a.conn).PolledLives(ctx); err != nil {
+		if _, traced, err = earlier.In(a.source, a.conn).PolledUses(ctx); err != nil {
 			return err
 		}
 	}

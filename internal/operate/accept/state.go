@@ -133,8 +133,8 @@ func (a *Acceptance) findUnused(ctx context.Context, cp *publish.Checkpoint) err
 	if cp != nil || a.State.Slot != incident.Missing {
 		return nil
 	}
-	life, err := earlier.In(a.source, a.conn).LifeInNATS(ctx)
-	a.State.Unused = life == earlier.None
+	use, err := earlier.In(a.source, a.conn).PriorUseInNATS(ctx)
+	a.State.Unused = use == earlier.None
 	return err
 }
 

@@ -32,7 +32,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 		a.Updated = false // another relay may have updated its rows, before the first start
 		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
 	} else {
-		part, err = unsent.Judge(ctx, m.read, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.read))
+		part, err = unsent.ExaminePartition(ctx, m.read, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.read))
 	}
 	if err != nil {
 		return err

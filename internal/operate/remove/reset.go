@@ -92,7 +92,7 @@ func (r *Removal) resetStream(ctx context.Context, s config.Stream, info *jetstr
 	if err != nil {
 		return err
 	}
-	return r.foresee(ctx, s.Name, earlier.Facts{})
+	return r.foresee(ctx, s.Name, earlier.Traces{})
 }
 
 // whyShared returns the sign that a stream is not only this source's, or "".

@@ -44,13 +44,13 @@ func (r *Removal) planStreams(ctx context.Context) error {
 		case errors.Is(err, jetstream.ErrStreamNotFound) && r.resets():
 			err = r.resetStream(ctx, s, nil)
 		case errors.Is(err, jetstream.ErrStreamNotFound):
-			err = r.foresee(ctx, s.Name, earlier.Facts{})
+			err = r.foresee(ctx, s.Name, earlier.Traces{})
 		case err != nil:
 			err = errorpolicy.FromNATS(fmt.Errorf("read stream %s: %w", s.Name, err))
 		case r.resets():
 			err = r.resetStream(ctx, s, found.CachedInfo())
 		case slices.Contains(r.streams, s.Name):
-			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foresee(ctx, s.Name, earlier.Facts{}))
+			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foresee(ctx, s.Name, earlier.Traces{}))
 		default:
 			err = r.keepStream(ctx, s, found.CachedInfo())
 		}
@@ -161,16 +161,16 @@ func (r *Removal) foreseeKept(ctx context.Context, info *jetstream.StreamInfo) e
 	if err != nil {
 		return err
 	}
-	return r.foresee(ctx, info.Config.Name, earlier.Facts{Events: hasEvents, Trimmed: info.State.FirstSeq > 1})
+	return r.foresee(ctx, info.Config.Name, earlier.Traces{Events: hasEvents, Trimmed: info.State.FirstSeq > 1})
 }
 
 // foresee says what a new start will make of the traces that the removal leaves in a stream.
-func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Facts) error {
+func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Traces) error {
 	if r.source.Polls() {
 		return r.foreseeMarks(ctx, stream, left)
 	}
 	snapshot := r.source.Config.Slot.Snapshot
-	hasEvents := earlier.Judge(left) == earlier.Published
+	hasEvents := earlier.Classify(left) == earlier.Published
 	copySuffices := !hasEvents || len(r.source.LeftOut()) == 0
 	switch {
 	case r.resets() && snapshot == "publish" && copySuffices:
@@ -193,10 +193,10 @@ func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Facts
 }
 
 // foreseeMarks says what polling will make of marked rows.
-func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.Facts) error {
+func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.Traces) error {
 	for _, o := range r.source.Kept() {
 		left.OwnMarks = o.StreamName == stream && r.hasOwnMarks(ctx, o)
-		if earlier.Judge(left) == earlier.Wiped {
+		if earlier.Classify(left) == earlier.Wiped {
 			r.NextStart = append(r.NextStart, "a gap opens, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+" lacks them. "+
 				closeGap+". Without --dismiss, consumers get the events again that they have processed")
 		}

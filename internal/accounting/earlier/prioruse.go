@@ -32,29 +32,29 @@ func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 			recorded[o.StreamName] = missing.Loss{Whole: true}
 		}
 	}
-	life := Judge(Facts{Events: !since.IsZero(), Records: len(recorded) > 0})
+	use := Classify(Traces{Events: !since.IsZero(), Records: len(recorded) > 0})
 	switch {
-	case life == Published:
+	case use == Published:
 		return &missing.Gap{Why: missing.HistoryLost, Since: since}, nil
-	case life.IsProven():
+	case use.IsProven():
 		return &missing.Gap{Why: missing.HistoryLost, Losses: recorded}, nil
 	}
 	return nil, nil
 }
 
-// LifeInNATS returns whether a source without a checkpoint has run before. It reads only NATS, and returns the first that applies:
+// PriorUseInNATS returns whether a source without a checkpoint has run before. It reads only NATS, and returns the first that applies:
 //
 //   - Published: a stream has an event of the source.
 //   - Recorded: the source has an id record.
 //   - Unknown: a stream has removed messages, or is too long to be searched completely.
 //   - None: the source is new, as far as NATS can show.
-func (s Search) LifeInNATS(ctx context.Context) (Life, error) {
+func (s Search) PriorUseInNATS(ctx context.Context) (PriorUse, error) {
 	ids, err := s.records.ReadIDs(ctx)
 	if err != nil {
 		return Unknown, err
 	}
 
-	facts := Facts{Records: ids.Exist()}
+	traces := Traces{Records: ids.Exist()}
 	streams := s.newTracer()
 	for _, o := range s.source.All() {
 		found, err := streams.read(ctx, o.StreamName)
@@ -62,15 +62,15 @@ func (s Search) LifeInNATS(ctx context.Context) (Life, error) {
 			return Unknown, err
 		}
 		_, last := found.firstAndLast(s.sourceName())
-		facts.Events = facts.Events || !last.stored.IsZero()
-		facts.Trimmed = facts.Trimmed || found.trimmed || found.partial // an unread message may be its event, like a removed one
+		traces.Events = traces.Events || !last.stored.IsZero()
+		traces.Trimmed = traces.Trimmed || found.trimmed || found.partial // an unread message may be its event, like a removed one
 	}
-	return Judge(facts), nil
+	return Classify(traces), nil
 }
 
-// PolledLife says whether an outbox was published before, and who has marked its rows. It is for a polling source without a record in NATS.
-type PolledLife struct {
-	Life Life
+// PolledUse says whether an outbox was published before, and who has marked its rows. It is for a polling source without a record in NATS.
+type PolledUse struct {
+	PriorUse PriorUse
 	// TakesOver is set if another relay may have marked rows. Began then says where the source's own marks begin, if it has any.
 	TakesOver bool
 	Began     outboxsql.Beginning
@@ -79,39 +79,39 @@ type PolledLife struct {
 	loss missing.Loss
 }
 
-// PolledLives is for a polling source that NATS has no record of. It returns the PolledLife of each outbox that keeps its rows.
+// PolledUses is for a polling source that NATS has no record of. It returns the PolledUse of each outbox that keeps its rows.
 // gap covers the streams that may lack marked rows, and is nil if there are none.
-func (s Search) PolledLives(ctx context.Context) (lives map[*source.Outbox]PolledLife, gap *missing.Gap, err error) {
+func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledUse, gap *missing.Gap, err error) {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return nil, nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
-	lives = map[*source.Outbox]PolledLife{}
+	uses = map[*source.Outbox]PolledUse{}
 	for _, o := range s.source.Kept() {
-		result, err := s.readPolledLife(ctx, sql, o)
+		result, err := s.readPolledUse(ctx, sql, o)
 		if err != nil {
 			return nil, nil, err
 		}
-		lives[o] = result
+		uses[o] = result
 		if result.loss == (missing.Loss{}) {
 			continue
 		}
 		gap = missing.Gap{Why: missing.EventsWithoutRecords, Losses: map[string]missing.Loss{o.StreamName: result.loss}}.With(gap)
-		if result.Life == Wiped {
+		if result.PriorUse == Wiped {
 			gap.Why = missing.MarksWithoutMessages
 		}
 	}
-	return lives, gap, nil
+	return uses, gap, nil
 }
 
 // mostFirstIDs is how many of an outbox's oldest events show where its own marks begin. One is not enough: only the events of one aggregate
 // are in order, so the first event need not be that of the first row.
 const mostFirstIDs = 1000
 
-// readPolledLife compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
+// readPolledUse compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
 // In any other, they may be a former relay's. The result is zero if the table does not fit its mapping, or has no mark column.
-func (s Search) readPolledLife(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (result PolledLife, err error) {
+func (s Search) readPolledUse(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (result PolledUse, err error) {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil || !t.Has(t.MarkColumn()) {
 		return result, err
@@ -134,17 +134,17 @@ func (s Search) readPolledLife(ctx context.Context, sql *pgx.Conn, o *source.Out
 		return result, err
 	}
 	first, last := found.firstAndLast(s.sourceName())
-	result.Life = Judge(Facts{
+	result.PriorUse = Classify(Traces{
 		Events:     !last.stored.IsZero(),
 		BucketKept: bucket != nil && bucket.Created.Before(last.stored),
 		OwnMarks:   madeByMigrate && hasMarkedRows,
 		Trimmed:    found.trimmed,
 	})
 
-	if result.Life != Published {
+	if result.PriorUse != Published {
 		followsSlot := !last.committed.IsZero()
 		result.TakesOver = !madeByMigrate && !found.trimmed && !followsSlot
-		result.loss.Whole = result.Life == Wiped
+		result.loss.Whole = result.PriorUse == Wiped
 		return result, nil
 	}
 
