@@ -125,7 +125,7 @@ func (l *Ledger) storeLeft(m Message) bool {
 		l.report.example("duplicate", "%s at %d", m.ID, m.Sequence)
 	case row.sequence != 0 || newest > index && m.Late == "":
 		l.report.OutOfOrder++
-		l.report.example("out of order", "%s at %d, after the later %s", m.ID, m.Sequence, l.entries[newest-1].id)
+		l.report.example("out of order", "%s at %d, after the later %s", m.ID, m.Sequence, l.entries[max(newest, index+1)-1].id)
 	}
 	row.left = true
 	l.checkAggregate(row, m)

@@ -73,6 +73,7 @@ func TestEveryFaultIsCountedOnceWithAnExample(t *testing.T) {
 		"departure":                          {withDeparture(3, 2, stored(1, 2, 3, 4, 5, 6)), audit.Report{Left: 1}, ""},
 		"two departures":                     {withDeparture(3, 1, withDeparture(3, 2, stored(1, 2, 3, 4, 5, 6))), audit.Report{Left: 2, Duplicate: 1}, "duplicate: " + msgID(3) + ";left at"},
 		"departure after its row":            {withDeparture(3, 3, stored(1, 2, 3, 4, 5, 6)), audit.Report{Left: 1, OutOfOrder: 1}, "out of order: " + msgID(3) + ";left at"},
+		"departure after its late row":       {withDeparture(1, 1, stored(-1, 2, 3, 4, 5, 6)), audit.Report{Late: 1, Left: 1, OutOfOrder: 1}, "out of order: " + msgID(1) + ";left at"},
 		"departure, and the row lost":        {withDeparture(3, 2, stored(1, 2, 4, 5, 6)), audit.Report{Left: 1, Missing: 1}, ""},
 		"departure without a row":            {withDeparture(9, 2, stored(1, 2, 3, 4, 5, 6)), audit.Report{Extra: 1}, ""},
 		"without an id":                      {append(stored(1, 2, 3, 4, 5, 6), audit.Message{Sequence: 7, Subject: "s"}), audit.Report{Extra: 1}, `extra: "" at 7 on "s"`},
