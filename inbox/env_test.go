@@ -136,7 +136,13 @@ func (e *env) consumerOn(t testing.TB, store inbox.Store, cfg inbox.Config) *inb
 // start runs a consumer until stop is called or the test ends.
 func start(t testing.TB, c *inbox.Consumer) (stop func()) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+	return startIn(context.Background(), t, c)
+}
+
+// startIn runs a consumer with the values of ctx, until stop is called or the test ends.
+func startIn(ctx context.Context, t testing.TB, c *inbox.Consumer) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() {
 		if err := c.Run(ctx); err != nil {

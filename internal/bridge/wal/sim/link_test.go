@@ -21,8 +21,10 @@ type link struct {
 	deaf  bool // nothing from the server arrives
 	mute  bool // nothing from the client arrives
 	// fuse, unless nil, is asked about each write to a stream or a bucket. If it returns true, that write and all later traffic are lost.
-	fuse  func(subject string) bool
-	conns []net.Conn
+	fuse func(subject string) bool
+	// blowsAt, unless nil, is a fuse for reads too: the client's traffic is lost from the packet on that contains these bytes.
+	blowsAt []byte
+	conns   []net.Conn
 }
 
 func (l *link) change(edit func()) {
@@ -49,7 +51,7 @@ func (l *link) cut() {
 // heal ends all faults. Connections that may have lost bytes are closed first.
 func (l *link) heal() {
 	l.cut()
-	l.change(func() { l.down, l.deaf, l.mute, l.fuse = false, false, false, nil })
+	l.change(func() { l.down, l.deaf, l.mute, l.fuse, l.blowsAt = false, false, false, nil, nil })
 }
 
 func (l *link) dial(string, string) (net.Conn, error) {
@@ -80,6 +82,9 @@ var writeOperation = regexp.MustCompile(`H?PUB ((?:outbox|table|\$KV)\.\S+)`)
 
 // fromClient returns the part of data that arrives.
 func (l *link) fromClient(data []byte) []byte {
+	if l.blowsAt != nil && bytes.Contains(data, l.blowsAt) {
+		l.mute, l.deaf = true, true
+	}
 	if l.mute {
 		return nil
 	}
