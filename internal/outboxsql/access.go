@@ -40,7 +40,8 @@ type Access struct {
 	AddIndex []string
 }
 
-// Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added.
+// Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added. It must not be empty. CreateIndex and
+// AddIndex are filled even if the index exists, so check Indexed first.
 func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
 	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if t.Marks {

@@ -45,7 +45,7 @@ func BindOlder(t *event.Table, row, table []event.Column) *event.Binding {
 }
 
 // addedColumns returns the table's columns behind the last one of the row. PostgreSQL adds columns only at the end, and a renamed one
-// keeps its place.
+// keeps its place. The result is nil if they cannot be told: the table lacks the row's last column, or has another column of the row behind it.
 func addedColumns(row, table []event.Column) []event.Column {
 	if len(row) == 0 {
 		return nil

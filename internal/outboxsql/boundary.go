@@ -60,7 +60,8 @@ func (t *Table) Selection() Selection {
 	return Selection{t.Only, t.Published.Column, t.Published.Pending, t.Published.Done}
 }
 
-// Within reports whether an earlier selection has every row of s.
+// Within reports whether an earlier selection has every row of s. It compares only the settings. false is the safe answer: the stored boundary
+// then does not apply, and all rows count as unproven.
 func (s Selection) Within(earlier Selection) bool {
 	subset := func(some, all []string) bool {
 		return len(some) > 0 && !slices.ContainsFunc(some, func(value string) bool { return !slices.Contains(all, value) })

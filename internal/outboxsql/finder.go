@@ -19,9 +19,9 @@ type Finder struct {
 	Where string
 }
 
-// Finders returns the columns by which new rows can be found, the best first: those that grow come before those that are only likely to,
-// and of each kind those with an index come first. Of two that grow and are otherwise equal, created_at comes last: a recovery can publish
-// its gap first only if verification has used another column.
+// Finders returns the columns by which new rows can be found, the best first: those that grow come before those that are only likely to. Of each
+// kind, those with an index of all rows come first, then those with an index of the pending rows, then those without one. Of two that grow and
+// are otherwise equal, created_at comes last: a recovery can publish its gap first only if verification has used another column.
 func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 	indexes, err := t.readLeadingColumns(ctx, q)
 	if err != nil {
@@ -45,6 +45,12 @@ func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 	return finders, nil
 }
 
+// rank returns a number for the order of Finders, in which higher is better. Each weight exceeds what the later criteria can make up for:
+//
+//	                 full index   partial index   no index
+//	grows                10             8            6
+//	grows, created_at     9             7            5
+//	likely to grow        4             2            0
 func (t *Table) rank(f Finder) (rank int) {
 	grows := t.GrowthOf(f.Column).Grows()
 	if grows {
@@ -72,7 +78,8 @@ type leadingColumn struct {
 	Excludes bool
 }
 
-// readLeadingColumns returns those without a condition first.
+// readLeadingColumns returns a leadingColumn for each valid B-tree index that has one. Indexes without a condition come first, because Finders
+// takes the first that fits.
 func (t *Table) readLeadingColumns(ctx context.Context, q Querier) ([]leadingColumn, error) {
 	const query = `SELECT a.attname::text, coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', ''),
 		coalesce(format_type(mark.atttypid, mark.atttypmod), ''), coalesce(NOT mark.attnotnull AND NOT mark.atthasdef, false),
@@ -88,7 +95,8 @@ func (t *Table) readLeadingColumns(ctx context.Context, q Querier) ([]leadingCol
 }
 
 // hasPendingRows reports whether an index has every new row that is pending. A condition can be written in many ways, so the server
-// evaluates it for each pending value. That reads no table. An index whose condition the role cannot evaluate is of no use.
+// evaluates it for each pending value. That reads no table. An index whose condition the role cannot evaluate is of no use. false is the safe
+// answer, also after an error: with a wrong true, verification would not see some rows.
 func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColumn) (has bool) {
 	if index.Where == "" {
 		return true

@@ -37,7 +37,8 @@ func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	return t.checkCanHold(ctx, tx, "published", m.Column, values)
 }
 
-// checkCanHold checks that a column can hold each value, or NULL if there is none. It ignores constraints on several columns.
+// checkCanHold checks that a column can hold each value, or NULL if there is none. It ignores constraints on several columns. key names the
+// setting, for the *event.SchemaError. A value that a domain refuses leaves tx aborted.
 func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string, values []string) error {
 	const query = `SELECT format_type(a.atttypid, a.atttypmod), a.attnotnull,
  ARRAY(SELECT pg_get_expr(c.conbin, c.conrelid) FROM pg_constraint c WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum])

@@ -97,7 +97,8 @@ type sieved struct {
 	invalid bool
 }
 
-// filter is a rowlimit.Filter.
+// filter is a rowlimit.Filter: it is called for the values of a row above the limit, and returns what is kept of one, or nil. index counts the
+// columns of the query. It notes in s.row what it has left out, until finish.
 func (s *sieve) filter(index, size int, value io.Reader) []byte {
 	columns := s.t.Binding.Columns()
 	if index < s.at || index >= s.at+len(columns) {
@@ -115,7 +116,8 @@ func (s *sieve) filter(index, size int, value io.Reader) []byte {
 	return kept
 }
 
-// keep returns what is needed of a value that is not small, or nil.
+// keep returns what is needed of a value that is not small, or nil. If a mapped value is cut down or left out, it notes that in s.row, and
+// whether an event can still be made.
 func (s *sieve) keep(c event.Column, size int, value io.Reader) (kept []byte) {
 	if !slices.Contains(s.t.Binding.Mapped(), c.Name) {
 		return nil

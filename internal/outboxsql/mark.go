@@ -36,6 +36,8 @@ func (s Spec) MarkColumn() string {
 	return s.Published.Column
 }
 
+// checkMark returns an *event.SchemaError if the columns of outboxes[].published are missing, or their types do not suit its settings. It does
+// not check the default mark.
 func (t *Table) checkMark() error {
 	m := t.Published
 	if err := t.require("published", m.Column, m.At); err != nil || m.Column == "" {
@@ -68,6 +70,8 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 	return ofKey("published", t.checkMarkValues(ctx, q))
 }
 
+// checkMarkValues checks that the done and pending values fit the mark's type, and that done is not also pending. Without a done value, it
+// compares a pending one, only so that the server parses them all.
 func (t *Table) checkMarkValues(ctx context.Context, q Querier) error {
 	m := t.Published
 	if !m.hasValues() {
@@ -109,7 +113,8 @@ func (t *Table) checkMillis(ctx context.Context, q Querier) error {
 	return nil
 }
 
-// equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema.
+// equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema. A value that
+// does not fit the type is an *event.SchemaError, which names the setting key. q must be a *pgx.Conn or a pgx.Tx.
 func (t *Table) equal(ctx context.Context, q Querier, key, column, value string, others []string) (bool, error) {
 	conn := connOf(q)
 	if conn == nil {
@@ -173,7 +178,8 @@ func (t *Table) isOneOf(column string, values []string) string {
 // flagged reports whether the mark is a boolean.
 func (t *Table) flagged() bool { return t.TypeOf(t.MarkColumn()) == pgtype.BoolOID }
 
-// isPending returns the condition for pending rows. column is the mark's column as SQL.
+// isPending returns the condition for pending rows. column is the mark's column as SQL. flag means that it is a boolean. Pending decides if it is
+// set; otherwise every value but Done is pending. Without either, NULL is, and false too.
 func (m PublishedColumn) isPending(column string, flag bool) string {
 	values := notNull(m.Pending)
 	in := column + " IN (" + List(values, Literal) + ")"

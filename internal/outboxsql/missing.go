@@ -49,7 +49,8 @@ func (m MissingRows) IsZero() bool { return len(m.IDs) == 0 && len(m.Ranges) == 
 // IsListable reports whether a record may list an id.
 func IsListable(id string) bool { return len(id) <= longestID && !stray.In([]byte(id)) }
 
-// With returns m with some rows of a range. It adds the range itself if the list would have more than most ids.
+// With returns m with some rows of a range. It adds the range itself if the list would have more than most ids. It does so too if an id is not
+// listable. The result may describe more rows than are missing, and m is not changed.
 func (m MissingRows) With(ids []string, within Range, seenAt time.Time, most int) MissingRows {
 	m.SeenAt = seenAt
 	unfit := func(id string) bool { return !IsListable(id) }

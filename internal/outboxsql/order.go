@@ -46,6 +46,8 @@ func (t *Table) Order() (Order, error) {
 	return t.order, nil
 }
 
+// chooseOrder returns the order by order_by, else by seq, else by an integer id, else a guess. Without order_by, the due column comes first. It
+// uses only names and types: readConstraints adds the rest.
 func (t *Table) chooseOrder() Order {
 	o := Order{table: t, Columns: t.OrderBy}
 	switch {
@@ -98,6 +100,8 @@ func (t *Table) leading() []string {
 	return own[:min(1, len(own))]
 }
 
+// readConstraints completes the result of chooseOrder from the catalog. Call it once, after the table's growth was read. Without that, no column
+// counts as nullable, or as filled by a sequence.
 func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 	for _, name := range o.Columns {
 		g := o.table.GrowthOf(name)

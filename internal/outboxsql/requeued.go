@@ -33,7 +33,8 @@ func (t *Table) candidates(b Boundary) string {
 }
 
 // RequeuedIndexes returns the statements that create the indexes which the search for requeued rows lacks. It calls PreferIndexes, asks
-// the planner, and reads no row. Each partition gets an index of its own, because one on their parent would block writers.
+// the planner, and reads no row. Each partition gets an index of its own, because one on their parent would block writers. It returns none if the
+// search is cheap without them.
 func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]string, error) {
 	if err := PreferIndexes(ctx, tx); err != nil {
 		return nil, err

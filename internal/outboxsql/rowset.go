@@ -117,7 +117,8 @@ func OldRows(ctx context.Context, q Querier) (s RowSet, err error) {
 	return s, err
 }
 
-// ReadRowSet describes the rows that meet a condition, with at most this many ids. tx must have the settings AsReplicated.
+// ReadRowSet describes the rows that meet a condition, with at most this many ids. tx must have the settings AsReplicated. If all rows can be
+// listed, the set is exact, and its XID is 0. Otherwise it may include other rows too.
 func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most int) (RowSet, error) {
 	var few RowSet
 	complete := true

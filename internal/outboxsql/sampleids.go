@@ -46,7 +46,8 @@ func IDIn(b *event.Binding, row decoder.Tuple) []byte {
 	return row[slices.IndexFunc(b.Columns(), func(c event.Column) bool { return c.Name == b.IDColumn() })].Data
 }
 
-// AbsentIDs returns those of some ids that no row has now.
+// AbsentIDs returns those of some ids that no row has now. ids must not be empty. If one does not fit the type of the column, all are compared as
+// text, which reads the whole table.
 func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string) (map[string]bool, error) {
 	absent := map[string]bool{}
 	for _, id := range ids {

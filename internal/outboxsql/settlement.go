@@ -30,7 +30,7 @@ type Settlement struct {
 	began time.Time
 }
 
-// Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
+// Prepare reads what Apply needs. tx is the transaction in which the rows are examined. most is how many ids a RowSet may list.
 func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
 	b := s.Examined
 	old := []string{t.In(b.Withheld), t.In(b.AddedOutbox), t.In(b.Unproven)}
@@ -68,7 +68,8 @@ func (s *Settlement) Narrow(ctx context.Context, tx pgx.Tx, t *Table, lacking st
 	return t.RequireCurrent(ctx, tx)
 }
 
-// WithRequeued returns b with the ids of rows that were seen to be requeued, so that no later rewrite hides them.
+// WithRequeued returns b with the ids of rows that were seen to be requeued, so that no later rewrite hides them. It adds none if the list would
+// have more than most ids, or if Withheld lists all its rows anyway.
 func (b Boundary) WithRequeued(ids []string, most int) Boundary {
 	ids = slices.DeleteFunc(slices.Concat(b.Withheld.IDs, ids), func(id string) bool { return len(id) > longestID })
 	slices.Sort(ids)
@@ -78,7 +79,9 @@ func (b Boundary) WithRequeued(ids []string, most int) Boundary {
 	return b
 }
 
-// Apply returns b without the rows that are accounted for. What was recorded after they were examined stays.
+// Apply returns b without the rows that are accounted for. What was recorded after they were examined stays. b is the boundary as it is stored
+// now. If its table, its withheld rows or AddedOutbox differ from those of s.Examined, nothing is settled. That is the safe result, because the
+// rows stay reported.
 func (s Settlement) Apply(b Boundary) Boundary {
 	was := s.Examined
 	if was.Unproven.All && b.Of != was.Of { // there was no boundary

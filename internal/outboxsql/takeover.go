@@ -56,7 +56,8 @@ type Beginning struct {
 	At time.Time
 }
 
-// precedes returns the condition for the rows before a beginning. If the rows of its events are deleted, its time decides.
+// precedes returns the condition for the rows before a beginning. If the rows of its events are deleted, its time decides. At a first start, all
+// rows are before it. If no column shows the order, none is.
 func (t *Table) precedes(b Beginning) string {
 	if b.At.IsZero() {
 		return "true"
@@ -182,7 +183,8 @@ func (t *Table) Before(k Takeover) string {
 }
 
 // Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column
-// bounds them, or more rows were pending between them than k lists.
+// bounds them, or more rows were pending between them than k lists. It only looks for one of our rows with the id that k does not describe, so it
+// is also true if there is no row with the id.
 func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
 	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
 		return false, nil

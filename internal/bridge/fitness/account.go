@@ -62,7 +62,8 @@ func (a *Account) MaxConsumers(conn *publish.Conn, stream *jetstream.StreamConfi
 	return limit, false
 }
 
-// Reserve adds a stream, and returns the limit that it exceeds. size is its max_bytes, or 0.
+// Reserve adds a stream, and returns the limit that it exceeds. size is its max_bytes, or 0. The stream counts for later calls even if it does
+// not fit. Nothing is reserved in NATS.
 func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string) {
 	if a.Info == nil {
 		return NoLimit, ""

@@ -63,7 +63,8 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 	return nil
 }
 
-// checkRoom checks that the servers and the account have room for a new stream.
+// checkRoom checks that the servers and the account have room for a new stream. It adds the stream to account, so call it once for each. A limit
+// that is not known counts as met.
 func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
 	servers := 0 // an upper bound, or 0 if none is known
 	switch nc := conn.JetStream().Conn(); {
@@ -85,7 +86,8 @@ func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
 	return nil
 }
 
-// checkChange checks that the user may create or update a stream, and that it can get its subjects.
+// checkChange checks that the user may create or update a stream, and that it can get its subjects. request is CREATE or UPDATE, as in the
+// subject of the JetStream API.
 func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, stream string, subjects []string) error {
 	for _, subject := range subjects {
 		other := ""
@@ -121,7 +123,8 @@ func (c *Checker) checkGrants(ctx context.Context, src *source.Source, conn *pub
 	return c.mayPublish(ctx, conn, subjects...)
 }
 
-// mayPublish returns an error if the server says that one of the patterns is denied as a whole. A part may be all that the rows need.
+// mayPublish returns an error if the server says that one of the patterns is denied as a whole. A part may be all that the rows need. If the
+// server does not tell the permissions, it returns nil.
 func (c *Checker) mayPublish(ctx context.Context, conn *publish.Conn, patterns ...string) error {
 	var grants *publish.Grants
 	known := c.optional(ctx, "grants", func(ctx context.Context) (err error) {

@@ -41,7 +41,7 @@ func checkSamePublication(src *source.Source, cp *publish.Checkpoint) error {
 	}
 }
 
-// checkOutboxes checks the columns of the outboxes.
+// checkOutboxes checks the columns of the outboxes. A fault that only this instance has is the error. shared is as for Checker.Standby.
 func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
 	for _, o := range src.Outboxes {
 		err := src.CheckColumnsOf(ctx, sql, o)
@@ -68,7 +68,8 @@ func isUnfitForActive(ctx context.Context, conn *publish.Conn, cp *publish.Check
 	return slices.ContainsFunc(parked, func(r *parking.Row) bool { return r.State.Unresolved() && r.Aggregate == o.TableQueueKey })
 }
 
-// checkTables describes the published tables, and checks that each is in the publication, or may be added to it.
+// checkTables describes the published tables, and checks that each is in the publication, or may be added to it. shared lists the refusals of
+// tables for which the active bridge has recorded a problem too. Any other fault is the error.
 func checkTables(ctx context.Context, src *source.Source, sql *pgx.Conn, cp *publish.Checkpoint) (shared []string, err error) {
 	if err := src.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return nil, err
@@ -93,6 +94,8 @@ func checkTables(ctx context.Context, src *source.Source, sql *pgx.Conn, cp *pub
 	return shared, nil
 }
 
+// checkMembership returns a *slot.RefusedError if the publications do not suit a table, unless it is only absent, and slot.create and the role's
+// privileges let a start add it.
 func checkMembership(ctx context.Context, src *source.Source, sql *pgx.Conn, shape *changes.Shape) error {
 	c := src.Config.Slot
 	in, err := catalog.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, src.Slot.Features)
@@ -110,7 +113,8 @@ func checkMembership(ctx context.Context, src *source.Source, sql *pgx.Conn, sha
 	return &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 }
 
-// checkReplication opens a replication connection, until that has worked once.
+// checkReplication opens a replication connection, until that has worked once. A server without a free connection counts as having worked: see
+// isCrowded.
 func (c *Checker) checkReplication(ctx context.Context, src *source.Source) error {
 	if c.replicates {
 		return nil
@@ -134,7 +138,7 @@ func isCrowded(err error) bool {
 // lookupTimeout bounds the trial of a look-up, which waits while its table is locked.
 const lookupTimeout = 2 * time.Second
 
-// checkLookups returns an error if PostgreSQL refuses the look-up of an outbox's geometries.
+// checkLookups returns an error if PostgreSQL refuses the look-up of an outbox's geometries. An error without an exit code passes the check.
 func checkLookups(ctx context.Context, src *source.Source) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
-// contestedFor is how long the restriction outlasts the last attempt. That is long enough for its alert to fire.
+// contestedFor is how long health.ProblemContested outlasts the last attempt to take the source. That is long enough for its alert to fire.
 const contestedFor = 20 * time.Minute
 
 // contest is the last attempt that this process knows of.
@@ -25,7 +25,7 @@ type contest struct {
 // contestEvery is the least time between two reads of that note. It only causes a warning.
 const contestEvery = 7 * time.Second
 
-// beginRead reports whether the caller is to read the note now.
+// beginRead reports whether the caller is to read the note now. A result of true counts as that read, so the next one comes after contestEvery.
 func (c *contest) beginRead(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +36,8 @@ func (c *contest) beginRead(now time.Time) bool {
 	return true
 }
 
-// Contested reports that another environment has tried to take the source at a time. by describes it.
+// Contested reports that another environment has tried to take the source at a time. by describes it. The health report shows it for
+// contestedFor. An attempt that is older than that, or no newer than the last one, is ignored.
 func (r *Resources) Contested(by string, at time.Time) {
 	c := r.contest
 	c.mu.Lock()
@@ -51,7 +52,8 @@ func (r *Resources) Contested(by string, at time.Time) {
 	r.Health.Degrade(health.ProblemContested, by+" has tried to take this source; "+owner.Separate)
 }
 
-// showContest reports the note of a refused bridge, and ends the restriction after its time.
+// showContest reports the note that a refused bridge has left in NATS, if this process has reached the owner's server and not the rival's.
+// It ends the report after contestedFor.
 func (r *Resources) showContest(ctx context.Context) {
 	if !r.contest.beginRead(time.Now()) {
 		return

@@ -72,7 +72,7 @@ func (p *Preparer) Tail(s *publish.Stream) *publish.Tail { return p.tails[s] }
 func (p *Preparer) LookingUp() bool { return p.lookingUp.Load() }
 
 // ChunkSize returns how many items to process together, and whether any of them needs a look-up. There are fewer if their
-// geometries may be large.
+// geometries may be large. n is at least 1, unless items is empty.
 func (p *Preparer) ChunkSize(items []inflight.Item) (n int, features bool) {
 	perLookup := int(max(1, min(chunk, lookupMemory/max(p.largest, 1<<10))))
 	items = items[:min(len(items), chunk)]
@@ -91,7 +91,8 @@ func (p *Preparer) ChunkSize(items []inflight.Item) (n int, features bool) {
 	return len(items), lookups > 0
 }
 
-// Prepare fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable).
+// Prepare fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable). It adds the memory of the
+// messages to the budget, also after an error. Items that are no rows of an outbox or a table are skipped.
 func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
@@ -264,7 +265,7 @@ func (p *Preparer) skip(r *inflight.Row, seq uint64) {
 	p.metrics.Skipped.Inc()
 }
 
-// lookUpBatch looks up the geometries of the batch.
+// lookUpBatch looks up the geometries of the batch. It also updates p.largest, by which ChunkSize limits the next one.
 func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) error {
 	start := time.Now()
 	p.lookingUp.Store(true)

@@ -79,8 +79,8 @@ func NewResources(src *source.Source) *Resources {
 	return r
 }
 
-// Fork returns resources for another session at the same time. It shares all but the source, because a route cannot be used by two
-// sessions.
+// Fork returns resources for another poller of the same session. The streams must be open. The result has a Source of its own, because a route
+// cannot be used by two goroutines. Pool, Parked, Server and the flags begin empty, and all else is shared.
 func (r *Resources) Fork() (*Resources, error) {
 	src, err := source.New(r.Config, r.Log)
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *Resources) AddInFlight(rows int, bytes int64) {
 	r.Stats.AddInFlight(rows, bytes)
 }
 
-// ConnectionFaults returns why the instance cannot connect to each server. It is safe for concurrent use.
+// ConnectionFaults returns why the instance cannot connect to each server. It is safe for concurrent use. "" means that no fault is known.
 func (r *Resources) ConnectionFaults() (postgres, nats login.Fault) {
 	postgres, nats = r.Config.ConnectionFaults()
 	link := r.Link.State()

@@ -1,3 +1,4 @@
+// Package liveness tells whether NATS is connected, and whether the process was frozen.
 package liveness
 
 import (
@@ -53,7 +54,8 @@ func (l *Link) Unreached(err error) {
 	}
 }
 
-// Refused records that the connection cannot be used any more.
+// Refused records that the connection cannot be used any more. While Ask is running, any denied permission is taken for that of its request, and
+// ends only that.
 func (l *Link) Refused(err error) {
 	l.change(func() {
 		if l.asking != nil && errors.Is(err, nats.ErrPermissionViolation) {

@@ -80,6 +80,8 @@ func (p *StallDetector) Watch(ctx context.Context) {
 	}
 }
 
+// beat records that the process runs. After a stall during a session, it first ends that session. frozen must be set before the times are
+// renewed, or WriteFence would let a write through in between.
 func (p *StallDetector) beat() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +96,7 @@ func (p *StallDetector) beat() {
 }
 
 // During registers a session: leave ends it, and drop drops its buffered messages. The caller calls over when the session has
-// ended.
+// ended. Only one session may be registered at a time. leave and drop are called by the goroutine of Watch, with p.mu held.
 func (p *StallDetector) During(leave func(error), drop func()) (over func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,3 +1,4 @@
+// Package metrics holds the Prometheus metrics of a bridge, and the figures that its status reports.
 package metrics
 
 import (
@@ -109,7 +110,7 @@ func New(slot string) *Metrics {
 	return m
 }
 
-// EventType returns the counter of an event type. It avoids a look-up by label for each row. Only one goroutine may call it.
+// EventType returns the counter of an event type. It avoids a look-up by label for each row. Only one goroutine at a time may call it.
 func (m *Metrics) EventType(name []byte) prometheus.Counter {
 	if m.lastCounter != nil && string(name) == m.lastType { // most rows have the same type as the one before
 		return m.lastCounter
@@ -119,6 +120,7 @@ func (m *Metrics) EventType(name []byte) prometheus.Counter {
 	return c
 }
 
+// findEventType returns the counter of an event type, and creates it if it is new. Beyond maxEventTypes, new types share the label "other".
 func (m *Metrics) findEventType(name []byte) prometheus.Counter {
 	if c, ok := m.eventTypes[string(name)]; ok {
 		return c
@@ -166,6 +168,7 @@ type Follower struct {
 	last uint64
 }
 
+// Set raises the counter to follow the count n. It must not be lower than at the last call, unless NewSession was called since.
 func (f *Follower) Set(n uint64) {
 	f.Add(float64(n - f.last))
 	f.last = n

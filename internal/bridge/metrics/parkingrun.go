@@ -19,7 +19,8 @@ type ParkingRun struct {
 	first, last time.Time
 }
 
-// Observe takes the number of rows that are parked, or wait behind one. If it falls, the run ends.
+// Observe takes the number of rows that are parked, or wait behind one. The run ends if it falls, or if an event was stored since the last call.
+// A rise begins or extends a run, except at the first call.
 func (r *ParkingRun) Observe(held int, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,7 +48,7 @@ func (r *ParkingRun) Length() time.Duration {
 	return r.last.Sub(r.first)
 }
 
-// CountStored counts an event that a stream has stored. Only one goroutine may call it.
+// CountStored counts an event that a stream has stored. Only one goroutine at a time may call it.
 func (m *Metrics) CountStored(eventType []byte) {
 	m.EventType(eventType).Inc()
 	m.ParkingRun.stored.Store(true)

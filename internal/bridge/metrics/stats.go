@@ -60,7 +60,8 @@ const (
 // NewStats returns Stats without a sample.
 func NewStats() *Stats { return &Stats{rate: slotmonitor.Unknown()} }
 
-// Add takes a sample.
+// Add takes a sample. It may call p.Hottest, with s.mu held. A sample that completes a window sets the rate, which is unknown for the first
+// window, or if Stored has fallen.
 func (s *Stats) Add(p Sample, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +138,7 @@ func (s *Stats) Bridge() slotmonitor.Bridge {
 	return b
 }
 
-// stage returns the stage of most samples, or "" if there is none.
+// stage returns the stage that more than half of the samples have, or "" if there is none.
 func (w window) stage() string {
 	for stage, n := range w.stages {
 		if 2*n > w.all {

@@ -21,7 +21,7 @@ func endsEarly(err error) bool {
 	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused) || errors.Is(err, errTimeIsUp)
 }
 
-// allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches.
+// allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches. A change replaces the publisher.
 func (p *Poller) allowAtomic(allowed bool) {
 	if p.single == allowed {
 		p.single = !allowed
@@ -35,7 +35,8 @@ type atomicSender struct {
 	// staged counts the messages since the last one with a reply subject. Such a message ends an atomic batch.
 	staged int
 	// sizes holds the number of messages in each unanswered atomic batch, by its reply subject.
-	sizes   map[string]int
+	sizes map[string]int
+	// refused counts the messages of all atomic batches that were answered, but not as stored. Only resetPublisher clears it.
 	refused int
 }
 

@@ -101,6 +101,8 @@ func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) erro
 	return nil
 }
 
+// backlog adds up the backlogs of all tables. It remembers what it has seen in p.turnovers and p.oldest, so later calls know more about waiting
+// times.
 func (p *Poller) backlog(ctx context.Context) (all slotmonitor.Backlog, err error) {
 	var dead int64
 	for _, t := range p.tables {

@@ -60,7 +60,7 @@ func (b *batch) isFinished() bool {
 	return !slices.ContainsFunc(b.rows, func(r *row) bool { return !r.finished })
 }
 
-// noteProgress tells the other pollers how far a batch has come.
+// noteProgress updates the table's floor and behindSince, which the pollers of this instance share.
 func (b *batch) noteProgress() {
 	if n := len(b.rows); n > 0 {
 		b.floor.read(b.rows[n-1].orderValue, time.Now())
@@ -81,7 +81,8 @@ type row struct {
 	xmin     int64
 	// part is the row's polling partition.
 	part int32
-	// These three are explained at outboxsql.ColOrderValue, ColSecondOrderValue and ColRowIdentity.
+	// orderValue is the first order column as a number. In a table with a due column that is the due time, and secondOrderValue is the
+	// next order column, such as seq; elsewhere it is 0. rowIdentity tells the row from a later one with its id. See outboxsql.ColOrderValue.
 	orderValue, secondOrderValue, rowIdentity int64
 	// aggregate and id are hashes of the row's aggregate and of its id.
 	aggregate, id int64
@@ -260,7 +261,8 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// commit marks or deletes the finished rows, ends the transaction, and returns their number.
+// commit marks or deletes the finished rows, ends the transaction, and returns their number. With errUpdated it has still committed the marks of
+// the unchanged rows. After any other error the transaction may be open, and the session must end. The number is valid only without an error.
 func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 	longer, cancel := withGrace(ctx)
 	defer cancel()
@@ -276,7 +278,8 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 	return n, err
 }
 
-// fill reads the rows of the locked partitions.
+// fill reads the due rows of the locked partitions into b, until b.limit or the memory budget is reached. It then sets the limit of the table's
+// next batch. The caller frees b.rows, also after an error.
 func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
 	if b.sql.ByID { // a batch record must have room for all ids
 		b.limit = min(b.limit, max(len(parts), p.res.Conn.MaxPayload()/100))
@@ -339,7 +342,8 @@ func (b *batch) noteUnread(partitions int, memoryFull bool) {
 	}
 }
 
-// publish publishes the rows of a batch, and parks those that cannot be published.
+// publish publishes the rows of a batch, and parks those that cannot be published. It marks nothing: it sets row.finished, which holds after an
+// error too, unless that is a loss.
 func (p *Poller) publish(ctx context.Context, b *batch) error {
 	stream := p.streams.byName[b.StreamName]
 	if err := stream.check(ctx, b.Stream, false); err != nil {
@@ -424,7 +428,8 @@ func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 	return p.send(ctx)
 }
 
-// enqueue passes some rows of a batch to the publisher, and parks those that cannot be published.
+// enqueue passes some rows of a batch to the publisher, and parks those that cannot be published. It does not wait for answers: send does. Rows
+// that are stored already or discarded are finished at once, even if their aggregate waits, because they send nothing.
 func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	p.skipStored(b, b.rows[from:to])
 	if err := p.preparer.Prepare(ctx, b.items[from:to]); err != nil {
@@ -469,7 +474,8 @@ func (b *batch) holdBack(isHeld func(*row) bool) {
 	}
 }
 
-// free releases the memory of rows. The publisher must be idle.
+// free releases the memory of rows. The publisher must be idle. It sets row.Row to nil, and skips rows that are freed already. The other fields
+// stay valid for marking.
 func (p *Poller) free(rows []*row) {
 	for _, r := range rows {
 		if r.Row == nil {

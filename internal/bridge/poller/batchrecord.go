@@ -129,7 +129,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 	}
 }
 
-// cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence.
+// cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence. rows must not be empty.
 func (n *batchRecord) cover(after uint64, rows *unpublished) {
 	n.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
 	n.FirstID = rows.ids[0]
@@ -142,7 +142,8 @@ func (n *batchRecord) cover(after uint64, rows *unpublished) {
 }
 
 // overlaps reports whether any row of n's batch is still unpublished. It searches the rows that were just read, and queries the
-// table if the row could lie beyond them.
+// table if the row could lie beyond them. A collision of the four-byte hashes gives a wrong true, which only costs a read of the stream. If n
+// lists no ids, the result is false.
 func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
@@ -223,7 +224,8 @@ func (p *Poller) putRecord(ctx context.Context, t *table, key string, n batchRec
 	return batchKey(key, t.Outbox).Write(ctx, p.res.Conn, n, over)
 }
 
-// withMessages returns a partition's rows that have a message in the stream.
+// withMessages returns a partition's rows that have a message in the stream. A departure counts too. full is always set, so that a record of
+// these rows is not Whole.
 func (b *batch) withMessages(part int32) *unpublished {
 	stored := &unpublished{full: true}
 	for _, r := range b.rows {
@@ -235,7 +237,8 @@ func (b *batch) withMessages(part int32) *unpublished {
 }
 
 // narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
-// or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream.
+// or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream. Call it only if
+// every message was answered.
 func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
@@ -333,7 +336,8 @@ type unpublished struct {
 	// ids holds row.id, which is a hash.
 	ids []int64
 	// released holds row.releasedAt.
-	released          []uint64
+	released []uint64
+	// secondOrderValues holds the order column that follows the due column, such as seq. All are 0 in a table without a due column.
 	secondOrderValues []int64
 	full              bool
 }
@@ -355,7 +359,8 @@ func (u *unpublished) endsAfter(n *batchRecord) bool {
 }
 
 // earliest returns the lowest order value of a row that may have been marked before, by a commit that the database has lost. It
-// skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked.
+// skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked. If it skips
+// all rows, it returns math.MaxInt64.
 func (u *unpublished) earliest(revision uint64) int64 {
 	for i, orderValue := range u.orderValues {
 		// If the read was cut short, its last row stands for those that were not read.
@@ -367,7 +372,8 @@ func (u *unpublished) earliest(revision uint64) int64 {
 	return math.MaxInt64
 }
 
-// isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished.
+// isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished. That shows an interruption. It queries the
+// table only if a row with that order value was read, is parked, or may lie beyond those that were read.
 func (p *Poller) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
 	i, found := slices.BinarySearch(rows.orderValues, before.First)
 	mayBeUnread := rows.full && i == len(rows.orderValues)

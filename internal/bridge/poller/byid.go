@@ -14,12 +14,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// writeRecordsByID writes the batch records of a table whose rows are recognized by id. It returns the stream sequence after which
-// the stream has to be read first, or noneSent. end is the stream's last sequence.
+// writeRecordsByID writes the batch records of a table whose rows are recognized by id. It returns the stream sequence after which the stream has
+// to be read first, or noneSent. end is the stream's last sequence.
 //
-// A batch was interrupted if a row that its record
-// lists is still due. The rows that were just read usually show that. If a listed row may lie beyond them, one query for all
-// partitions finds it.
+// A batch was interrupted if a row that its record lists is still due. The rows that were just read usually show that. If a listed row may lie
+// beyond them, one query for all partitions finds it.
 func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	parts := slices.Collect(maps.Keys(b.read))
 	records, err := p.readRecords(ctx, b.table, parts)
@@ -112,8 +111,11 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	return next, after
 }
 
-// suggestsLostCommits reports whether the rows begin before those of n's batch. An earlier batch may then have published them,
-// whose marks the database has lost.
+// suggestsLostCommits reports whether an earlier batch may have published some of the rows, and the database has lost their marks. The caller
+// then reads the stream. So true is the safe answer: a wrong true costs that read, and a wrong false can store an event twice.
+//
+// The sign is that the rows begin below the first order value of n's batch. If they begin at that value, as rows without a due time often do, the
+// second order value decides (see row): a row below the highest of all batches so far is not new. Without a due column, a tie gives false.
 func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 	if len(n.Rows) == 0 {
 		return false
@@ -122,10 +124,13 @@ func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 	if earliest != n.First {
 		return earliest < n.First
 	}
+	// This is the first row, even if earliest has skipped it as released. If both have one order value, that can only turn false into true.
+	// If the released row has a lower one, the result can be wrong either way.
 	return rows.secondOrderValues[0] < n.TopSecondOrderValue
 }
 
-// areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it.
+// areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it. The stream is
+// then not read, so false is the safe answer. n.Interrupted must be set, and n.Open sorted.
 func (n *batchRecord) areNew(rows *unpublished) bool {
 	open := unpack(n.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
@@ -165,7 +170,8 @@ func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[
 	return records, p.confirmLocks(ctx, time.Now().Add(maxLease))
 }
 
-// putRecords writes batch records that readRecords has returned, and updates their revisions.
+// putRecords writes batch records that readRecords has returned, and updates their revisions. After an error, some may be written, and records
+// must not be used any more.
 func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]
@@ -176,7 +182,8 @@ func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]sav
 	return err
 }
 
-// eachRecord calls do for all partitions at once.
+// eachRecord calls do for all partitions at once, waits for every call, and returns the first error. A failure cancels no other call. The map has
+// an entry for each partition, also for one whose call has failed, so it is valid only without an error.
 func eachRecord(parts []int32, do func(part int32) (savedRecord, error)) (map[int32]savedRecord, error) {
 	var (
 		all errgroup.Group

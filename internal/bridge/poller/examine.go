@@ -57,7 +57,8 @@ func (p *Problem) refusal(table string) error {
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: hint, Denied: p.denied}
 }
 
-// Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one with other columns than configured an *event.SchemaError.
+// Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one
+// with other columns than configured an *event.SchemaError.
 func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql.Table, a outboxsql.Access, found []*Problem, err error) {
 	if t, err = outboxsql.Open(ctx, sql, o.Spec()); errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{

@@ -15,7 +15,8 @@ import (
 // the stream.
 var errUpdated = fmt.Errorf("rows were changed while they were published: %w", errorpolicy.ErrOutboxChanged)
 
-// finish marks or deletes the rows that are stored or discarded, and returns their number.
+// finish marks or deletes the rows that are stored or discarded, and returns their number. That includes rows which the application has deleted
+// meanwhile. It does not commit.
 func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return !r.finished })
 	if len(rows) == 0 {
@@ -28,7 +29,7 @@ func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 	return len(rows), err
 }
 
-// finishArgs returns the arrays of the statement Finish for some rows, as text. pgx would allocate for each element.
+// finishArgs returns the arrays of the statement Finish for some rows, as text. pgx would allocate for each element. rows must not be empty.
 func finishArgs(rows []*row) []any {
 	text := make([]byte, 0, 24*len(rows))
 	array := func(element func(*row) []byte) string {
@@ -46,7 +47,8 @@ func finishArgs(rows []*row) []any {
 }
 
 // finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them,
-// and postpone them.
+// and postpone them. It must follow the statement Finish, so that it reads only the rows which that has missed. If an event was changed, it
+// leaves that row unpublished, finishes the others, and returns errUpdated.
 func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	published := map[int64]*row{}
 	for _, r := range b.rows {

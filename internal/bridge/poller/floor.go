@@ -40,7 +40,8 @@ const (
 	quietFactor = 2000
 )
 
-// next returns the floor, and whether the next search is to use it. Only one poller at a time searches without it.
+// next returns the floor, and whether the next search is to use it. Only one poller at a time searches without it. So a result of false makes the
+// floor apply for the others, until the caller calls searched or floorAtMost has passed.
 func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

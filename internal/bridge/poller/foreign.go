@@ -90,7 +90,8 @@ func (p *Poller) checkClashes(ctx context.Context) error {
 	return nil
 }
 
-// isGone reports whether the rows of a clash are seen to share no ctid any more.
+// isGone reports whether the rows of a clash are seen to share no ctid any more. It uses a transaction of its own. While the table is locked the
+// result is false, which keeps the outbox stopped.
 func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()

@@ -9,7 +9,7 @@ import (
 )
 
 // forget carries out a request to forget discarded rows, once they are marked or deleted in their tables. Any number of instances may
-// do this, also repeatedly.
+// do this, also repeatedly. done means that the request is answered. Otherwise the caller tries again later.
 func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	entries := map[*table][]*parking.Row{}
@@ -44,7 +44,8 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 }
 
 // finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
-// as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now.
+// as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now. A call that marks rows still
+// returns false, and the next one finds them gone. The result is false too while the table is locked, or its mapping is not agreed.
 func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()

@@ -48,7 +48,8 @@ func (f *fullStreams) any() bool {
 	return len(f.refused) > 0
 }
 
-// record records the result of a batch, and updates readiness.
+// record records the result of a batch, and updates readiness. stored counts its finished rows, and full means that it ended with errStreamFull.
+// A stream counts as full from a batch of which it took nothing, until it takes a row or f.forget has passed.
 func (f *fullStreams) record(t *table, stored int, full bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// findStored writes the batch records of a batch, and reads which of its rows an interrupted batch has stored.
+// findStored writes the batch records of a batch, and reads which of its rows an interrupted batch has stored. It leaves the result in the rows,
+// for skipStored, and decides whether the batch may send atomic batches. It must precede the first message.
 func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
@@ -146,7 +147,8 @@ func (b *batch) isQuiet() bool {
 	return b.lookedUp.Sub(b.quietSince) >= max(b.Stream.DuplicateWindow, minQuiet)
 }
 
-// lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read.
+// lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read. Rows that it finds are finished, and
+// the publisher goes on with the others. No message may be in flight. Requested rows have no batch, so their outcome stays unknown.
 func (p *Poller) lookUpAgain(ctx context.Context) error {
 	if p.batch == nil {
 		return errorpolicy.FromNATS(errUnknownOutcome)

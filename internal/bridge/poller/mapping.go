@@ -51,6 +51,7 @@ func (p *Poller) mappingKey(t *table) kvrecord.Record[mappingRecord] {
 	return records.MappingRecord[mappingRecord](p.res.Config.Source.Name, t.Table.Name)
 }
 
+// getMapping reads the mapping record, and sets t.agreed to whether it has this poller's mapping. Revision is 0 if there is no record.
 func (p *Poller) getMapping(ctx context.Context, t *table) (mappingRecord, error) {
 	r, version, err := readKey(ctx, p.res.Conn, p.mappingKey(t))
 	r.Version = version
@@ -58,6 +59,7 @@ func (p *Poller) getMapping(ctx context.Context, t *table) (mappingRecord, error
 	return r, err
 }
 
+// putMapping writes r if the key is still at r.Version, and updates that and t.agreed. After publish.ErrChanged, t.agreed stays as it was.
 func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) (err error) {
 	r.Version, err = p.mappingKey(t).Write(ctx, p.res.Conn, *r, r.Version)
 	if errors.Is(err, publish.ErrChanged) {
@@ -165,7 +167,8 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	return p.putMapping(ctx, t, &r)
 }
 
-// remapParked makes the parked rows of a table block the aggregates that they have now.
+// remapParked makes the parked rows of a table block the aggregates that they have now. The caller holds the locks of all partitions. An entry
+// whose row is no longer unpublished stays as it is.
 func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	if _, err := p.readParked(ctx); err != nil {
 		return err
@@ -201,7 +204,8 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	return err
 }
 
-// remapRecords moves the rows of interrupted batches to the batch records of the partitions that they have now.
+// remapRecords moves the rows of interrupted batches to the batch records of the partitions that they have now. The caller holds the locks of all
+// partitions.
 func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	records, err := p.readRecords(ctx, t, everyPartition())
 	if err != nil {

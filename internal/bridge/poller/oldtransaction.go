@@ -34,7 +34,8 @@ type oldTransaction struct {
 	seenAt   time.Time
 }
 
-// describe names the transaction that slows polling down, or returns "".
+// describe names the transaction that slows polling down, or returns "". It remembers the oldest one in o, and measures its age from the first
+// call that saw it if the server does not tell.
 func (o *oldTransaction) describe(ctx context.Context, sql *pgx.Conn, deadRows int64) (string, error) {
 	if deadRows < manyDead {
 		return "", nil

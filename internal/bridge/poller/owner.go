@@ -97,7 +97,7 @@ func (p *Poller) showPresence(ctx context.Context) error {
 	return err
 }
 
-// rest waits for a time, during which the first poller stays present.
+// rest waits for a time. Meanwhile the first poller keeps calling showPresence, and returns its error.
 func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 	end := time.Now().Add(lasts)
 	for p.first {
@@ -115,7 +115,8 @@ func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 	return retry.Sleep(ctx, time.Until(end))
 }
 
-// renewClaim reads the server each time, because a pooler may have moved the connection.
+// renewClaim renews the record in NATS that this server owns the source. It fails if the claim is lost or PostgreSQL fails, but not if only the
+// write does. It reads the server each time, because a pooler may have moved the connection.
 func (p *Poller) renewClaim(ctx context.Context) error {
 	here, err := p.res.Source.ReadServer(ctx, p.sql)
 	if err != nil {

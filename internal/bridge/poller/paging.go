@@ -29,7 +29,9 @@ const (
 	quickRead = 2 * time.Second
 )
 
-// readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more.
+// readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more. It passes at most
+// t.limit rows, and updates t.skippedPages. It may pass none and still report more: a skipped page has changed, or all rows that it has read were
+// blocked.
 func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
 	pages := &t.skippedPages
 	for aggregate := range pages.aggregates {

@@ -37,7 +37,7 @@ const idleParkedEvery = 3 * time.Second
 // isDue reports whether changes are to be read even by a batch that has locked nothing.
 func (k *parkedRows) isDue() bool { return len(k.rows) > 0 || time.Since(k.readAt) >= idleParkedEvery }
 
-// loadParked reads the bucket.
+// loadParked replaces p.parked with the source's rows in the bucket. readParked keeps them up to date afterwards.
 func (p *Poller) loadParked(ctx context.Context) error {
 	settled, err := parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name)
 	if err != nil {
@@ -63,7 +63,8 @@ func (p *Poller) loadParked(ctx context.Context) error {
 	return nil
 }
 
-// readParked reads what instances have changed since. It reports whether rows that waited may be published now.
+// readParked applies to p.parked what any instance has changed since the last read. It reports whether rows that waited may be published now, and
+// then resets the floors. Each release is reported only once.
 func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 	p.parked.readAt = time.Now()
 	var settled *parking.Settled
@@ -201,7 +202,8 @@ func isDiscardOfAnother(entry *parking.Row, r *row) bool {
 
 // park writes a row that cannot be published to the bucket. The entry also blocks earlier rows of the aggregate that have the same
 // order value, or all earlier rows if rows are recognized by id. So if the batch has such a row, park does nothing: a later batch
-// parks r, after that row is marked.
+// parks r, after that row is marked. It does nothing either for a new entry if the bucket is full. The write is only queued: see write. p.batch
+// and r.Unpublishable must be set.
 func (p *Poller) park(r *row, now time.Time) {
 	first := slices.IndexFunc(p.batch.rows, func(o *row) bool {
 		return o.aggregate == r.aggregate && (o.orderValue == r.orderValue || p.batch.sql.ByID)
@@ -232,7 +234,8 @@ func (p *Poller) park(r *row, now time.Time) {
 	p.write(entry, now)
 }
 
-// write writes the state of a parked row through the publisher, so send waits until it is stored.
+// write writes the state of a parked row through the publisher, so send waits until it is stored. p.parked gets the entry only then, so the
+// caller must not change it any more.
 func (p *Poller) write(entry *parking.Row, now time.Time) {
 	w := p.res.Pool.Get()
 	p.fillEntry(entry, &w.Pub.Msg)
@@ -251,7 +254,7 @@ func (p *Poller) write(entry *parking.Row, now time.Time) {
 }
 
 // fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
-// row is still in its table.
+// row is still in its table. They are then removed from entry too. It counts m against the room in the bucket.
 func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
 	parts := entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxEntry())
 	tooLarge := parts != nil

@@ -280,7 +280,7 @@ func (p *Poller) checkStreams(ctx context.Context) error {
 	return nil
 }
 
-// checkMappings checks the mapping of each table, if that is due.
+// checkMappings checks the mapping of each table, if that is due. It also sets table.paused, for a table that depends on a damaged record.
 func (p *Poller) checkMappings(ctx context.Context) error {
 	for _, t := range p.tables {
 		t.paused = p.res.WaitsForRecord(t.Table.Name)
@@ -296,6 +296,7 @@ func (p *Poller) checkMappings(ctx context.Context) error {
 	return nil
 }
 
+// checkMapping calls agree. The first time that the mapping is agreed, it also records the form of the message ids, and sets t.as.
 func (p *Poller) checkMapping(ctx context.Context, t *table) (err error) {
 	if err := p.agree(ctx, t); err != nil {
 		return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
@@ -307,7 +308,7 @@ func (p *Poller) checkMapping(ctx context.Context, t *table) (err error) {
 }
 
 // pauseIfDamaged reports a damaged record that only one outbox depends on. That outbox then waits until the key is written, and the session
-// goes on. Any other error is returned.
+// goes on. Any other error is returned. For a damaged record, it also rolls back a transaction that the failed step has left open.
 func (p *Poller) pauseIfDamaged(ctx context.Context, err error) error {
 	if !kvrecord.StopsOneOutbox(err) {
 		return err
@@ -364,7 +365,8 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	return p.renewClaim(ctx)
 }
 
-// prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
+// prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket. It also records that the
+// source is polled, and sets presence.me for all pollers. So the first poller must call it before another one runs.
 func (p *Poller) prepareBucket(ctx context.Context) (err error) {
 	if err := records.Of(p.res.Source, p.res.Conn).CheckKind(ctx); err != nil {
 		return err

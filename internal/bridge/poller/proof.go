@@ -69,7 +69,8 @@ func (p *Poller) matchMessages(ctx context.Context, t *table, rows []*row, found
 	return nil
 }
 
-// compare records which of some messages are the row's. own holds what it would publish.
+// compare sets r.message and r.departure to those of some messages that are the row's, and r.reused if one is not shown to be. own holds what the
+// row would publish. It must be a copy, because compare changes its Begun and its message ids.
 func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
 	for _, m := range messages {
 		left := strings.HasSuffix(m.MsgID(), event.LeftMark)

@@ -18,7 +18,7 @@ import (
 )
 
 // lockPartitions locks up to limit partitions that have unpublished rows, the oldest first. It leaves out those that another poller has
-// locked.
+// locked. With t.sql.Whole, it ignores limit and calls lockAll, whether or not there are rows. The locks last until the transaction ends.
 func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRows, limit int) ([]int32, error) {
 	if t.sql.Whole {
 		return p.lockAll(ctx, t)
@@ -47,13 +47,14 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 	return parts, err
 }
 
-// lockAll locks all free partitions, or none.
+// lockAll locks all free partitions until the transaction ends, or none if partition 0 is taken. A caller that needs every one must count them.
 func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
 	err = p.sql.QueryRow(ctx, outboxsql.ClaimAll(), t.Table.Name).Scan(&parts)
 	return parts, err
 }
 
-// query runs a statement of t.sql that returns rows, and calls each until that returns false.
+// query runs a statement of t.sql that returns rows, and calls each until that returns false. Later rows are still received, and dropped. each
+// may keep its row, but must not use p.sql.
 func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
 	more := true
 	described := *t.described
@@ -109,7 +110,8 @@ func (p *Poller) readRows(ctx context.Context, t *table, parts []int32, blocked 
 	return p.query(ctx, t, query, args, each)
 }
 
-// readListed calls each with the due rows whose hash of the id has the same four low bytes as one of ids, in the table's order.
+// readListed calls each with the due rows whose hash of the id has the same four low bytes as one of ids, in the table's order. It leaves out
+// blocked rows, and stops when each returns false.
 func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
 	if len(ids) == 0 {
 		return nil
@@ -126,7 +128,8 @@ func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []
 	})
 }
 
-// locate returns the unpublished rows that have the ids of parked entries, by name and without their values.
+// locate returns the unpublished rows that have the ids of parked entries, by name and without their values. An entry without such a row is
+// absent. Of several rows with one name, it returns the first in the table's order.
 func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
 	found, ids := map[string]*row{}, make([]string, len(entries))
 	if len(entries) == 0 {
@@ -157,7 +160,8 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	return row.NotBefore, err
 }
 
-// hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value.
+// hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value. It uses a
+// transaction of its own.
 func (p *Poller) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
 	if err := p.begin(ctx); err != nil {
 		return false, err

@@ -96,7 +96,8 @@ func (p *Poller) readRequests(ctx context.Context) error {
 }
 
 // retryOrDiscard carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
-// instances may do this, also repeatedly.
+// instances may do this, also repeatedly. It takes several calls: one changes the states, and a later one finds the results, answers, and returns
+// done. changed means that the next call should follow soon.
 func (p *Poller) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
@@ -185,7 +186,8 @@ func (p *Poller) retryOrDiscardRow(ctx context.Context, entry *parking.Row, disc
 	return err
 }
 
-// amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it.
+// amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it. It writes only to the bucket:
+// entry stays as it is, and p.parked follows with the next readParked. An entry that is gone is no error.
 func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
 	row, err := parking.Load(ctx, p.res.Conn, entry.Source, entry.Name)
 	if err != nil || row == nil {
@@ -205,7 +207,7 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 }
 
 // publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
-// the next call, which recognizes those that are stored.
+// the next call, which recognizes those that are stored. The results are those of publishNext, or both false if another instance has the lock.
 func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
@@ -297,7 +299,8 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	return true, answer.Done, p.answer(ctx, r, &answer, revision)
 }
 
-// publishLate publishes requested rows, except those that the stream already has at or after the sequence from.
+// publishLate publishes requested rows, except those that the stream already has at or after the sequence from. It sets row.finished for each
+// row that is stored, now or before. It must be called through whileLocked.
 func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
 	tail, err := stream.ReadTail(ctx, from-1, p.res.Config.Source.Name)
 	if err != nil {

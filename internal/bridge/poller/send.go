@@ -24,8 +24,13 @@ var errTimeIsUp = errors.New("the batch has used its time")
 // tick is the interval at which send looks for overdue acknowledgements.
 const tick = 20 * time.Millisecond
 
-// send waits until the streams have answered for every message that was passed to the publisher, or one is full. It must be called
-// through whileLocked.
+// send drives the publisher until it is idle, and then returns nil: each row is stored, or was taken back (see remove). It ends earlier with:
+//
+//   - errAtomicRefused, errStreamFull or errTimeIsUp, which end only the batch (see endsEarly);
+//   - errUnknownOutcome, if an acknowledgement is overdue or NATS was disconnected;
+//   - the cause of ctx, a loss of the stream, or any other error, which all end the session, as errUnknownOutcome does.
+//
+// After an error, messages may still be in flight. So send must be called through whileLocked, which waits for them.
 func (p *Poller) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
@@ -57,13 +62,15 @@ func (p *Poller) send(ctx context.Context) error {
 		if err == nil {
 			err = p.publisher.Tick(now)
 			if unsent := (*ordered.SendError)(nil); errors.As(err, &unsent) {
-				err = p.refused(unsent.Row, err, now)
+				err = p.parkOrFail(unsent.Row, err, now)
 			}
 		}
 		if err != nil {
 			return err
 		}
 
+		// The order of the checks matters. A refused atomic batch can make the publisher uncertain too, but is to end only the batch.
+		// Both checks precede errStreamFull and errTimeIsUp, after which publishBatch takes every unacknowledged row for not stored.
 		link := p.res.Link.State()
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
@@ -79,15 +86,17 @@ func (p *Poller) send(ctx context.Context) error {
 		}
 
 		timeIsUp := !p.sendUntil.IsZero() && now.After(p.sendUntil)
-		switch why, _, refused := p.publisher.Probing(); {
-		case refused && why == publish.ReasonStreamFull:
+		switch why, _, probing := p.publisher.Probing(); {
+		case probing && why == publish.ReasonStreamFull:
 			return errStreamFull
-		case refused && time.Since(checked) > checkEvery: // a deleted stream looks like one without a leader
+		case probing && time.Since(checked) > checkEvery: // a deleted stream looks like one without a leader
 			if err := p.checkStreams(ctx); publish.IsLoss(err) {
 				return err
 			}
 			checked = time.Now()
-		case timeIsUp && !refused && !unknown:
+		case timeIsUp && !probing && !unknown:
+			// This error says that nothing has failed, and the next batch follows at once. So it does not apply while the publisher retries after
+			// a failure, or waits for lookUpAgain. batchTimeout bounds those waits.
 			return errTimeIsUp
 		}
 		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
@@ -96,12 +105,13 @@ func (p *Poller) send(ctx context.Context) error {
 			}
 		}
 	}
+	// The publisher tracks finished rows until a checkpoint covers them. A poller writes none, so it lets the publisher forget them here.
 	p.publisher.Covered(p.publisher.Progress().FinishedRows, time.Now())
 	return nil
 }
 
-// drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns
-// the error of the batch. That ends the session unless every message was answered.
+// drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns cause or a
+// more serious error, never nil. endsEarly holds for the result only if every message was answered. The publisher must be replaced afterwards.
 func (p *Poller) drain(ctx context.Context, cause error) error {
 	p.publisher.Halt()
 	timeout := grace
@@ -137,6 +147,7 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 	return cause
 }
 
+// countRetries adds the publisher's retries since the last call to the metrics. Call it before resetPublisher, which forgets them.
 func (p *Poller) countRetries() {
 	for reason, n := range p.publisher.Stats().Retries {
 		p.res.Metrics.AddRetries(reason, n-p.retries[reason])
@@ -156,7 +167,7 @@ func (p *Poller) answered(ctx context.Context, m *nats.Msg) error {
 	case err != nil && len(rows) == 0:
 		return errorpolicy.FromNATS(err)
 	case err != nil:
-		return p.refused(rows[0], err, now)
+		return p.parkOrFail(rows[0], err, now)
 	}
 	for _, r := range rows {
 		p.stored(r, now)
@@ -164,7 +175,8 @@ func (p *Poller) answered(ctx context.Context, m *nats.Msg) error {
 	return nil
 }
 
-// stored records that a stream has a row's message.
+// stored records that a stream has a row's message. A row of a table may then be marked. For a write to the bucket, it only calls the row's
+// Stored.
 func (p *Poller) stored(r *ordered.Row, now time.Time) {
 	in := inflight.Of(r)
 	if in.Stored != nil {
@@ -222,8 +234,9 @@ func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 	return nil
 }
 
-// refused parks a row that the stream or the client has refused permanently. Any other refusal is returned.
-func (p *Poller) refused(r *ordered.Row, err error, now time.Time) error {
+// parkOrFail parks a row that the stream or the client has refused permanently. A requested row only gets Unpublishable.
+// Any other refusal is returned, as is that of a write to the bucket.
+func (p *Poller) parkOrFail(r *ordered.Row, err error, now time.Time) error {
 	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == p.res.Bucket {
 		return errorpolicy.FromNATS(fmt.Errorf("publish to %s: %w", r.Msg.Subject, err))
 	}

@@ -68,6 +68,7 @@ func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verifi
 	return r.verifyWith(ctx, s.NewVerifier(r.Fingerprint), how)
 }
 
+// verifyWith is verify with a given verifier. A passed check also clears Disputed. After a purge, it updates the fingerprint despite the error.
 func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how verification) error {
 	check := v.QuickCheck
 	if how == fully {
@@ -123,7 +124,8 @@ func (w *watchedStream) verifyOwn(ctx context.Context, s *publish.Stream, how ve
 // checkEvery is the interval between full checks of a stream.
 const checkEvery = 2 * time.Second
 
-// Load reads the stream records before a session. It returns them as a checkpoint, whose streams must not be created again.
+// Load reads the stream records before a session. It returns them as a checkpoint, whose streams must not be created again. No poller may be
+// running, because Load takes no lock.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
 	if err := records.Of(r.Source, r.Conn).CheckPolledFormat(ctx); err != nil {
 		return nil, err
@@ -155,7 +157,7 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 }
 
 // Save writes the stream records after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
-// With its stream records, the next start and tidegate accept find the loss too.
+// With its stream records, the next start and tidegate accept find the loss too. All pollers must have ended.
 func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) {
 	if !r.Link.State().Up {
 		return
@@ -177,7 +179,8 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 	}
 }
 
-// read reads the stored stream record. If a loss was accepted since, it replaces what this process knows.
+// read reads the stored stream record. If a loss was accepted since, it replaces what this process knows. While pollers run, the caller holds
+// w.mu.
 func (w *watchedStream) read(ctx context.Context) error {
 	stored, version, err := w.key.Read(ctx, w.conn)
 	if err != nil {
@@ -191,7 +194,8 @@ func (w *watchedStream) read(ctx context.Context) error {
 	return nil
 }
 
-// save writes the stream record of this process, unless the stored one is disputed, or says as much.
+// save writes the stream record of this process, unless the stored one is disputed, or says as much. After a conflict it reads the stored one,
+// and decides again. While pollers run, the caller holds w.mu.
 func (w *watchedStream) save(ctx context.Context) error {
 	for w.own.shouldReplace(&w.stored) {
 		version, err := w.key.Write(ctx, w.conn, w.own, w.version)
@@ -215,7 +219,8 @@ func (w *watchedStream) lostUpTo() uint64 {
 	return w.own.LostUpTo
 }
 
-// endWithoutRecord returns where the stream ended when the session began, or 0 if there was a record of it. end is its last sequence now.
+// endWithoutRecord returns 0 if the session has begun with a record of the stream. Otherwise it returns the end that the session's first call has
+// passed, which it remembers. end is the stream's last sequence now.
 func (w *watchedStream) endWithoutRecord(end uint64) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -255,6 +260,9 @@ func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool)
 	return errorpolicy.FromNATS(err)
 }
 
+// checkFully verifies what this process knows, and then the stored record if that is disputed or further ahead. The stored one replaces w.own if
+// it shows a loss, or a later message. A dispute that proves unfounded is cleared only in memory, which lets save write again. The caller holds
+// w.mu.
 func (w *watchedStream) checkFully(ctx context.Context, s *publish.Stream) error {
 	if err := w.read(ctx); err != nil {
 		return err

@@ -25,6 +25,8 @@ type turnover struct {
 	seenAt time.Time
 }
 
+// observe takes the id hashes of all rows that are pending now. It does nothing while a remembered row is among them. Otherwise it advances
+// since, and sorts and keeps pending.
 func (o *turnover) observe(pending []int64, now time.Time) {
 	for _, id := range pending {
 		if _, stillPending := slices.BinarySearch(o.ids, id); stillPending {
@@ -35,7 +37,8 @@ func (o *turnover) observe(pending []int64, now time.Time) {
 	*o = turnover{since: o.seenAt, ids: pending, seenAt: now}
 }
 
-// waited returns Backlog.Waited for a table, whose count has begun at countedAt.
+// waited returns the most seconds that a pending row of a table can have waited, or 0 unless that is known to be less than counted.Age. The count
+// has begun at countedAt. Each call updates the table's turnover.
 func (p *Poller) waited(ctx context.Context, t *table, counted slotmonitor.Backlog, countedAt time.Time) (slotmonitor.Number, error) {
 	if p.turnovers == nil {
 		p.turnovers = map[string]turnover{}

@@ -44,7 +44,7 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 }
 
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
-// because the application may be waiting for those.
+// because the application may be waiting for those. It keeps trying until ctx ends. The transaction must have begun with yieldSoon.
 func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error) {
 	done, err := p.sql.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred one would fail the commit
 	var locked error
@@ -67,7 +67,8 @@ func (p *Poller) finishRows(ctx context.Context, t *table, statement string, arg
 	return done, err
 }
 
-// adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion.
+// adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the
+// savepoint of finishRows, so that the catalog can be read. It never returns nil.
 func (p *Poller) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
 	if _, err := p.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
 		return errors.Join(refusal, err)

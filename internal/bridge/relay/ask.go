@@ -50,7 +50,8 @@ func Ask(ctx context.Context, listen string) (*Status, error) {
 	return askEach(ctx, at, addresses)
 }
 
-// askEach returns the answer of the instance that knows most.
+// askEach asks all addresses at once, with name as the Host header, and returns the answer with the highest rank. If none answers, it returns the
+// error of the first. addresses must not be empty.
 func askEach(ctx context.Context, name string, addresses []string) (*Status, error) {
 	answers, errs := make([]*Status, len(addresses)), make([]error, len(addresses))
 	var asking sync.WaitGroup
@@ -64,7 +65,8 @@ func askEach(ctx context.Context, name string, addresses []string) (*Status, err
 	return nil, errs[0]
 }
 
-// rank orders answers. An instance that has lost its connection still calls itself active, while another may have taken over.
+// rank orders answers. An instance that has lost its connection still calls itself active, while another may have taken over. The highest is the
+// best: an active instance outranks any other, and health decides among those with the same role. nil, for no answer, is the lowest.
 func (s *Status) rank() int {
 	if s == nil {
 		return 0

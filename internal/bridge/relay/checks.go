@@ -42,7 +42,8 @@ func (b *Relay) checkCheckpointNotLost(ctx context.Context, at *slot.State) erro
 	return lost
 }
 
-// checkNoEvents returns an error if a stream holds events of the source.
+// checkNoEvents returns an error if a stream holds events of the source. That error is an *exitcode.Error, by which callers tell it from a failed
+// request. at is only for its text.
 func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 	for _, sc := range b.config.Streams {
 		last, err := b.conn().LastEvent(ctx, sc.Name, b.source.Subjects(sc.Name), b.sourceName())
@@ -110,7 +111,9 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 	return nil
 }
 
-// countRows counts the pending rows in the outboxes for the error that asks the operator whether to publish them.
+// countRows counts the pending rows in the outboxes for the error that asks the operator whether to publish them. It returns the total, and a
+// text with the number of each table. The total also decides how to start: see startState.first. Of a table that does not fit its mapping, all
+// rows count.
 func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
 	var total int64
 	var parts []string

@@ -9,7 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// closeRefused closes a connection on which the server has refused something. It may be closed for good, or have lost its subscriptions.
+// closeRefused closes a connection on which the server has refused something. It may be closed for good, or have lost its subscriptions. Without
+// such a refusal, closeRefused does nothing. Otherwise it clears the link's Fatal, and b.conn() is nil until the next dialNATS.
 func (b *Relay) closeRefused() {
 	r := b.Resources
 	refused := r.Link.State().Fatal
@@ -42,7 +43,7 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 	return nil
 }
 
-// disconnectedSince reports whether the connection is lost, or was lost since the link had counted drops.
+// disconnectedSince reports whether the connection is lost, or was lost since the link had counted drops. It is false if b.conn() is nil.
 func (b *Relay) disconnectedSince(drops uint64) bool {
 	conn := b.conn()
 	return conn != nil && (!conn.Connected() || b.link.State().Drops != drops)

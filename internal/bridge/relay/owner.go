@@ -99,6 +99,8 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 const savedWithin = 3 * time.Second
 
 // checkHolder returns an error if a bridge of another source holds the slot. If NATS does not answer, checkUnread decides when the slot is free.
+// Until the slot is known to be this source's, it notes the holder in b.slotReader for that, and may wait for savedWithin. nil means that the
+// caller may stand by, also for a holder that is no bridge.
 func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
 	held := srv.Slot
 	isBeingCreated := held.Confirmed == 0
@@ -129,7 +131,8 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)
 }
 
-// readSlotOwnership sets ownsSlot if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
+// readSlotOwnership sets ownsSlot if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source. Otherwise it
+// clears ownsSlot. It connects to NATS if that is needed.
 func (b *Relay) readSlotOwnership(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

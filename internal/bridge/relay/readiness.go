@@ -76,6 +76,8 @@ func (b *Relay) checkStandby(ctx context.Context, srv *slot.Server) {
 	}
 }
 
+// run returns why this instance could not take over, or nil. It asks both servers each time, and may replace the connection to NATS. The checks
+// of the configuration run only when c.due has passed; in between, their last result is returned.
 func (c *standbyCheck) run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -121,7 +123,8 @@ func (c *standbyCheck) run(ctx context.Context) error {
 	return c.unfit
 }
 
-// watchActive reports an active bridge whose checkpoint stays behind the WAL, and does not move.
+// watchActive reports an active bridge whose checkpoint stays behind the WAL, and does not move. It compares with the end of the WAL at the
+// previous call, which the bridge has had time to reach. The finding goes to the health report, and is no error.
 func (c *standbyCheck) watchActive(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) error {
 	progress := fmt.Sprint(cp.Confirmable, cp.Position)
 	if cp.Phase != "" { // rows that are read from their tables move only the streams

@@ -16,14 +16,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// retrySessions runs sessions one after another until ctx ends or an error is permanent.
+// retrySessions runs sessions one after another until ctx ends, an error is permanent, or a replay that is not to go on streaming has ended. It
+// then closes the connection to NATS.
 func (b *Relay) retrySessions(ctx context.Context) error {
 	defer b.Resources.Close()
 	backoff := retry.Backoff{First: retryMin, Max: retryMax}
 	delay := backoff.First
 	var policy errorpolicy.Policy
 	for {
-		began := time.Now()
+		attemptedAt := time.Now()
 		drops := b.link.State().Drops
 		err := b.start(ctx)
 		if ctx.Err() != nil {
@@ -31,6 +32,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 
 		b.postgresFault.Store(errorpolicy.PostgresFault(err))
+		// Resources.Began and standBy set this flag. It is false if the attempt has failed before it published or stood by.
 		wasRunning := b.began.Swap(false)
 		if wasRunning && !b.isCommand() { // a command reports its errors at once
 			policy.Running()
@@ -52,6 +54,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 
 		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
 		refused := b.link.State().Fatal
+		// Read this before closeRefused: without a connection it is always false, and a lost one would be counted twice.
 		disconnected := b.disconnectedSince(drops)
 		if refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) {
 			err = errorpolicy.Closed(refused)
@@ -65,7 +68,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 
 		side, reason := errorpolicy.Reason(err)
-		counted := side == string(errorpolicy.SideNATS) && disconnected // by dialNATS
+		counted := side == string(errorpolicy.SideNATS) && disconnected // by the hook that dialNATS has set
 		if wasRunning && !counted {
 			b.metrics.Reconnects.WithLabelValues(side, reason).Inc()
 		}
@@ -73,7 +76,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			b.link.Unreached(err)
 		}
 
-		if time.Since(began) > retryReset {
+		if time.Since(attemptedAt) > retryReset {
 			delay = backoff.First
 		}
 		b.reportRetry(err, delay)

@@ -25,7 +25,8 @@ func newRounds() rounds { return rounds{next: make(chan struct{}), again: make(c
 // refreshAfter is the age at which refresh requests a new round, and how long it waits for that.
 const refreshAfter = time.Second
 
-// refresh requests a new round if the last one is old, and waits for it.
+// refresh requests a new round if the last one is old, and waits until a round ends, for refreshAfter at most. After a wait in vain, further
+// calls return at once until that round has ended. So the caller may still read old results.
 func (r *rounds) refresh(ctx context.Context) {
 	r.mu.Lock()
 	next := r.next

@@ -90,6 +90,8 @@ func (b *Relay) isPublishing() bool {
 	return b.unsent.conn.Load() != nil && h.Readiness().Role == health.RoleActive && !h.Reported(health.ProblemSession)
 }
 
+// runRound sets round.SQL and round.Waiting, and runs the round. A round that waits ends with errSessionEnded once this instance has stopped
+// publishing, or has begun another session.
 func (b *Relay) runRound(ctx context.Context, round *selfcheck.Round) (err error) {
 	session := b.selfCheck.sessions.Load()
 	began := time.Now()

@@ -62,7 +62,8 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 
 const replayPoll = time.Second
 
-// standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
+// standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered. It then returns
+// errStartAgain, unless ctx has ended.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
 	b.metrics.Active.Set(0)
 	b.Resources.Copying.Store(true)

@@ -103,7 +103,8 @@ func (b *Relay) waitForHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 	return b.standBy(ctx, srv)
 }
 
-// moreSerious chooses between the error of loadCheckpoint and that of a lost slot, which may be nil.
+// moreSerious chooses between the error of loadCheckpoint and that of a lost slot, which may be nil. Another owner comes first. The lost slot
+// comes next, unless a replay may replace it.
 func (b *Relay) moreSerious(loadErr, lost error) error {
 	hasOtherOwner := errors.Is(loadErr, errStartAgain) || errorpolicy.IsDrift(loadErr)
 	if hasOtherOwner {
@@ -232,7 +233,8 @@ func (b *Relay) inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
 	return sql, srv, err
 }
 
-// loadCheckpoint returns the checkpoint, unless the source belongs to another server. It creates no bucket.
+// loadCheckpoint returns the checkpoint, unless the source belongs to another server. It creates no bucket. The checkpoint is nil if there is
+// none. It connects to NATS, and sets b.ownsSlot if the checkpoint names the slot.
 func (b *Relay) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publish.Checkpoint, err error) {
 	if err := b.dialNATS(ctx); err != nil {
 		return nil, err

@@ -31,7 +31,8 @@ func (b *Relay) prepareNATS(ctx context.Context, found *findings) ([]*publish.St
 	return streams, nil
 }
 
-// openCheckpoints opens or creates the bucket, unless that is done. It must still have the checkpoint on which the start was decided.
+// openCheckpoints opens or creates the bucket of checkpoints, and does nothing if that is open. The bucket must still have decided, the
+// checkpoint on which the start was decided, or none if that is nil.
 func (b *Relay) openCheckpoints(ctx context.Context, decided *publish.Checkpoint) error {
 	if b.Resources.Checkpoints != nil {
 		return nil
@@ -57,7 +58,8 @@ func isSameWrite(a, b *publish.Checkpoint) bool {
 }
 
 // ensureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
-// the checkpoint refers to messages in it.
+// the checkpoint refers to messages in it. It sets each outbox's Stream and Resources.Bucket. The bucket is the last of the results. cp may be
+// nil.
 func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
 	b.source.RecallSubjects(cp)
 	var streams []*publish.Stream

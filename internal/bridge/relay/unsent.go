@@ -44,7 +44,8 @@ func (w *unsentWatch) restartAfter() decoder.LSN {
 	return 0
 }
 
-// prepareBoundaries tells the count of unsent rows where a session begins, and returns the recorder of its boundaries.
+// prepareBoundaries tells the count of unsent rows where a session begins, and returns the recorder of its boundaries. It also sets
+// o.RestartAfter. The slot must exist, as o.Created or o.Found.
 func (b *Relay) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) *unsent.Recorder {
 	start := &unsent.Recorder{Source: b.source, NATS: b.conn(), SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
@@ -100,6 +101,8 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	}
 }
 
+// showUnsent puts found into the metrics and the health report. It logs only the tables and reasons that before, the previous count, did not
+// have.
 func (b *Relay) showUnsent(ctx context.Context, before, found []slotmonitor.Unsent) {
 	var all []string
 	for _, u := range found {

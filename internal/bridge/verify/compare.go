@@ -117,7 +117,8 @@ func (v *verifying) beginRead(ctx context.Context) (pgx.Tx, decoder.LSN, error) 
 	return tx, math.MaxUint64, err
 }
 
-// compare chooses the kind of comparison that the options ask for, and makes it.
+// compare chooses the kind of comparison that the options ask for, and makes it. It leaves the open gap in v.gap and, for a repair with a slot,
+// what it has examined in v.settlements. beginRepair reads both.
 func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*missing.Found, error) {
 	cp, err := v.conn.ReadCheckpoint(ctx, v.sourceName())
 	if err != nil {

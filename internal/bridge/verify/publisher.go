@@ -53,6 +53,8 @@ func (v *Verifier) publisher(ctx context.Context, o publisherOptions) (*publishe
 	return p, nil
 }
 
+// connect opens both connections, and creates the bucket for requests. That is its only write, so it follows the check of the owner and check,
+// which may be nil. The caller calls close, also after an error.
 func (p *publisher) connect(ctx context.Context, check func(*pgx.Conn) error) (err error) {
 	v := p.verifier
 	if p.conn, err = v.Source.ConnectSQL(ctx, "publish"); err != nil {
@@ -130,7 +132,8 @@ func (p *publisher) ensureBridge(ctx context.Context) error {
 	return err
 }
 
-// needsBridge reports whether no bridge seems to be running.
+// needsBridge reports whether no bridge seems to be running. It judges by repeated calls, and remembers each. With polling, it is true
+// unusedAfter after the first call since wait last began.
 func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error) {
 	if p.verifier.Source.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
 		if p.silentSince.IsZero() {

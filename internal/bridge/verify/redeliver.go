@@ -74,6 +74,7 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery, parked *int64) iter
 // errEnough ends eachChosen when the reader of chosen stops.
 var errEnough = errors.New("enough")
 
+// eachChosen is chosen with a callback, whose first error it returns. It adds the rows that it leaves out to *parked.
 func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, each func(wanted) error) error {
 	conn, err := v.Source.ConnectSQL(ctx, "replay")
 	if err != nil {

@@ -33,7 +33,8 @@ func (v *verifying) explainAbsent(ctx context.Context, cp *publish.Checkpoint, e
 	return &UnusedStreamError{absent}
 }
 
-// mayHaveUsed reports whether a bridge has started with a stream, or whether that cannot be read.
+// mayHaveUsed reports whether a bridge has started with a stream, or whether that cannot be read. true is the safe answer: the absent stream is
+// then reported as lost. Without a checkpoint, an existing slot counts as a start.
 func (v *verifying) mayHaveUsed(ctx context.Context, cp *publish.Checkpoint, stream string) bool {
 	if v.Source.Polls() {
 		return v.mayHavePolled(ctx, stream)

@@ -40,7 +40,7 @@ func (v *Verifier) Close() {
 	}
 }
 
-// dialNATS connects, unless it has done so before.
+// dialNATS connects, unless it has done so before. With polling, the call that connects also checks the format of the source's records.
 func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 	if v.conn != nil {
 		return nil

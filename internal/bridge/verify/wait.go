@@ -20,7 +20,8 @@ const verifyEvery = 100 * time.Millisecond
 var ErrNoBridge = errors.New("no bridge holds it")
 
 // wait returns when the slot is confirmed up to an LSN. A slot that is lost or missing never gets there, so wait returns at once:
-// rows that the stream does not have by then are missing.
+// rows that the stream does not have by then are missing. With needsSlot, such a slot is an error instead. It also fails after Options.Timeout,
+// and with ErrNoBridge if no bridge works on the slot, unless a repair can start one.
 func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 	began := time.Now()
 	nudged := false
