@@ -149,6 +149,7 @@ func readLine(line []coordinates) ([]position, error) {
 }
 
 // unwrap makes the longitudes of a line that crosses the antimeridian continuous: they continue beyond 180.
+// It changes line in place. A line with a position on the antimeridian stays as it is.
 func unwrap(line []position) []position {
 	steps := false
 	for i, p := range line {
@@ -164,6 +165,7 @@ func unwrap(line []position) []position {
 }
 
 // addLine adds the edges of a line. A ring that ends a full turn from its start encloses a pole, and gets an edge along it.
+// The mean latitude of its positions chooses the pole. line must be unwrapped, and not empty.
 func (s *shape) addLine(line []position) {
 	first, last := line[0], line[len(line)-1]
 	if len(line) == 1 {

@@ -34,6 +34,7 @@ const (
 	within
 )
 
+// line adds an edge, and widens the bounds.
 func (s *shape) line(a, b position) {
 	own := edge{a, b}.bounds()
 	if len(s.edges) == 0 {
@@ -56,6 +57,9 @@ func (a *Area) relate(b box) relation {
 	return best
 }
 
+// relate compares b with the shape, at every shift by 360 degrees at which their longitudes overlap. If no edge touches b, all of it lies on one
+// side, so one corner decides. The edges north of that corner are counted over all shifts together, because the rings of a surface may lie a
+// full turn apart.
 func (s *shape) relate(b box) relation {
 	if b.south > s.bounds.north || b.north < s.bounds.south {
 		return apart
@@ -79,6 +83,7 @@ func (s *shape) relate(b box) relation {
 }
 
 // touches reports whether e and b have a position in common.
+// They have if their bounds overlap, and the corners of b are not all on one side of e.
 func (e edge) touches(b box) bool {
 	if max(e.a.lon, e.b.lon) < b.west || min(e.a.lon, e.b.lon) > b.east || max(e.a.lat, e.b.lat) < b.south || min(e.a.lat, e.b.lat) > b.north {
 		return false

@@ -69,6 +69,7 @@ func (t template) filter(c uint64, resolution int) string {
 func (t template) markers(resolution int) string { return t.around("$all", resolution) }
 
 // around returns the filter for the cells that begin with prefix, and have so many more tokens.
+// Wildcards at the end become one >, which also matches the several tokens of a placeholder with "...".
 func (t template) around(prefix string, more int) string {
 	tokens := append([]string{}, t.before...)
 	tokens = append(tokens, prefix)

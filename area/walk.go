@@ -53,6 +53,7 @@ type walk struct {
 }
 
 // add appends the descendants of c that cover the area, or c itself if all of them do. It reports whether c itself was appended.
+// Once w.left is negative, it appends nothing more. The cells are then incomplete, and closest discards the walk.
 func (w *walk) add(c h3.Cell) bool {
 	place := placeOf(c, w.reach)
 	relation := w.area.relate(place.box)

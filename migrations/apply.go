@@ -10,7 +10,8 @@ import (
 )
 
 // apply applies the pending migrations that the database supports, each in one transaction. They may run out of order, because those
-// that need PostGIS may be older than applied ones.
+// that need PostGIS may be older than applied ones. gis is the schema of PostGIS, or "". If no transaction is open, the statements of one Exec
+// form one. The caller commits what is open at the end.
 func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 	for _, m := range All() {
 		if m.PostGIS && gis == "" {
@@ -48,6 +49,8 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 }
 
 // due reports whether a migration is to run now. One whose objects exist is only recorded: they may belong to another role.
+// due writes that record itself. It reads the versions at each call, because another migration may have run since endStep. For a migration that
+// only defines a function, the catalog decides, and not the record.
 func (r *Result) due(ctx context.Context, conn *pgx.Conn, m Migration) (bool, error) {
 	applied, err := appliedAt(ctx, conn)
 	if err != nil {

@@ -52,6 +52,8 @@ func refuse(hint, format string, args ...any) error {
 const lockTimeout = "SET LOCAL lock_timeout = '3s';\n"
 
 // Create creates the triggers, or replaces what they write if they exist.
+// In the same transaction, it writes the events of the table's changes that wait in tidegate.uncaptured. The result means nothing after an
+// error.
 func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 	var r *Captured
 	err := withTable(ctx, conn, c.Table, func(db *pgx.Conn, t *table) error {
@@ -158,6 +160,7 @@ func (c Capture) RemoveSQL(ctx context.Context, conn string) (sql string, err er
 }
 
 // withTable connects, waits until no other migration runs, reads the named table from the catalog, and calls do.
+// Behind a pooler, do begins inside the transaction of the lock, and releases the lock if it commits. withTable commits what is left open.
 func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table) error) error {
 	config, err := parse(ctx, conn)
 	if err != nil {
@@ -185,6 +188,7 @@ func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table
 }
 
 // script checks table and outbox against the options, and returns what is needed to write the SQL.
+// It changes nothing in the database. c keeps the options as they were given, and the result has them with their defaults.
 func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureScript, error) {
 	if err := t.capturable(); err != nil {
 		return nil, err
@@ -247,6 +251,7 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 }
 
 // geometry returns the column that makes a table one of features.
+// Of several spatial columns, that is the first. It refuses AggregateType and ID, so c must not have its defaults yet.
 func (c Capture) geometry(t *table) (string, error) {
 	i := slices.IndexFunc(t.columns, func(c *tableColumn) bool { return c.Spatial })
 	switch {

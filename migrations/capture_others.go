@@ -12,7 +12,8 @@ import (
 )
 
 // checkOthers compares the capture with those that exist. An outbox of features does not name their table, so it can serve only one.
-// Another table that is empty, such as the unused example, causes only a warning.
+// Another table that is empty, such as the unused example, causes only a warning. So does any other table if this capture exists already and is
+// only repeated. The warnings go to s.warnings.
 func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 	all, err := capture.List(ctx, db)
 	if err != nil {

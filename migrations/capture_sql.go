@@ -203,7 +203,8 @@ func (s *captureScript) field(text string) (name, column string) {
 func direct(name string) string { return "r." + pgquote.Ident(name) }
 
 // create returns the SQL that creates function and triggers. It can run again. The lock waits for statements that still use the former
-// function: their events are then written, or wait in a table.
+// function: their events are then written, or wait in a table. It needs a transaction. For an insert or a delete, one transition table stands on
+// both sides, and the join on false makes the absent side NULL.
 func (s *captureScript) create() string {
 	// A TRUNCATE also fires the triggers of partitions that have them, and those of tables that inherit.
 	truncated := "'ONLY ' || TG_RELID::regclass"

@@ -65,6 +65,7 @@ func (t *table) columnNames() string {
 }
 
 // key returns the names of the primary key's columns, in its order.
+// It returns nil if there is none, or if it is deferrable.
 func (t *table) key() []string {
 	var names []string
 	for place := 1; ; place++ {

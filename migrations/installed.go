@@ -51,7 +51,8 @@ func dropped(table string) string {
 }
 
 // installedSQL returns the SQL condition that the migration has nothing to create. An unknown definition of tidegate.place is that of a
-// later release or of an administrator, and stays.
+// later release or of an administrator, and stays. It is "false" for a migration that is not recognized in the catalog, which then runs unless
+// it is recorded.
 func (m Migration) installedSQL() string {
 	switch m.Version {
 	case outboxVersion:
@@ -71,6 +72,7 @@ func (m Migration) installedSQL() string {
 }
 
 // undoneSQL returns the SQL condition that the migration has to run even if it is recorded.
+// needsFeatures is Options.RequirePostGIS: a dropped feature_outbox is then always created again.
 func (m Migration) undoneSQL(needsFeatures bool) string {
 	noOutbox, noFeatureOutbox := dropped("outbox"), dropped("feature_outbox")
 	switch {

@@ -100,6 +100,8 @@ type Result struct {
 // Up applies all pending migrations to the database of conn. It may run any number of times, and in several processes at once:
 // they run one after the other, and later ones find nothing to do. It creates again what a reset has dropped. It returns ErrNewer
 // for a database whose tables a later release has changed.
+//
+// After an error, the steps that were committed stay. The Result then lists them, or is nil if none was begun.
 func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	var r Result
 	config, err := parse(ctx, conn)
@@ -180,7 +182,8 @@ func parse(ctx context.Context, conn string) (*pgx.ConnConfig, error) {
 	return config, nil
 }
 
-// lock waits until no other migration runs. Behind a pooler only a transaction can hold the lock, so it begins one: see commit.
+// lock waits until no other migration runs, and takes the lock. A direct connection keeps it until it is closed. Behind a pooler only a
+// transaction can hold the lock, so it begins one, and any commit or rollback releases the lock: see endStep. waiting may be nil.
 func lock(ctx context.Context, conn *pgx.Conn, waiting func()) error {
 	kind := "advisory_lock($1)"
 	if pgsession.Pooled(conn.PgConn()) {

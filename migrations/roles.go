@@ -19,6 +19,7 @@ const openSchema = "GRANT USAGE ON SCHEMA " + schema + " TO PUBLIC;\n" +
 
 // refuseClosedSchema returns PostgreSQL's error for a role that may not create objects in the schema, with the grant as its hint. If the work
 // also needs the rights of an owner, and the role lacks those, the grant would not help, and there is no error.
+// owner is "" if no owner's rights are needed. A schema that does not exist is no error either.
 func refuseClosedSchema(ctx context.Context, conn *pgx.Conn, owner string) error {
 	const query = `SELECT coalesce((SELECT format('as %s, run: GRANT USAGE, CREATE ON SCHEMA %I TO %I', nspowner::regrole, nspname, current_user)
 		FROM pg_namespace WHERE nspname = $1 AND NOT has_schema_privilege(oid, 'CREATE') AND pg_has_role(nullif($2, '')::name, 'USAGE') IS NOT FALSE), '')`
@@ -47,7 +48,7 @@ const missingGrants = `WITH me AS (SELECT pg_has_role(datdba, 'USAGE') AS owns F
 		FROM missing GROUP BY grantor ORDER BY grantor LIMIT 1), '') FROM me`
 
 // withGrants adds the missing grants to a refusal, in the form of refuseClosedSchema, and ends the failed transaction. Other errors stay
-// as they are.
+// as they are. So do nil, and a refusal that has a hint. The *pgconn.PgError in failure is changed in place.
 func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
 	refusal, ok := errors.AsType[*pgconn.PgError](failure)
 	if !ok || refusal.Code != "42501" || refusal.Hint != "" {
@@ -70,7 +71,7 @@ func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
 }
 
 // mayReplacePlace reports whether this role can replace tidegate.place. Otherwise the earlier definition goes on working, and an
-// application that migrates at its start is not stopped.
+// application that migrates at its start is not stopped. In that case, it adds a notice to r.Kept. The function must exist.
 func (r *Result) mayReplacePlace(ctx context.Context, conn *pgx.Conn) (may bool, err error) {
 	const query = `SELECT pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'),
 		proowner::regrole::text FROM pg_proc WHERE pronamespace = to_regnamespace($1) AND proname = 'place' ORDER BY oid LIMIT 1`

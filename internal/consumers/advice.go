@@ -37,6 +37,7 @@ func (s *survey) advise() {
 	}
 }
 
+// originOf returns how the events of a stream can be published again. idsKeptSince is the same for all streams of the source.
 func (s *survey) originOf(stream string) (from origin) {
 	for _, o := range s.reader.Source.All() {
 		switch {
@@ -66,6 +67,8 @@ func (s *survey) originOf(stream string) (from origin) {
 }
 
 // nextStep returns what to do about a consumer in trouble. The command is "" if none helps.
+// The advice has every sentence that applies before the switch, and then that of the first matching case. A loss comes first, and its command
+// replaces tidegate consumers show.
 func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string) {
 	const readAgain = "Events that have reached max_deliver are still in the stream. To get them, fix the handler, delete the JetStream consumer, " +
 		"and create it again without max_deliver. It must skip the ids that it has processed."
@@ -115,6 +118,7 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 }
 
 // restore returns how to get back the events that were stored since a time, which is zero if it is not known.
+// If the stream has both published tables and an outbox that keeps its rows, the command is the replay. With neither, it is "".
 func (o origin) restore(lostSince time.Time) (advice, command string) {
 	var sentences []string
 	if o.deletesRows {
@@ -131,7 +135,8 @@ func (o origin) restore(lostSince time.Time) (advice, command string) {
 	return strings.Join(sentences, " "), command
 }
 
-// replay returns a command that publishes no event whose id another consumer may have removed.
+// replay returns the advice and the command for a replay. If that would publish events whose ids other consumers may have removed, the command
+// has --dry-run. lostSince is zero if it is not known.
 func replay(lostSince, idsKeptSince time.Time) (advice, command string) {
 	const keepsIDs = "A replay publishes the lost events that the outbox still has. They keep their ids, so a consumer that stores ids skips those it has applied."
 	text := func(at time.Time) string { return at.UTC().Format(time.RFC3339) }

@@ -47,7 +47,8 @@ const inspectSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || cur
 		FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'parked', 'processed')) AS tables`
 
 // Connect opens the databases of URLs and that of the source, as far as they have an inbox that can be read. A database is opened once, so
-// a URL can name the source's with another role.
+// a URL can name the source's with another role. The caller passes open to Close. unseen names the databases that have failed. That of the
+// source may lack an inbox without being named.
 func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen) {
 	var configs []slot.Config
 	for _, url := range r.URLs {
@@ -78,6 +79,8 @@ func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen
 	return open, unseen
 }
 
+// connect opens and inspects a database. It borrows the connection from lender, unless that is nil. db is never nil: also after an error it has
+// its Name, and must be passed to Close.
 func connect(ctx context.Context, c slot.Config, lender *source.Source) (db *Database, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -151,7 +154,8 @@ func unreadable(database string, err error) Unseen {
 	return Unseen{Inbox, "the consumers in database " + database + ": " + strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " "), exitcode.Hint(err)}
 }
 
-// storedForms returns the texts under which an inbox may have stored a message id: itself, and its hash.
+// storedForms returns the texts under which an inbox may have stored a message id. The hash is always first. The id itself follows if it is
+// valid as text.
 func storedForms(id string) []string {
 	hash := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(id)))
 	if !utf8.ValidString(id) || strings.Contains(id, "\x00") {

@@ -41,6 +41,7 @@ type page struct {
 }
 
 // listDurables adds the stream with this name, and its consumers, to the survey.
+// After an error, what was added so far stays. So inboxes can be judged although the list of consumers is denied.
 func (s *survey) listDurables(ctx context.Context, name string) error {
 	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -87,6 +88,8 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 	}
 }
 
+// consumers returns the consumers of the page without the temporary ones. Those that NATS lists as missing or offline are marked as unknown, and
+// their field durable is nil.
 func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
 	named := func(name string) *Consumer {
 		c := &Consumer{Identity: Identity{Name: name, Kind: Durable, Stream: stream.Config.Name}, State: string(Unknown), MaxAge: stream.Config.MaxAge}
@@ -180,6 +183,8 @@ func (c *Consumer) begins() time.Time {
 	return time.Time{}
 }
 
+// readPage reads one page of a stream's consumers. It records a denial in the Reader. In the background, it then returns the same error for
+// retryDenied without asking.
 func (s *survey) readPage(ctx context.Context, stream string, offset int) (p page, err error) {
 	subject := source.API(s.conn) + "CONSUMER.LIST." + stream
 	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: "allow it to publish to " + subject + ", as tidegate init --nats does"}

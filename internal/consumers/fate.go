@@ -53,6 +53,8 @@ func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, stream string, 
 	return fates, s.Unseen
 }
 
+// fatesOf returns what each consumer has made of an event. The tables of an inbox decide first, because it finishes events beyond its saved
+// position. The position decides only if they have no record.
 func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 	fates := make([]Fate, len(s.Consumers))
 	for i, c := range s.Consumers {
@@ -80,6 +82,7 @@ func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 }
 
 // recall sets the state of an event if an inbox has a record of it, or if its records cannot be read.
+// Otherwise f.State stays "". A row in the table parked takes precedence over one in processed.
 func (c *Consumer) recall(ctx context.Context, f *Fate, id string) {
 	db := c.db
 	if !db.readsIDs {
@@ -144,6 +147,8 @@ func (c *Consumer) describeQueued(ctx context.Context, id int64) string {
 
 func (c *Consumer) describeUnapplied() string { return "not applied yet; the consumer is " + c.State }
 
+// byPosition returns the State and the Detail of a Fate from the consumer's position. For an inbox, recall must have found no record, so the
+// state is never Done.
 func (c *Consumer) byPosition(e Event) (state, detail string) {
 	switch {
 	case c.unknown != "":
@@ -162,6 +167,8 @@ func (c *Consumer) byPosition(e Event) (state, detail string) {
 	return undecided, "it is past the event, but has no record of it: it has begun later, or has removed the id"
 }
 
+// byAcknowledgements is byPosition for a durable consumer whose filters match the event. The ack floor is checked last, because it also passes
+// events that the consumer never got or never acknowledged. In doubt, the state is undecided.
 func (c *Consumer) byAcknowledgements(e Event) (state, detail string) {
 	info := c.durable
 	passed := e.Seq <= info.Delivered.Stream

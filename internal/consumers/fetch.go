@@ -19,7 +19,7 @@ const fetchWait = 2 * time.Second
 const unroutedPause = 20 * time.Millisecond
 
 // fetch returns the next messages of a consumer: at most batch, and fewer if the server is slow or refuses. The client's own function
-// fails at a subject that an older server has cut.
+// fails at a subject that an older server has cut. The end of ctx is no error either: it returns what has arrived.
 func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, batch int) ([]*nats.Msg, error) {
 	nc := s.conn.NATS()
 	replies := make(chan *nats.Msg, batch+1)

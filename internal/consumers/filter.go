@@ -13,6 +13,7 @@ import (
 )
 
 // checkFilters finds the consumers whose filters match no subject of the source, and no message of their stream.
+// It sets their mismatch, which is a warning, only if the stream cannot store such a message either. In doubt, it sets unknown.
 func (s *survey) checkFilters(ctx context.Context) {
 	search := messageSearch{survey: s, found: map[[2]string]bool{}}
 	published := map[string][]string{}
@@ -41,6 +42,7 @@ func (s *survey) checkFilters(ctx context.Context) {
 }
 
 // mayGetNothing reports whether the consumer's filters miss the source's own subjects, and nothing shows that they are meant for others.
+// own holds the subjects that the source publishes to this stream. True only makes checkFilters search the stream, and false ends the check.
 func (c *Consumer) mayGetNothing(stream *jetstream.StreamConfig, own []string) bool {
 	if len(c.Subjects) == 0 || len(own) == 0 || overlap(c.Subjects, own) {
 		return false
@@ -108,6 +110,7 @@ func (m *messageSearch) finds(ctx context.Context, c *Consumer) (bool, error) {
 	return false, nil
 }
 
+// ask sets m.found for key, which is a stream and a filter. After an error, the key stays absent.
 func (m *messageSearch) ask(ctx context.Context, key [2]string) error {
 	if m.failed != nil {
 		return m.failed

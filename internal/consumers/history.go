@@ -77,6 +77,8 @@ func (h history) withoutOldLosses(now time.Time) history {
 func (h history) hasLoss() bool { return h.Loss.Count > 0 || h.GivenUp.Count > 0 }
 
 // extend returns the history with a new look at a consumer whose position is known. A caller that is watching will look again soon.
+// The history begins anew if the durable consumer, or the stream of an inbox, was created again. Start is cleared for good once no unread event
+// is older than it.
 func (h history) extend(c *Consumer, stream *jetstream.StreamInfo, at time.Time, watching bool) history {
 	created := stream.Created
 	if c.durable != nil {
@@ -107,8 +109,11 @@ func (h history) extend(c *Consumer, stream *jetstream.StreamInfo, at time.Time,
 	return h
 }
 
-// firstSeen returns the start of a consumer without a history. An inbox does not record when it has begun, so one that appears far back
-// counts as new, until later looks show that it does not gain.
+// firstSeen returns the start of a consumer without a history. That of a durable consumer is its creation. An inbox does not record when it has
+// begun. It counts as new only if it is Running, is more than half of max_age behind, and the caller is watching, so that later looks can show
+// whether it gains. Otherwise the start is zero.
+//
+// If Oldest is zero, the lag is huge and means nothing. history.extend discards the start in that case.
 func (c *Consumer) firstSeen(now time.Time, watching bool) start {
 	lag := now.Sub(c.Oldest)
 	farBack := c.MaxAge > 0 && lag > c.MaxAge/2
@@ -122,6 +127,7 @@ func (c *Consumer) firstSeen(now time.Time, watching bool) start {
 }
 
 // extend adds what was lost between two looks. A loss is evident if the newer look shows it by itself.
+// was is zero at the first look. Since then stays zero, which means unknown.
 func (l loss) extend(was, now look, evident bool) loss {
 	found := lossBetween(was, now)
 	if found == noLoss && !evident {
@@ -151,6 +157,7 @@ func (l loss) extend(was, now look, evident bool) loss {
 }
 
 // show sets the fields of a consumer that depend on its history.
+// While a consumer catches up, show clears a loss that only its position suggests. A loss in the history is always reported.
 func (h history) show(c *Consumer, now time.Time) {
 	c.CatchingUp = h.Start.isRecent(now, c.MaxAge) || h.Start.isGaining(now, c.MaxAge)
 	c.GivenUp = max(c.GivenUp, h.GivenUp.Count)

@@ -21,7 +21,7 @@ import (
 type inboxRow struct {
 	*Consumer
 	created string // of the stream
-	stored  int64
+	stored  int64  // when the message at Consumer.finished was stored, in ns since 1970; 0: unknown
 }
 
 // inboxesSQL is a format. Its arguments are the expressions for the id of an event, and for the time at which it was parked.
@@ -32,6 +32,7 @@ const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), s
 		min(%[2]s) FILTER (WHERE error IS NULL AND isfinite(%[2]s)) AS oldest,
 		min(id) FILTER (WHERE error IS NOT NULL) AS first FROM tidegate_inbox.parked WHERE consumer = r.consumer) AS parked`
 
+// inboxes returns the inboxes of all streams in the database. If only their notes cannot be read, it returns them together with the error.
 func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -74,7 +75,8 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 	return all, db.readNotes(ctx, all)
 }
 
-// Find returns the inbox of a name without its position, or nil.
+// Find returns the inbox of a name, or nil. It does not ask NATS, so Behind, Oldest and Level are not set. If the inbox is found, a failure to
+// read its notes is ignored.
 func (db *Database) Find(ctx context.Context, name string) (*Consumer, error) {
 	all, err := db.inboxes(ctx)
 	for _, row := range all {
@@ -85,7 +87,9 @@ func (db *Database) Find(ctx context.Context, name string) (*Consumer, error) {
 	return nil, err
 }
 
-// addInbox adds a consumer. Its position counts only if it is of this very stream.
+// addInbox adds a consumer, and marks it as unknown unless its position is of this very stream. For that, the creation time of the stream must
+// match, and the position must not be beyond its end. For a stopped inbox, the last finished message must also have the recorded time, if it
+// still exists.
 func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 	s.Consumers = append(s.Consumers, r.Consumer)
 	stream := s.streams[r.Stream]
@@ -115,6 +119,9 @@ const mostCompared = 5000
 // nats-server visits all matching subjects of a storage block for each message.
 const leastPerFilter = 100
 
+// countInboxes sets Behind and Dropped of each inbox whose position is known. It moves after beyond the dropped messages, so it must run only
+// once. Behind is an upper bound. Outside the background, count narrows it, unless a temporary consumer could affect the retention of messages
+// or take the stream's last free place.
 func (s *survey) countInboxes(ctx context.Context) {
 	for _, c := range s.Consumers {
 		if c.Kind != Inbox || c.unknown != "" {
@@ -191,6 +198,8 @@ func (s *survey) countBySubject(ctx context.Context, c *Consumer, stream *jetstr
 }
 
 // openUnread creates a temporary consumer for the headers of the messages behind an inbox's position.
+// filters is c.Subjects, or one of them. The caller calls remove, which also works after ctx has ended. If that fails, it counts the consumer in
+// stream, so that countInboxes sees the place as taken.
 func (s *survey) openUnread(ctx context.Context, c *Consumer, stream *jetstream.StreamInfo, filters []string) (own jetstream.Consumer, remove func() error, err error) {
 	const grace = 5 * time.Second
 	settings := jetstream.ConsumerConfig{
@@ -228,6 +237,7 @@ type backlog struct {
 }
 
 // readBacklog adds the pending messages of a new consumer to b.
+// Those that it does not get to read count in messages but not in identified, so the result remains an upper bound.
 func (s *survey) readBacklog(ctx context.Context, own jetstream.Consumer, b *backlog) error {
 	pending := own.CachedInfo().NumPending
 	if pending == 0 {
@@ -256,6 +266,7 @@ func (s *survey) readBacklog(ctx context.Context, own jetstream.Consumer, b *bac
 	return nil
 }
 
+// subtractFinished sets Behind to the messages of found whose ids are not in the table processed. After an error, c is unchanged.
 func (c *Consumer) subtractFinished(ctx context.Context, found backlog) error {
 	const query = "SELECT count(*) FROM unnest($2::text[]) AS id JOIN tidegate_inbox.processed ON consumer = $1 AND msg_id = id"
 	var finished uint64

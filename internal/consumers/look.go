@@ -38,6 +38,7 @@ type look struct {
 	removesAcked bool
 }
 
+// look returns where the consumer is now. Its position must be known, and countInboxes and findOldest must have run.
 func (c *Consumer) look(stream *jetstream.StreamInfo, now time.Time) look {
 	l := look{
 		At:           now,
@@ -75,6 +76,8 @@ const (
 )
 
 // lossBetween decides whether a consumer has lost messages between two looks.
+// noLoss also means that the looks cannot be compared, or prove nothing. Any other result makes the consumer Critical for RememberedFor. The
+// signs of a certain loss are checked before those of a probable one.
 func lossBetween(was, now look) certainty {
 	rewound := now.Steps < was.Steps || now.Last < was.Last
 	if was.At.IsZero() || was.Filter != now.Filter || rewound {

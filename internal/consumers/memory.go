@@ -43,7 +43,9 @@ func (r *Reader) recall(ctx context.Context, conn *publish.Conn) (memory, error)
 	return all, err
 }
 
-// compare completes the consumers from their histories, and returns the new histories. That of a consumer that is known to be gone ends.
+// compare completes the consumers from their histories, and returns the new histories. The history of a consumer that is not listed ends, unless
+// some consumers of its kind could not be listed: it then stays until its last look is older than RememberedFor. A consumer whose position is
+// unknown gets no new look.
 func (s *survey) compare(before memory) memory {
 	after := memory{}
 	for key, h := range before {
@@ -73,8 +75,8 @@ func (s *survey) compare(before memory) memory {
 	return after
 }
 
-// worthRecording returns up to limit histories that another process needs: first those with a loss, then those of consumers that may soon have
-// one, in the order of a report. It is nil while all consumers keep up.
+// worthRecording returns up to limit histories that another process needs: first those with a loss, then, in the order of all, those of
+// consumers that may soon have one or are catching up. It returns nil if there are none. The consumers must have been judged.
 func (m memory) worthRecording(all []*Consumer, limit int) memory {
 	var keys []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {

@@ -39,6 +39,7 @@ type spellingCheck struct {
 }
 
 // checkSpelling finds the filters that match no stored message, but would with another case or a near spelling.
+// It sets the consumer's mismatch, and replaces the less specific one of checkFilters.
 func (s *survey) checkSpelling(ctx context.Context) {
 	check := spellingCheck{survey: s, samples: map[string][]string{}, checked: map[streamFilter]checkedFilter{}}
 	for _, c := range slices.Concat(s.Consumers, s.OnlyInNATS) {
@@ -59,6 +60,8 @@ func (s *survey) checkSpelling(ctx context.Context) {
 	s.reader.checkedFilters = check.checked
 }
 
+// nearSubject returns a stored subject that the filter nearly matches, or "", and records that in s.checked. It keeps the result of the last
+// Read if the search fails. In the background, it also does so while that result is fresh, or when the lookups are used up.
 func (s *spellingCheck) nearSubject(ctx context.Context, f streamFilter) string {
 	if known, found := s.checked[f]; found {
 		return known.near
@@ -77,6 +80,7 @@ func (s *spellingCheck) nearSubject(ctx context.Context, f streamFilter) string 
 }
 
 // search asks for the usual variants of a filter, which finds a rare subject too, and then compares a sample.
+// It returns the near subject, or "" if the filter itself matches a message or nothing is near. The result counts only if s.failed is false.
 func (s *spellingCheck) search(ctx context.Context, f streamFilter) string {
 	if s.nextSubject(ctx, f.stream, f.filter, 0) != "" {
 		return ""
@@ -96,6 +100,7 @@ func (s *spellingCheck) search(ctx context.Context, f streamFilter) string {
 }
 
 // sample returns the subjects of some messages from all parts of a stream.
+// It reads them once for each survey. An entry is "" if its lookup has failed or found nothing.
 func (s *spellingCheck) sample(ctx context.Context, stream string) []string {
 	if s.samples[stream] == nil {
 		state := s.streams[stream].State

@@ -54,6 +54,7 @@ func (c *Consumer) wasSkipped() bool {
 }
 
 // addNotedLosses adds the losses that inboxes have seen by themselves. The histories may have the same ones.
+// It must follow compare, which overwrites Dropped and Lost.
 func (s *survey) addNotedLosses() {
 	for _, c := range s.Consumers {
 		if !c.notes.Within(inboxnote.LostAt, RememberedFor) {

@@ -32,7 +32,8 @@ type position struct {
 	at  time.Time
 }
 
-// findOldest sets when the first unread message of each consumer was stored.
+// findOldest sets Oldest and OldestSequence of each consumer that is behind. If the lookup fails, or is left for a later round, the consumer
+// becomes unknown. The results replace Reader.oldest, from which the next Read takes them.
 func (s *survey) findOldest(ctx context.Context) {
 	groups := map[unread][]*Consumer{}
 	for _, c := range s.Consumers {

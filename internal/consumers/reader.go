@@ -41,6 +41,9 @@ type survey struct {
 }
 
 // Read returns the state of all consumers. What cannot be read is a part of the report.
+//
+// The order of the steps matters. findOldest needs the Behind of countInboxes, before addWaiting adds events that are not unread. dropIdleWaits,
+// checkFilters and compare use the oldest message. record and advise use the levels of judge.
 func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	var names []string
 	for _, stream := range r.Source.Config.Streams {

@@ -174,6 +174,7 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 }
 
 // lossLevel returns OK unless the consumer has missed events, or is in danger of that.
+// Only the first matching case is reported, so the critical ones come first.
 func (c *Consumer) lossLevel(now time.Time) (Level, string) {
 	paused := !c.PausedUntil.IsZero()
 	switch {
@@ -200,6 +201,7 @@ func (c *Consumer) lossLevel(now time.Time) (Level, string) {
 }
 
 // progressLevel returns OK if the consumer is known to be neither failing nor late.
+// Only the first matching case is reported. Unknown comes last, so that it hides no warning.
 func (c *Consumer) progressLevel(now time.Time) (Level, string) {
 	expectedToLag := !c.PausedUntil.IsZero() || c.CatchingUp
 	switch {

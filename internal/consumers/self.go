@@ -38,6 +38,7 @@ type Problem struct {
 }
 
 // Judge returns all problems, where a Report names only the worst. notes is nil if the inbox may keep none.
+// Each call updates what s remembers of losses and lag, so use one Self for the life of the inbox.
 func (s *Self) Judge(stats inbox.Stats, p inbox.Progress, wait receiver.Wait, notes inboxnote.Notes, now time.Time) (all []Problem) {
 	add := func(kind ProblemKind, c Consumer, advice string) {
 		c.Kind, c.State = Inbox, Running
@@ -74,6 +75,7 @@ func (s *Self) loss(missed uint64, notes inboxnote.Notes, now time.Time) Consume
 }
 
 // lateness returns a consumer with only the age of its events. One that begins far back is catching up for as long as it gains.
+// It records the lowest lag in s.start. The start is the first call that finds an Oldest, and is never reset.
 func (s *Self) lateness(p inbox.Progress, now time.Time) Consumer {
 	c := Consumer{Oldest: p.ReadUntil, OldestWaiting: p.OldestWaiting, MaxAge: p.MaxAge}
 	if c.Oldest.IsZero() {

@@ -20,7 +20,7 @@ type Unfinished struct {
 	Explain string `json:"explain,omitempty"`
 }
 
-// FirstUnfinished reads the event at which a consumer stands. It returns nil if the stream has none.
+// FirstUnfinished reads the event at c.OldestSequence. It returns nil without an error if that is 0, or if the message was removed since.
 func (r *Reader) FirstUnfinished(ctx context.Context, conn *publish.Conn, c *Consumer) (first *Unfinished, err error) {
 	if c.OldestSequence == 0 {
 		return first, nil

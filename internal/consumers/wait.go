@@ -81,6 +81,7 @@ const (
 )
 
 // waits returns the waits of the inboxes by their names. They mean nothing for a stopped one.
+// A current report in the column waits_for replaces causeDown, which says less. Optional columns that are missing or not readable are skipped.
 func (db *Database) waits(ctx context.Context) (map[string]*Wait, error) {
 	query := offeredSQL
 	if db.reads("reader.holder", "sharing.consumer", "sharing.holder", "sharing.state") {

@@ -108,6 +108,7 @@ func (o Options) flag(name string) string {
 	return o.URLFlag[:dashes] + name
 }
 
+// currentToken returns the bearer token, or "" if none is configured. It reads TokenFile at each call.
 func (a *Application) currentToken() (string, error) {
 	token := strings.TrimSpace(a.options.Token)
 	if a.options.TokenFile != "" {
@@ -144,7 +145,8 @@ func (a *Application) probe(ctx context.Context) reply {
 	return a.request(ctx, http.MethodGet, &a.health, http.Header{}, nil, probeTimeout)
 }
 
-// request makes one request. timeout is that of ctx.
+// request makes one request, and adds the token and the extra headers to header. ctx sets the deadline: timeout only names it in the reason. A
+// failure without an answer is unsent if no connection was made. Otherwise it is broken, because the application may have got the request.
 func (a *Application) request(ctx context.Context, method string, to *url.URL, header http.Header, body []byte, timeout time.Duration) reply {
 	token, err := a.currentToken()
 	if err != nil {

@@ -26,6 +26,8 @@ const (
 )
 
 // fail decides whose fault a failed request is, and returns what becomes of its event. That is rule 2 in doc.go.
+// It stores the event's failures for its next request. The caller holds c.mu, as for all methods of controller in this file. In those, f is the
+// record that will be stored, and r.earlier the one from before the request.
 func (c *controller) fail(r *request, now time.Time) (result receiver.Result) {
 	f := r.earlier
 	f.queue = max(f.queue, postponed)
@@ -54,6 +56,7 @@ func (c *controller) fail(r *request, now time.Time) (result receiver.Result) {
 }
 
 // blameRejection counts an attempt if the application was up from before the request until the probe after it.
+// The event then moves to the retries, even if it was a suspect, and of its earlier failures only own is kept.
 func (c *controller) blameRejection(r *request, f *failures, now time.Time) receiver.Result {
 	stayedUp := r.upBefore && r.after.isUp() && r.after.downAt.Before(r.began)
 	if !stayedUp {
@@ -68,6 +71,9 @@ func (c *controller) blameRejection(r *request, f *failures, now time.Time) rece
 // blameBreak handles a request that broke off or timed out. One event that crashes the application breaks all requests of that moment,
 // so a first break only moves the event to the queue of suspects. A further break is its own if no other suspect ran beside it,
 // or if the application went on serving others. After excusedBreaks of those, each one uses up an attempt.
+//
+// No attempt is used up if the request was a trial, may have met a hidden outage, or has probably waited in the application's queue.
+// blameByComparison decides then.
 func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver.Result {
 	f.queue = suspects
 	c.protectFromBreak(r, now)
@@ -114,7 +120,8 @@ func (c *controller) waitedInQueue(r *request) bool {
 }
 
 // mayBeHiddenOutage reports whether a proxy's 502 or 504 may mean an outage that the probe misses. A probe that does not get 2xx may
-// have been answered by the proxy itself.
+// have been answered by the proxy itself. An acceptance refutes the outage: for a fresh event one that arrived since r began, and otherwise one
+// that began since the event last failed.
 func (c *controller) mayBeHiddenOutage(r *request) bool {
 	if r.status == 0 || r.downAfter() || r.after.last.kind == accepted {
 		return false
@@ -168,6 +175,8 @@ func (c *controller) resizeAfterTimeout(r *request, now time.Time) {
 // blameByComparison handles a refusal, and any other failure that a probe cannot lay on the event. It never counts an attempt.
 // It compares the event with the others: if A gets 503, B is accepted, and A gets 503 again, then A is at fault, unless 503 has lately
 // also hit events that were accepted afterwards.
+//
+// If the event is at fault, it waits longer each time. It is reported as failing only if the result has a Reason.
 func (c *controller) blameByComparison(r *request, f *failures, now time.Time) receiver.Result {
 	same := c.history.addRepeat(f, r.status, r.ended)
 	lasted := r.ended.Sub(same.first)
@@ -207,7 +216,9 @@ func delayAfter(failures int) time.Duration {
 	return retry.Backoff{First: firstDelay, Max: maxDelay, Factor: 4}.After(failures)
 }
 
-// blameApplication slows down all events, and leaves this one where it is.
+// blameApplication returns Later, or Refused if a probe has followed and has not found the application down. It adds the failure to the stall
+// and to the pause, which slows down all events. It skips both if a request was accepted after r ended. A status that has lately hit only bad
+// events does not count as a failure for the pause.
 func (c *controller) blameApplication(r *request, now time.Time) receiver.Result {
 	result := receiver.Result{Outcome: receiver.Later, After: r.retryAfter}
 	if r.notDownAfter() {

@@ -14,7 +14,8 @@ type endpoint interface {
 	probe(ctx context.Context) reply
 }
 
-// controller applies the four rules of the package comment. This file decides when a request begins. It is safe for concurrent use.
+// controller applies the four rules of the package comment. This file decides when a request begins. Its exported methods are safe
+// for concurrent use. mu guards the fields below it, whose types have no locks of their own.
 type controller struct {
 	app endpoint
 	// probing is full during a probe. wakeProber tells watch that one may be due.
@@ -57,6 +58,8 @@ func (c *controller) update(change func(now time.Time)) {
 }
 
 // admitNext lets one request begin, and reports whether one could.
+// The caller holds c.mu. If the pause or the scheduler delays a request, the timer calls update again. A full window needs no timer,
+// because every request ends with an update.
 func (c *controller) admitNext(now time.Time) bool {
 	places := c.places()
 	if c.scheduler.waiting() == 0 || c.scheduler.running() >= places {
@@ -107,7 +110,8 @@ func (c *controller) Window() int {
 	return c.places()
 }
 
-// Await returns when an event may be sent. It returns receiver.ErrAside if the event has waited long behind other failing ones.
+// Await returns when an event may be sent, or when ctx ends. The Turn has a place in the window until its Send or Cancel. A retry or a suspect
+// that has waited long gets receiver.ErrAside instead, unless all events wait for the application.
 func (c *controller) Await(ctx context.Context, id string) (receiver.Turn, error) {
 	r := &request{controller: c, id: id, admitted: make(chan struct{})}
 	var queued int

@@ -31,6 +31,7 @@ type Delivery struct {
 }
 
 // New returns a Delivery, which connects when Run is called. cfg.Logger must be set, and cfg.Workers is ignored.
+// app must serve only this Delivery, because it gets its logger.
 func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox.Config) (*Delivery, error) {
 	cfg.Workers = 0
 	consumer, err := inbox.New(js, inbox.Pgx(pool, nil), cfg)

@@ -11,7 +11,7 @@ import (
 )
 
 // requestHeader returns an event's headers for HTTP. Those that a producer has named get a prefix, so that no server or proxy obeys them.
-// asExample selects the names that examples/http has released, which proxies may drop.
+// asExample selects the names that examples/http has released, which proxies may drop. Only the prefixed headers keep several values.
 func requestHeader(e *receiver.Event, asExample bool) http.Header {
 	header := make(http.Header, len(e.Header)+3)
 	for _, name := range slices.Sorted(maps.Keys(e.Header)) {

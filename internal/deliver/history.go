@@ -70,6 +70,7 @@ func (h *history) accept(r *request) {
 }
 
 // markTransient records that an event has reached the application's handler. So the other answers that it has got were not about this event.
+// It deletes them from r.earlier.repeats. That map is shared with the event's record in h.events, and with the copy that fail stores.
 func (h *history) markTransient(r *request) {
 	for status := range r.earlier.repeats {
 		if status != r.status {
@@ -101,6 +102,7 @@ func (h *history) acceptedSince(t time.Time) bool {
 }
 
 // addRepeat adds a failure to f, and compares the event with the others. If none was accepted meanwhile, the last conclusion stays.
+// It returns the updated entry for status, which is 0 for a request without an answer.
 func (h *history) addRepeat(f *failures, status int, at time.Time) repeats {
 	same := f.repeats[status]
 	switch {

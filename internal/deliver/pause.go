@@ -45,6 +45,7 @@ func (p *pause) length() time.Duration {
 func (p *pause) end() time.Time { return latest(p.lastRequest.Add(p.length()), p.retryAfterEnds) }
 
 // fail records a failure of the application. Only a fair sample changes the interval.
+// began is when the request began. See controller.isFairSample.
 func (p *pause) fail(began, now time.Time, fairSample bool) {
 	if !began.Before(p.failedAt) { // Requests that were under way together count once.
 		p.failedAt = now
@@ -57,6 +58,7 @@ func (p *pause) fail(began, now time.Time, fairSample bool) {
 }
 
 // pass records a request that the application has handled.
+// Only a fair sample shortens the interval: see controller.isFairSample.
 func (p *pause) pass(fairSample bool) {
 	p.failedInRow = 0
 	p.trend = min(p.trend, 0)

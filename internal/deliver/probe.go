@@ -50,6 +50,8 @@ func (h *health) isDown() bool {
 }
 
 // record stores the answer to a probe. acceptedBegan is when the latest request began that was accepted before the probe.
+// It may learn the answer as the usual one. Every answer that does not mean up sets seemsDown, except 429. That includes the answers for which
+// isDown is false.
 func (h *health) record(answer reply, began, acceptedBegan, now time.Time) {
 	if h.lastBegan.IsZero() {
 		h.learnedAt, h.unchangedSince = now, now
@@ -99,6 +101,7 @@ func (h *health) needsProbe(acceptedBegan, now time.Time) bool {
 }
 
 // probe returns the health after a probe that began later than since. Callers share a probe. The result means nothing if ctx has ended.
+// The result is a copy, and never nil. A probe that does not find the application down ends an outage. The caller must not hold c.mu.
 func (c *controller) probe(ctx context.Context, since time.Time) *health {
 	select {
 	case c.probing <- struct{}{}:

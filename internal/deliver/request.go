@@ -46,7 +46,7 @@ func (r *request) failsAgain() bool {
 // notDownAfter reports whether a probe has followed, and has not found the application down.
 func (r *request) notDownAfter() bool { return r.after != nil && !r.after.isDown() }
 
-// Cancel gives the turn back.
+// Cancel takes the request out of its queue, or frees its place if it has one by now.
 func (r *request) Cancel() {
 	c := r.controller
 	c.update(func(now time.Time) {
@@ -56,6 +56,7 @@ func (r *request) Cancel() {
 }
 
 // Send posts an event, and returns what follows from the answer.
+// It frees the request's place. After a failure, it may first wait for a probe. If ctx has ended, a failure is blamed on neither side.
 func (r *request) Send(ctx context.Context, event *receiver.Event) (result receiver.Result) {
 	c := r.controller
 	r.upBefore = c.seemsUp(ctx)
@@ -94,7 +95,10 @@ func (c *controller) seemsUp(ctx context.Context) bool {
 	return !seemsDown
 }
 
-// investigate completes the evidence about a failed request.
+// investigate completes the evidence about a failed request: it sets r.overtaken and r.after. A rejected or broken request always gets r.after,
+// and the rules in blame.go rely on that. A refused one may share an earlier probe, or get none.
+//
+// It also frees the place of a rejected request, and can turn a 404 from rejected into refused. The caller must not hold c.mu.
 func (c *controller) investigate(ctx context.Context, r *request) {
 	var needsProbe bool
 	since := r.ended
@@ -129,6 +133,7 @@ func (c *controller) investigate(ctx context.Context, r *request) {
 }
 
 // accept records an accepted request.
+// The caller holds c.mu. A request that began before the application last seemed down does not clear seemsDown.
 func (c *controller) accept(r *request, now time.Time) {
 	c.history.accept(r)
 	c.noteHandled(r, now)

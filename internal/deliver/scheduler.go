@@ -60,7 +60,7 @@ func (s *scheduler) queueOf(r *request) *queue { return &s.queues[r.earlier.queu
 // conditions holds what the scheduler needs to know about the application.
 type conditions struct {
 	now time.Time
-	// places is the size of the window.
+	// places is the size of the window, or 1 during an outage.
 	places int
 	// stalled means that all events wait, and saturated that a rate limit or overload slows them down.
 	stalled, saturated bool
@@ -69,6 +69,7 @@ type conditions struct {
 }
 
 // choose returns the request that may begin now, or nil.
+// It changes nothing. Of the queues that may send, the least used one wins, and in a tie the lower queueName.
 func (s *scheduler) choose(at conditions) (chosen *request) {
 	for name := range queueCount {
 		q := &s.queues[name]
@@ -83,6 +84,7 @@ func (s *scheduler) choose(at conditions) (chosen *request) {
 }
 
 // nextOf returns the request of one queue that may begin now, or nil.
+// The queue must not be empty. Fresh events go in the order of their arrival, except during a stall.
 func (s *scheduler) nextOf(name queueName, at conditions) *request {
 	q := &s.queues[name]
 	switch name {
@@ -106,6 +108,8 @@ func (s *scheduler) overBudget(at conditions) bool {
 	return at.saturated && s.budget < 0 && s.othersAreActive(at.now)
 }
 
+// nextSuspect returns the suspect that may begin now, or nil. Their queue must not be empty. If the next one is held back, the most promising
+// one gets its turn. Suspects have at most half of the window, but at least one place.
 func (s *scheduler) nextSuspect(at conditions) *request {
 	q := &s.queues[suspects]
 	next := q.next()
@@ -168,6 +172,8 @@ func (s *scheduler) start(r *request) {
 }
 
 // release frees the place of a request, if it has one. pause is the time between two requests, which is the least that one costs.
+// It also charges the request to its queue and to the retry budget. Only the first call counts: investigate releases a rejected request before
+// Send does. A cancelled request counts as one that was not accepted.
 func (s *scheduler) release(r *request, pause time.Duration, now time.Time) {
 	if !r.hasPlace {
 		return

@@ -29,6 +29,7 @@ type stall struct {
 }
 
 // add records a failure of the application.
+// A cause for which Wait.Down holds begins or continues an outage, and any other ends it. Since stays that of the first failure.
 func (s *stall) add(w receiver.Wait) {
 	switch {
 	case !w.Down():
@@ -56,6 +57,8 @@ func (s *stall) isLong(now time.Time) bool {
 }
 
 // endOutage lets events flow again.
+// It begins the cooldown of suspects if one may have caused the outage. The caller holds c.mu. It is also called without an outage, for every
+// handled request: that is how an acceptance ends the pause, unless a rate limit has shown.
 func (c *controller) endOutage(now time.Time) {
 	if !c.stall.suspectSentAt.IsZero() {
 		c.scheduler.coolDown(now.Sub(c.stall.suspectSentAt), now)

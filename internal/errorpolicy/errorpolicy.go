@@ -58,6 +58,8 @@ var restarts = []error{
 }
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
+// err must not be nil. One that has an exit code is returned as it is. Otherwise the first classifier that knows the error decides. An unknown
+// error ends the process. Between sessions, the bridge asks Policy.Fatal, which waits out more errors.
 func Fatal(err error) error {
 	if IsCoded(err) {
 		return err
@@ -95,6 +97,7 @@ func serverHint(err error) string {
 }
 
 // ToExit returns the error with which a command ends. A command does not retry, so transient errors get an exit code too.
+// nil and a cancellation are returned as they are.
 func ToExit(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return err
@@ -116,6 +119,7 @@ const (
 )
 
 // Reason returns why a session ended, as the labels of tidegate_reconnects_total.
+// An error that it does not know counts as a lost connection to PostgreSQL, so SidePostgres is no proof of the origin. See PostgresFault.
 func Reason(err error) (side, reason string) {
 	switch {
 	case errors.Is(err, ErrShutdown):
@@ -138,6 +142,8 @@ func Reason(err error) (side, reason string) {
 // transient means that there is no exit code: the bridge retries.
 const transient = -1
 
+// classifyTable returns the exit code and the hint for an error in reading or comparing an outbox. If known is false, Fatal asks the next
+// classifier.
 func classifyTable(err error) (code int, hint string, known bool) {
 	var (
 		key       *outboxsql.KeyError
@@ -162,6 +168,7 @@ func classifyTable(err error) (code int, hint string, known bool) {
 	return 0, "", false
 }
 
+// classifySlot is like classifyTable, for the errors of package slot and those in restarts. code may be transient.
 func classifySlot(err error) (code int, hint string, known bool) {
 	for _, restart := range restarts {
 		if errors.Is(err, restart) {
@@ -205,6 +212,8 @@ func FromNATS(err error) error {
 	return NATSError{err}
 }
 
+// classifyNATS is like classifyTable, for errors about streams and the checkpoint. code may be transient. Apart from the errors that it names,
+// it knows only those that FromNATS has marked.
 func classifyNATS(err error) (code int, hint string, known bool) {
 	var (
 		refused  *publish.RefusedError

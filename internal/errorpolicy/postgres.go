@@ -24,6 +24,7 @@ const (
 )
 
 // PostgresFault returns how PostgreSQL has made a session fail. It returns "" unless the error certainly comes from PostgreSQL.
+// An error can match several cases: a refused login is also an answer and a failed connection. So the specific ones come first.
 func PostgresFault(err error) string {
 	server, answered := errors.AsType[*pgconn.PgError](err)
 	stops := errors.Is(err, ErrShutdown) || answered && (strings.HasPrefix(server.Code, "57P") || pgsession.PoolerIsOut(server))

@@ -37,7 +37,7 @@ func (p *Policy) Ready() { p.wasReady = true }
 
 // Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process. It allows one retry after errors that
 // may be accidental: malformed bytes may have been damaged in transit, and a walsender that does not hold the slot may have ended while it
-// was inspected.
+// was inspected. It remembers whether err was such an error, so call it exactly once for each session that ends.
 func (p *Policy) Fatal(err error) error {
 	alreadyRetried := p.mayBeAccidental
 	p.mayBeAccidental = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
@@ -54,7 +54,7 @@ func (p *Policy) Fatal(err error) error {
 }
 
 // mayPass reports whether an error for which Fatal has an exit code may pass by itself. A session can end with several errors, so each
-// reason to end is looked for first.
+// reason to end is looked for first. True makes a running bridge retry, and false ends the process with code.
 func mayPass(err error, code int) bool {
 	switch {
 	case IsLost(err), IsDrift(err):
@@ -93,6 +93,7 @@ func lastingStates() []string {
 	}
 }
 
+// mayPassInPostgres is mayPass for the exit code Postgres. An error may pass unless it is known to last.
 func mayPassInPostgres(err error) bool {
 	var (
 		server  *pgconn.PgError
@@ -107,6 +108,8 @@ func mayPassInPostgres(err error) bool {
 	return !is[*slot.CreateTimeoutError](err)
 }
 
+// mayPassInNATS is mayPass for the exit code NATS. An error that no case names may pass only if it is an answer of the server. A closedError may
+// wrap one of the errors that last, so it is checked before them.
 func mayPassInNATS(err error) bool {
 	var stream *publish.StreamError
 	class, reason := publish.Classify(err)

@@ -40,6 +40,7 @@ type Backlog struct {
 func (b *Backlog) LongestWait() Number { return cmp.Or(b.Waited, b.Age) }
 
 // Add adds the backlog of another table. What is unknown of one is unknown of both.
+// It leaves SlowedBy, NotDue and MoreNotDue as they are.
 func (b *Backlog) Add(other Backlog) {
 	b.Rows += other.Rows
 	waited := max(b.LongestWait(), other.LongestWait())
@@ -157,6 +158,8 @@ func within(ctx context.Context, conn *pgx.Conn, settings string, do func(pgx.Tx
 }
 
 // count counts the unpublished rows. If a table cannot be counted, the Backlog has the reason; other errors are returned.
+// Each call adds a snapshot for later looks. If it finds rows, it may wait a moment for the slot's reader, and returns an empty backlog if that
+// catches up.
 func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
 	snapshot, err := TakeSnapshot(ctx, conn)
 	if err != nil {
@@ -186,6 +189,7 @@ func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *
 }
 
 // countUnproven counts the rows that no confirmed snapshot sees.
+// b must have an unconfirmed snapshot. One table that cannot be counted makes Rows unknown, and Age an estimate.
 func (b *backlogCounter) countUnproven(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
 	if s.CatalogXmin == "" && b.snapshots.proven.Snapshot == "" {
 		return &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the slot has no catalog_xmin"}, nil
@@ -213,6 +217,7 @@ func (b *backlogCounter) countUnproven(ctx context.Context, conn *pgx.Conn, v *V
 }
 
 // unconfirmedFor stands in for the age of a backlog that is not counted: for how many seconds the oldest snapshot has been waiting.
+// b must have an unconfirmed snapshot.
 func (b *backlogCounter) unconfirmedFor(v *View) Number {
 	switch oldest := b.snapshots.open[0]; {
 	case b.once:
@@ -224,8 +229,8 @@ func (b *backlogCounter) unconfirmedFor(v *View) Number {
 	}
 }
 
-// countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
-// published.
+// countTable adds the unpublished rows of one table to all. It reads more of the newest rows until at least half of them are published, the
+// table has no more, or the count reaches its limit. If none of the unpublished rows has a usable time, all.Age becomes unknown.
 func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s *Slot, all *Backlog) error {
 	query, err := planCount(ctx, tx.Conn(), o) // planned each time: tables grow, and indexes are dropped
 	if err != nil {

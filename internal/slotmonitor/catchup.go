@@ -36,6 +36,7 @@ func (p readerProgress) storedLSN() decoder.LSN {
 }
 
 // reaches reports whether the reader of the slot passes an LSN within a moment.
+// It blocks for up to maxWait. False means only that this was not seen, and the caller then reports the rows that it has counted.
 func (p readerProgress) reaches(ctx context.Context, conn *pgx.Conn, s *Slot, lsn decoder.LSN) (bool, error) {
 	if s.Holder == nil || p.maxWait == 0 {
 		return false, nil

@@ -75,6 +75,7 @@ const (
 )
 
 // Causes returns why the slot retains WAL, with the cause to fix first in front. It is empty if nothing unusual is found.
+// Each function in its list returns a Cause, and whether that applies. With false, the Cause is ignored.
 func Causes(f Facts) []Cause {
 	found := []Cause{}
 	for _, ask := range []func(Facts) (Cause, bool){
@@ -88,6 +89,7 @@ func Causes(f Facts) []Cause {
 	return found
 }
 
+// exists reports whether the slot exists and is not lost.
 func (f Facts) exists() bool { return f.Slot != nil && !f.Slot.Lost() }
 
 // isActive reports whether the slot exists and a walsender serves it.
@@ -157,8 +159,8 @@ func bridgeDown(f Facts) (Cause, bool) {
 	return Cause{CauseUnread, text}, true
 }
 
-// noSession finds a bridge that runs but does not read its slot. A standby is no such case, because another instance reads the
-// slot.
+// noSession finds a bridge that runs while no process reads its slot. If the bridge reports no problem with its session, the slot must have been
+// inactive for longOpen.
 func noSession(f Facts) (Cause, bool) {
 	if !f.bridgeAnswers() || !f.isInactive() {
 		return Cause{}, false
@@ -223,7 +225,8 @@ func (b *Bridge) hotAggregateText() string {
 	return fmt.Sprintf("; %d of them belong to one aggregate, whose messages are sent one at a time", b.HotRows)
 }
 
-// slow finds a bridge that reads the slot but is behind, and names the stage.
+// slow finds an active bridge that does not keep up. It reports the first of these: the pipeline is silent, a stage has a problem, or rows wait
+// at a stage while the slot lags or reading is paused. It leaves out what natsDown and commitWaits report.
 func slow(f Facts) (Cause, bool) {
 	b := f.Bridge
 	if b == nil || b.Role != "active" || b.NATSDown != "" {
@@ -278,7 +281,8 @@ func hugeTransaction(f Facts) (Cause, bool) {
 }
 
 // spillDelays reports whether the walsender is occupied with spill files. It reads them back after the commit, when hardly any WAL
-// may be unconfirmed.
+// may be unconfirmed. stalled means that the slot lags and confirms nothing. working means that the walsender is seen to be neither idle nor
+// waiting for its client. The best evidence decides: the wait event, then the size of the files, then the statistics.
 func (f Facts) spillDelays(stalled, working bool) bool {
 	files := f.Report.Spill.files()
 	switch {
@@ -301,6 +305,7 @@ func longTransaction(f Facts) (Cause, bool) {
 }
 
 // oldOpenTransaction returns the oldest transaction of a kind that has been open for at least longOpen.
+// If there is none, transactionOfUnknownAge decides.
 func (f Facts) oldOpenTransaction(kind Kind, is func(Open) bool) (Cause, bool) {
 	if !f.exists() {
 		return Cause{}, false
@@ -333,7 +338,8 @@ func (o Open) describe(now time.Time) string {
 	return b.String()
 }
 
-// anotherSlot finds a slot that retains at least twice as much WAL as this one.
+// anotherSlot finds the slot that retains the most WAL, if that is at least normalLagBytes and twice as much as this one retains. If this one's
+// size is unknown, the first condition is enough.
 func anotherSlot(f Facts) (Cause, bool) {
 	var worst *Slot
 	for i := range f.View.Slots {

@@ -33,7 +33,8 @@ SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND o
                (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647 AS base) horizon) rows`
 
 // planCount returns the query for the newest rows of a table. It checks the privileges first: a query that is refused at every
-// look would fill the server's log.
+// look would fill the server's log. The query is a countSQL. The error is errNotReadable without the privileges, and errNoOrder for a large
+// table without a suitable index.
 func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, error) {
 	query := `
 		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL), '{}'),

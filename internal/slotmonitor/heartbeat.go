@@ -49,6 +49,7 @@ type beat struct {
 func NewHeartbeat() *Heartbeat { return &Heartbeat{id: rand.Text()[:12]} }
 
 // Emit sends one heartbeat. It writes only a logical message to the WAL, and does not wait for a synchronous standby.
+// Beyond maxBeats, it is sent but not tracked. The oldest ones stay, because Seconds reports their age.
 func (h *Heartbeat) Emit(ctx context.Context, conn *pgx.Conn, v *View) error {
 	switch {
 	case v.Version < heartbeatVersion:
@@ -86,6 +87,7 @@ func (h *Heartbeat) forget(number uint64) {
 }
 
 // Received handles a logical message from the replication stream.
+// It ignores all but this process's heartbeats. One that returns also ends the wait for all earlier ones.
 func (h *Heartbeat) Received(prefix, content []byte, now time.Time) {
 	if string(prefix) != HeartbeatPrefix {
 		return

@@ -43,6 +43,7 @@ type point struct {
 }
 
 // Add records the slot's state at one look.
+// at is the server's time, and wal its current LSN. Points that are older than longWindow are dropped.
 func (h *History) Add(at time.Time, wal decoder.LSN, s *Slot) {
 	if n := len(h.points); n > 0 && wal < h.points[n-1].wal { // the server was restored: earlier points do not count
 		h.points = nil
@@ -86,6 +87,8 @@ func (h *History) stuck(now time.Time) bool {
 // For a stuck slot this is the rate at which the server writes WAL, even if the slot became stuck only recently. For a moving
 // slot, the smallest retained sizes of the window's two halves are compared: restart_lsn moves in steps, and growth between two
 // steps is no trend.
+//
+// The result is unknown with fewer than two points in time, or if the slot has no restart_lsn now.
 func (h *History) Growth(window time.Duration) Number {
 	points := h.within(window)
 	if len(points) < 2 {
@@ -120,6 +123,7 @@ func leastRetained(points []point, in func(point) bool) float64 {
 }
 
 // settled reports whether the slot's state has lasted, and has been watched, long enough for a forecast to justify a warning.
+// A minute is enough for a slot that is idle or stuck. One that moves must have been watched for shortWindow.
 func (h *History) settled(now time.Time) bool {
 	switch {
 	case len(h.points) == 0 || now.Sub(h.points[0].at) < stuckAfter:
@@ -150,8 +154,8 @@ func (h *History) within(window time.Duration) []point {
 	return h.points[i:]
 }
 
-// ETA returns the number of seconds until safe bytes are used up, at the faster of the two growth rates; +Inf if the slot does
-// not grow.
+// ETA returns the number of seconds until safe bytes are used up, at the faster of the two growth rates. It is unknown only if safe is, and 0 if
+// nothing is left. It is +Inf without a limit, without growth, and also if neither rate is known.
 func ETA(safe, short, long Number) Number {
 	rate := math.Inf(-1)
 	for _, g := range []Number{short, long} {

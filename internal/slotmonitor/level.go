@@ -56,7 +56,8 @@ type Limits struct {
 }
 
 // setLimitAndUsage sets Limit, LimitFrom, Safe and Used of a report that has Retained. keep is View.Keep, and safe is the slot's
-// safe_wal_size, both in bytes.
+// safe_wal_size, both in bytes. The server's limit takes precedence over WALLimit. Without either, Limit and Safe are unlimited, and Used is
+// unknown.
 func (l Limits) setLimitAndUsage(r *Report, keep Number, safe Number) {
 	r.Safe = Unlimited()
 	r.Limit = Unlimited()
@@ -115,7 +116,8 @@ func (r *Report) LimitText() string {
 }
 
 // Judge returns the level of a report, and the reasons if it is not ok. settled means that the slot's state has lasted long
-// enough for a forecast to justify a warning: a reader that restarts does not.
+// enough for a forecast to justify a warning: a reader that restarts does not. The reasons are only those of the returned level, and are never
+// nil.
 func (l Limits) Judge(r *Report, settled bool) (Level, []string) {
 	switch {
 	case !r.Exists:

@@ -42,6 +42,8 @@ func (r *Report) causes() string {
 }
 
 // beat sends a heartbeat. A failure does not stop the monitoring.
+// It sends none before the server has been read, or while Beats returns false. HeartbeatFailed is called neither for a failure to connect nor
+// for ErrNoHeartbeat.
 func (w *watcher) beat(ctx context.Context) {
 	if w.Beats != nil && !w.Beats() {
 		w.Heartbeat.Rest() // another instance receives the heartbeats in flight

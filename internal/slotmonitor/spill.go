@@ -49,6 +49,8 @@ func (s *Spill) written() Number {
 }
 
 // spill measures the spill files of a slot. It returns nil unless the slot is a logical one.
+// An error that the server sends, such as a timeout, only sets Why. An empty listing is noted in the slot's history, and not repeated until more
+// has spilled.
 func (w *watcher) spill(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Spill, error) {
 	if s == nil || s.Type != "logical" {
 		return nil, nil

@@ -69,6 +69,7 @@ func IsCopied(ctx context.Context, primary *pgx.Conn, name string) bool {
 	return slices.ContainsFunc(found, func(s StandbySlot) bool { return s.copied })
 }
 
+// readStandbys is StandbySlots with the current copies included. It opens a connection to each host, all at once.
 func readStandbys(ctx context.Context, primary *pgx.Conn, name string) (found []StandbySlot, unseen []error) {
 	hosts := eachHost(primary.Config())
 	if len(hosts) < 2 {
@@ -125,7 +126,8 @@ func attempts(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
 	return append([]*pgconn.FallbackConfig{first}, c.Fallbacks...)
 }
 
-// standbySlot returns nil if the host is no standby of ours, or has no such slot.
+// standbySlot reads the slot of a name on one host. ours is the primary. It returns nil if the host is no standby of ours, or has no such slot.
+// If the result has neither copied nor Doubt, the operator is advised to drop the slot. So every uncertainty must set Doubt.
 func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name string) (*StandbySlot, error) {
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()

@@ -19,7 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Options configures Watch and Once.
+// Options configures Watch and Once. Both need Connect or Shared. Watch also needs Seen, Log and a positive Interval.
 type Options struct {
 	// Connect opens an ordinary connection to the slot's database.
 	Connect func(context.Context) (*pgx.Conn, error)
@@ -42,7 +42,8 @@ type Options struct {
 	// Stored returns an LSN up to which this process has stored or parked every row of Slot, or 0. It may be nil.
 	Stored func() decoder.LSN
 
-	// Heartbeat, if not nil, is sent every HeartbeatInterval while Beats allows it.
+	// Heartbeat, if not nil, is sent every HeartbeatInterval while Beats allows it. An interval of 0 sends none.
+	// Beats and HeartbeatFailed may be nil.
 	Heartbeat         *Heartbeat
 	HeartbeatInterval time.Duration
 	Beats             func() bool
@@ -57,8 +58,10 @@ type Options struct {
 // readTimeout is how long one look may take.
 const readTimeout = 10 * time.Second
 
-// Watch looks at the slots every interval until ctx ends. It reconnects when the connection is lost. Only changes are logged: a
-// lost and a restored connection, and each new level of a slot.
+// Watch looks at the slots at once, and then every interval until ctx ends. It needs Seen, Log and a positive Interval. It reconnects when the
+// connection is lost. Only changes are logged, such as a lost connection or a slot's new level.
+//
+// Looks, heartbeats and the functions of o run in the caller's goroutine, so a slow one delays the others.
 func Watch(ctx context.Context, o Options) {
 	w := newWatcher(o)
 	w.counter.reader = readerProgress{stored: o.Stored, maxWait: o.Interval / 2}
@@ -91,8 +94,9 @@ func Watch(ctx context.Context, o Options) {
 // confirmedWithin is how long Once waits until an active bridge has confirmed the first look's snapshot.
 const confirmedWithin = 4 * time.Second
 
-// Once looks twice, a moment apart, so that growth can be measured. It returns the reports of the last look. If the slot is active, it
-// looks until the snapshot of the first look is confirmed: without one, rows count as unpublished that were published seconds ago.
+// Once looks at least twice, with a pause of between, so that growth can be measured. It returns the reports of the last look, or the first
+// error. While an active slot seems to have waiting rows, it goes on until a snapshot is confirmed, for about confirmedWithin at most. Without
+// one, rows count as unpublished that were published seconds ago. Once sends no heartbeat, and uses neither Seen nor Log.
 func Once(ctx context.Context, o Options, between time.Duration) ([]Report, error) {
 	w := newWatcher(o)
 	w.once = true
@@ -161,7 +165,7 @@ func (w *watcher) close(ctx context.Context) {
 	}
 }
 
-// check takes one look, and passes on the result.
+// check takes one look, and passes the reports or the error to Seen, unless ctx has ended.
 func (w *watcher) check(ctx context.Context) {
 	reports, err := w.reports(ctx)
 	if ctx.Err() != nil {
@@ -187,6 +191,7 @@ func (w *watcher) check(ctx context.Context) {
 }
 
 // reports reads the server once, and returns a report for each watched slot.
+// Each call adds to the histories and to the snapshots of the backlog. After an error, there is no report for any slot.
 func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -254,6 +259,7 @@ func (r *Report) noteStandby() {
 }
 
 // drift returns why the publication leaves outbox rows out; "" if it does not.
+// It changes nothing. A transient error or a cancelled query is returned, and fails the look. Every other error counts as drift.
 func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
 	var tables []string
 	for _, o := range w.Outboxes {
@@ -288,7 +294,7 @@ func (w *watcher) watched(v *View) []string {
 }
 
 // remember records what a single look does not show: the history of each slot, and when a transaction with a hidden start was
-// first seen.
+// first seen. It moves Since in v.Open back to that time. Afterwards, every slot of v has a history, which measure and spill rely on.
 func (w *watcher) remember(v *View) {
 	for name := range w.history {
 		if v.Slot(name) == nil {
@@ -324,6 +330,8 @@ func (w *watcher) remember(v *View) {
 }
 
 // measure returns a report without level and causes.
+// s is nil if the slot does not exist. Inactive stays unknown if a brief look cannot tell since when the slot is idle. Watch then counts from
+// its first look.
 func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	r := Report{
 		At: v.At, Slot: name, Own: name == w.Slot, Retained: Unknown(), Unconfirmed: Unknown(), Safe: Unknown(), Limit: Unknown(), Used: Unknown(),
@@ -370,6 +378,7 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 }
 
 // orphan returns why a slot looks abandoned; "" if it does not.
+// The configured slot never does. An unknown plugin only adds to the text.
 func (w *watcher) orphan(r *Report) string {
 	known := r.Type == "physical" || slices.Contains([]string{"pgoutput", "wal2json", "test_decoding", "decoderbufs"}, r.Plugin)
 	long := w.Limits.Critical.Inactive > 0 && r.Inactive >= Number(w.Limits.Critical.Inactive.Seconds())

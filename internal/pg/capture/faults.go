@@ -23,7 +23,8 @@ func Again(table string) string {
 }
 
 // Broken returns the captures that have ended, or whose events are taken for those of another table. layers has the configured outboxes,
-// each with its table of features or "". Captures into other outboxes are left out.
+// each with its table of features or "". Captures into other outboxes are left out. all is the result of List. A capture has at most one fault.
+// One that has ended has none for that if its table's name was captured again.
 func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[string]string) (faults []Fault, err error) {
 	for _, c := range all {
 		layer, ours := layers[c.Outbox]

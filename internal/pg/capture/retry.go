@@ -10,7 +10,7 @@ import (
 )
 
 // Retry writes the events of up to 5,000 waiting changes of each table, and returns how many changes it wrote. A table that fails does not
-// stop the others. Several sessions may call it at once.
+// stop the others. Several sessions may call it at once. Captures of an earlier release are skipped. written also counts if there is an error.
 func Retry(ctx context.Context, db *pgx.Conn) (written int, err error) {
 	all, err := List(ctx, db)
 	if err != nil || len(all) == 0 {

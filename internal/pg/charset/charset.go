@@ -61,6 +61,7 @@ func (c *Charset) character(b byte) rune {
 }
 
 // Decode returns a text of the database in UTF-8. ASCII is returned as it is; other text is appended to buffer.
+// So the result shares memory with raw or with buffer, and nil stays nil.
 func (c *Charset) Decode(buffer *[]byte, raw []byte) []byte {
 	if !slices.ContainsFunc(raw, func(b byte) bool { return b >= utf8.RuneSelf }) {
 		return raw

@@ -30,6 +30,8 @@ func ForEachRow(ctx context.Context, conn *pgx.Conn, sql string, args, scans []a
 	})
 }
 
+// query is Query with the descriptions of the columns. After an error of each, it discards the remaining rows, so that the batch still restores
+// the encoding. That error takes precedence over one of the server.
 func (c *Charset) query(ctx context.Context, conn *pgx.Conn, sql string, args []any, each func([]pgconn.FieldDescription, [][]byte) error) error {
 	var params pgx.ExtendedQueryBuilder
 	if err := params.Build(conn.TypeMap(), nil, args); err != nil {

@@ -47,6 +47,7 @@ func (s *scanner) expect(prefix string) { s.bad = !s.skip(prefix) || s.bad }
 func (s *scanner) done() bool { return !s.bad && len(s.rest) == 0 }
 
 // quoted reads a value after its opening quote. Arrays and hstore escape a quote with a backslash, and composites double it.
+// The result is valid until the next call. Without a closing quote, it sets s.bad.
 func (s *scanner) quoted() []byte {
 	s.unquoted = s.unquoted[:0]
 	for i := 0; i < len(s.rest); i++ {

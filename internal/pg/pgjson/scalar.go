@@ -50,6 +50,7 @@ func (t Type) Size(text []byte) int {
 }
 
 // appendTyped returns false for text that is to be written as a string.
+// The returned slice then means nothing, and the caller goes on with its own dst.
 func (t Type) appendTyped(dst, text []byte) ([]byte, bool) {
 	switch t.Kind {
 	case Number: // NaN and the infinities are strings
@@ -89,6 +90,7 @@ func appendCompact(dst, doc []byte) []byte {
 }
 
 // appendTimestamp writes "0044-03-15 12:00:00+00 BC" as "0044-03-15T12:00:00+00:00 BC". Zone and era are optional.
+// It returns false for a text without a time, such as infinity. Only the zone +00 is completed, because the session is in UTC.
 func appendTimestamp(dst, text []byte) ([]byte, bool) {
 	text, bc := bytes.CutSuffix(text, []byte(" BC"))
 	date, clock, ok := bytes.Cut(text, []byte(" "))
@@ -115,6 +117,7 @@ func AppendString(dst, text []byte) []byte {
 	return append(appendEscaped(append(dst, '"'), text), '"')
 }
 
+// appendEscaped is AppendString without the quotes. Type.Size repeats the lengths of its escapes, so change both together.
 func appendEscaped(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
 	text = validUTF8(text)

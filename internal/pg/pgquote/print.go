@@ -20,6 +20,7 @@ func ASCII(sql string) string {
 	return rewrite(sql, func(r rune) bool { return isControl(r) || r > unicode.MaxASCII })
 }
 
+// rewrite escapes the matching characters in quoted names and constants, which become U&"…" and E'…' for that. Characters outside quotes stay.
 func rewrite(sql string, matches func(rune) bool) string {
 	if !strings.ContainsFunc(sql, matches) {
 		return sql

@@ -19,6 +19,8 @@ const proxiedKey = "tidegate.proxied"
 func Proxied(pg *pgconn.PgConn) bool { return pg.CustomData()[proxiedKey] != nil }
 
 // refuseBalancer returns ErrBalanced if a standby answers a read on a connection to a primary, which sees it come from clientPort.
+// If that is the connection's own port, there is no proxy, and nothing is asked. Otherwise it marks the connection for Proxied. The probes are a
+// sample, so nil is no proof.
 func refuseBalancer(ctx context.Context, pg *pgconn.PgConn, clientPort string) error {
 	_, ownPort, err := net.SplitHostPort(pg.Conn().LocalAddr().String())
 	if err == nil && ownPort == clientPort {

@@ -39,6 +39,7 @@ const dataKey = "tidegate.prelude"
 
 // Detect finds out whether a new connection leads through a pooler, which reports process ids of its own. Without a call of
 // Detect, a connection counts as direct. The error is ErrBalanced if the pooler sends reads to a standby.
+// Call it once, before Set. It also records the answers of Standby and Proxied, and behind a pooler it installs the prelude.
 func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 	results, err := pg.Exec(ctx, "SET LOCAL statement_timeout = 0; "+readCommitted+
 		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery(), pg_catalog.inet_client_port()").ReadAll()
@@ -75,6 +76,7 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 func Pooled(pg *pgconn.PgConn) bool { return pg.CustomData()[dataKey] != nil }
 
 // Set changes settings for all later transactions of a connection. Call it outside a transaction.
+// Behind a pooler, most settings are only noted, so a wrong one fails the later statements and not this call. Names are not quoted.
 func Set(ctx context.Context, pg *pgconn.PgConn, settings ...Setting) error {
 	p, pooled := pg.CustomData()[dataKey].(*prelude)
 	if pooled {

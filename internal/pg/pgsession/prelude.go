@@ -42,7 +42,8 @@ func install(pg *pgconn.PgConn, standby bool) *prelude {
 	return p
 }
 
-// set adds or replaces settings.
+// set adds or replaces settings, and rebuilds both forms of the prelude. It sends nothing. Write relies on their numbers of statements: simple
+// has one for each mode and setting, and extended one for each mode and one for all settings.
 func (p *prelude) set(settings []Setting) (err error) {
 	for _, s := range settings {
 		if i := slices.IndexFunc(p.settings, func(old Setting) bool { return old.Name == s.Name }); i >= 0 {
@@ -105,6 +106,7 @@ func (p *prelude) Read(into []byte) (int, error) {
 }
 
 // hides reports whether m is a result of the prelude. An error counts as that of the request, which the server then skips.
+// It counts p.hidden down, so call it once for each message, and only while that is above 0.
 func (p *prelude) hides(m pgproto3.BackendMessage) bool {
 	switch m.(type) {
 	case *pgproto3.CommandComplete:

@@ -16,6 +16,8 @@ type probe struct {
 	limit  time.Duration
 }
 
+// newProbe returns a probe for the server that pg is connected to. It drops the hooks and the connect timeout from its copy of config, so limit
+// alone bounds a probe.
 func newProbe(pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) probe {
 	config = config.Copy()
 	config.AfterConnect = nil

@@ -41,6 +41,7 @@ func NewShared(connect func(context.Context) (*pgx.Conn, error), turn time.Durat
 }
 
 // Borrow returns a connection. The caller must not change the settings of its session, and must pass it to Return.
+// It waits until the latest borrower's turn is over, or any connection is returned. An idle connection is not tested, so it may have died.
 func (s *Shared) Borrow(ctx context.Context) (*pgx.Conn, error) {
 	s.mu.Lock()
 	for time.Now().Before(s.turnEnds) {
@@ -88,6 +89,7 @@ func (s *Shared) open(ctx context.Context, from origin) (*pgx.Conn, error) {
 }
 
 // Return takes a connection back, in any state. It keeps none to a standby, because the address may soon lead to the primary again.
+// conn must not be nil. It is closed if it is busy, in a transaction or from before a Reset, or if another one is idle.
 func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
 	pg := conn.PgConn()
 	usable := !pg.IsClosed() && !pg.IsBusy() && pg.TxStatus() == 'I'

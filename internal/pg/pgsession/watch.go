@@ -105,6 +105,7 @@ func (w *watch) run(ctx context.Context) {
 }
 
 // examine probes the server once. The result counts only if the step has still not ended.
+// step is the value of w.steps during the wait. If the server is silent, examine interrupts that wait, and every later read and write fails too.
 func (w *watch) examine(ctx context.Context, step uint64) {
 	lock, silent := w.probe.ask(ctx, w.pid.Load())
 	if w.steps.Load() != step {

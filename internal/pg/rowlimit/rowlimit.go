@@ -48,6 +48,7 @@ func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
 }
 
 // Set passes the rows of more than limit bytes through a filter, until undo is called.
+// It does nothing on a connection that Connect has not opened. Calls do not nest: undo removes whichever filter is set.
 func Set(pg *pgconn.PgConn, limit int, filter Filter) (undo func()) {
 	r, ok := pg.CustomData()[dataKey].(*reader)
 	if !ok {
@@ -90,6 +91,7 @@ func (r *reader) Read(into []byte) (int, error) {
 }
 
 // next begins a message.
+// It sets either left or rewritten. An error before the header is complete consumes nothing, so the read can be repeated.
 func (r *reader) next() error {
 	if r.broken != nil {
 		return r.broken

@@ -104,6 +104,7 @@ func (a *Alerter) Observe(findings []Finding) {
 }
 
 // ping asks for a ping if one is due.
+// The caller holds the lock.
 func (a *Alerter) ping(now time.Time) {
 	paused := !a.isWell()
 	switch {
@@ -126,6 +127,8 @@ func (a *Alerter) ping(now time.Time) {
 
 func (a *Alerter) isWell() bool { return a.wasWell && !a.timing.critical.isFiring() }
 
+// enqueue queues a message, and drops the oldest if the queue is full. The caller holds the lock, so no other goroutine can fill the queue, and
+// the send never blocks.
 func (a *Alerter) enqueue(text string) {
 	if len(a.posts) == maxQueued {
 		select {

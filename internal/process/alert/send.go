@@ -51,7 +51,8 @@ func (a *Alerter) sendPosts(ctx context.Context) {
 	}
 }
 
-// postUntilAccepted repeats a post until ctx ends. A message that the chat rejects gives way to a newer one.
+// postUntilAccepted repeats a post until the chat accepts it, or ctx ends. It also drops a message that the chat rejects, once a newer one is
+// queued. The result is only logged.
 func (a *Alerter) postUntilAccepted(ctx context.Context, text string) {
 	backoff := retry.Backoff{First: firstPause, Max: maxPause}
 	for pause := backoff.First; ; pause = backoff.Next(pause) {

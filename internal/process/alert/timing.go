@@ -33,6 +33,8 @@ type episode struct {
 }
 
 // observe adds a check. after is how long the trouble must last.
+// It has also lasted enough if its short returns span loopAfter, or after if that is longer. lastedEnough stays set until the trouble has been
+// gone for overAfter.
 func (s *episode) observe(present bool, after time.Duration, now time.Time) {
 	switch {
 	case !present && now.Sub(s.last) >= overAfter:
@@ -91,6 +93,7 @@ type timing struct {
 }
 
 // observe adds the findings of a check, the critical ones first. It returns the message that is due, or nil.
+// The message counts as posted from then on, whether or not it reaches the chat. The first case also raises an open warning to critical.
 func (t *timing) observe(findings []Finding, now time.Time) *message {
 	t.advance(findings, now)
 
@@ -161,6 +164,7 @@ func (t *timing) isNews(f Finding) bool {
 func (t *timing) wasPosted(f Finding) bool { return t.posted[f.topic()] }
 
 // post returns the message of the open alert, and records which findings it has told.
+// At least one finding must belong into the message: any for a critical alert, and a warning otherwise.
 func (t *timing) post(findings []Finding, now time.Time) *message {
 	m := &message{since: t.openSince}
 	for _, f := range findings {
@@ -175,6 +179,7 @@ func (t *timing) post(findings []Finding, now time.Time) *message {
 }
 
 // close ends the open alert. If warnings are left of a critical one, they are the open alert from now on.
+// left has no critical finding, because one would have kept the alert from being over.
 func (t *timing) close(left []Finding, now time.Time) *message {
 	clear(t.posted)
 	t.closedAt = now

@@ -92,6 +92,7 @@ func (h *Health) WasReady() bool {
 }
 
 // Carry turns problems that nothing watches any more into ProblemSession, with the age of the oldest. They then last until Prove.
+// The oldest also gives its reason, and an existing ProblemSession takes part in that choice. names must not include ProblemSession.
 func (h *Health) Carry(names ...string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -183,6 +184,7 @@ func (h *Health) Alive() bool {
 }
 
 // Readiness returns whether the bridge works, or is a standby that could take over, and its problems.
+// Ready can be true although there are problems, while all are younger than the grace.
 func (h *Health) Readiness() Readiness {
 	h.mu.Lock()
 	defer h.mu.Unlock()

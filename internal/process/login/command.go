@@ -36,6 +36,9 @@ type command struct {
 
 // get returns the password. It waits for a run only if it has no usable one. A run outlasts the deadline of ctx, so that a caller with
 // little time finds the password at its next try. It is stopped when the last caller that waits is cancelled.
+//
+// A usable password is returned even if its renewal has failed. In the pause after a run, a refused one is returned again, with the error of
+// that run, which may be nil.
 func (c *command) get(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,6 +66,7 @@ func (c *command) get(ctx context.Context) (string, error) {
 }
 
 // wait releases the lock until the run or ctx ends.
+// The caller holds the lock, and a run is under way.
 func (c *command) wait(ctx context.Context) {
 	running := c.running
 	c.waiting++
@@ -97,6 +101,7 @@ func (c *command) start(ctx context.Context) {
 }
 
 // used records the result of a login.
+// It ignores a password that has been replaced since, and an error that is no refusal.
 func (c *command) used(password string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

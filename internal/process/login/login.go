@@ -13,6 +13,7 @@ import (
 const rotationGrace = 3 * time.Second
 
 // Retry calls try until it succeeds, fails with an error that is not a refusal, or has been refused for some seconds.
+// It also stops when ctx ends. After a deadline, it returns the last refusal, and after a cancellation the error of that.
 func Retry(ctx context.Context, isRefusal func(error) bool, try func() error) error {
 	err := try()
 	end := time.Now().Add(rotationGrace)

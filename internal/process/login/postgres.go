@@ -37,7 +37,8 @@ type Postgres struct {
 }
 
 // Do calls connect with a connection string that holds the current credentials, several times if they are refused and may be changing.
-// If a login of this name has worked before, a refusal is a *LapsedError.
+// If a login of this name has worked before, a refusal is a *LapsedError. Only credentials from a file or a command may be changing. current is
+// called again before each try.
 func (p *Postgres) Do(ctx context.Context, name string, current func() Credentials, connect func(conn string) error) error {
 	var c Credentials
 	mayBeRotating := func(err error) bool { return (c.InFiles || len(c.Command) > 0) && isRefusal(err) }
@@ -74,6 +75,7 @@ func (p *Postgres) Prepare(ctx context.Context, c Credentials) {
 }
 
 // try logs in once, with the configured password or with that of the command.
+// The command is kept for each host, port and user, with the arguments and the timeout of the first call.
 func (p *Postgres) try(ctx context.Context, c Credentials, connect func(conn string) error) error {
 	if len(c.Command) == 0 {
 		return withoutURL(connect(withPassword(c.URL, c.Password)))
@@ -102,6 +104,7 @@ var (
 )
 
 // withPassword returns a URL or keyword string with another password, which may contain any character.
+// An empty password leaves conn as it is.
 func withPassword(conn, password string) string {
 	if password == "" {
 		return conn
@@ -159,7 +162,8 @@ func NeedsSecret(err error) bool {
 // IsRefusedByPostgres reports whether Do has failed because a login was refused, or because there are no credentials.
 func IsRefusedByPostgres(err error) bool { return IsLapsed(err) || isRefusal(err) }
 
-// isRefusal reports whether another password or certificate may help.
+// isRefusal reports whether a login was refused, a certificate was not accepted, or there are no credentials. Unlike NeedsSecret, it includes a
+// refusal by pg_hba.conf. It is false for a *LapsedError.
 func isRefusal(err error) bool {
 	var (
 		connect *pgconn.ConnectError

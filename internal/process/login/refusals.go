@@ -46,7 +46,7 @@ func (r *Refusals) Accepted(name string) {
 }
 
 // Refused records a refused login. If none of this name has worked since a refusal that is older than limit, it ends Supervise with the
-// exit code.
+// exit code. There is no timer: only a further refusal can end it. Outside Supervise, nothing is recorded.
 func (r *Refusals) Refused(name string, limit time.Duration, code int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +63,7 @@ func (r *Refusals) Refused(name string, limit time.Duration, code int, err error
 }
 
 // Supervise calls run with a context that ends when a login has been refused for too long. It then returns that refusal, unless run
-// returns an error with an exit code of its own.
+// returns an error with an exit code of its own. Only one call may run at a time. Each begins without recorded refusals.
 func (r *Refusals) Supervise(ctx context.Context, run func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -76,6 +76,8 @@ func (l *Ledger) Commit(id, aggregate string) error {
 }
 
 // Store compares the next message of the stream.
+// Only the first message of a row is checked for its aggregate and its order. A late one is exempt from the order, except lateInitial and
+// lateParked.
 func (l *Ledger) Store(m Message) {
 	l.report.Stored++
 	if l.Source != "" && !m.of(l.Source) {
@@ -110,7 +112,7 @@ func (l *Ledger) Store(m Message) {
 }
 
 // storeLeft compares a message to the previous place of a row's feature, and reports whether m is one. A row has at most one,
-// which is stored before the row's own message and those of later rows.
+// which is stored before the row's own message and those of later rows. If it is marked late, it need only precede the row's own message.
 func (l *Ledger) storeLeft(m Message) bool {
 	id, ok := strings.CutSuffix(m.ID, event.LeftMark)
 	index, committed := l.byID[id]
@@ -140,6 +142,7 @@ const (
 )
 
 // checkOrder checks that no later row of the aggregate was stored before the row's first message.
+// If none was, the row becomes the aggregate's newest.
 func (l *Ledger) checkOrder(index uint32, m Message) {
 	newest := &l.newest[l.entries[index].aggregate]
 	if index+1 > *newest {

@@ -32,6 +32,7 @@ func Messages(ctx context.Context, js jetstream.JetStream, stream string) ([]Mes
 	return all, nil
 }
 
+// readStream calls each for the messages of a stream, in order, up to the one that is the last when it begins.
 func readStream(ctx context.Context, js jetstream.JetStream, name string, each func(Message)) error {
 	stream, err := js.Stream(ctx, name)
 	if err != nil {

@@ -49,7 +49,7 @@ http: {listen: "127.0.0.1:%d"}
 `
 
 // configure writes the configuration, with a source.kind, into the folder and reads it as "tidegate run" would, but ignores
-// environment variables. layer is layerSettings, or empty.
+// environment variables. layer is layerSettings, or empty. Polling ignores layer.
 func (e *environment) configure(kind, layer string) (*config.Config, error) {
 	port, err := pgcluster.FreePort()
 	if err != nil {

@@ -195,6 +195,7 @@ func (o Options) write(ctx context.Context, e *environment, bridge *running, l *
 }
 
 // drain waits until every committed row has arrived, or none has for a while.
+// Missing rows are no error here: the comparison reports them. It fails if the bridge or ctx ends.
 func drain(ctx context.Context, bridgeEnded <-chan struct{}, l *ledger) error {
 	last, since := -1, time.Now()
 	return poll(ctx, "wait for the stream", func() (bool, error) {

@@ -75,6 +75,7 @@ func (c *layerCopy) apply(body []byte) {
 }
 
 // await compares the copy with the table until they are equal, or no message has come for a while.
+// A remaining difference is no error: it is in Layer.Different.
 func (c *layerCopy) await(ctx context.Context, e *environment) (*Layer, error) {
 	conn, err := e.connect(ctx)
 	if err != nil {

@@ -233,7 +233,8 @@ func (s *story) awaitRows(ctx context.Context) error {
 	})
 }
 
-// awaitArrival waits until the consumer has received some rows. If many later rows overtake them, it leaves them to the audit.
+// awaitArrival waits until the consumer has received all of rows, and overwrites that slice. If many later rows overtake them, it only warns,
+// and leaves them to the audit.
 func (s *story) awaitArrival(ctx context.Context, rows []string) error {
 	const overtaking = 2000
 	total := len(rows)

@@ -78,6 +78,8 @@ func (o Options) playStory(ctx context.Context, e *environment) (*Summary, error
 	return summary, errors.Join(err, leash.Release())
 }
 
+// run plays the scenes while the writers run, then stops the writers, and audits. An error of either ends both. Processes that still run are
+// killed when it returns.
 func (s *story) run(ctx context.Context) (*Summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, storyTimeout)
 	defer cancel()

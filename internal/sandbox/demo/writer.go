@@ -21,6 +21,7 @@ const (
 
 // write runs the writers until ctx or the bridge ends. Together they run perSecond transactions per second. A
 // transaction that has begun is always finished, so it is known whether each row was committed or rolled back.
+// ended is closed when the bridge ends, which is an error. With nil, the writers outlast the bridge.
 func write(ctx context.Context, url string, perSecond float64, l *ledger, ended <-chan struct{}) error {
 	limiter := rate.NewLimiter(rate.Limit(perSecond), int(min(max(1, perSecond/100), 1000)))
 	group, ctx := errgroup.WithContext(ctx)
@@ -145,6 +146,8 @@ func (w *writer) changes(ctx context.Context, tx pgx.Tx, n int) (rows []string, 
 	return rows, nil
 }
 
+// change makes one random change, and returns the ledger's key of its outbox row. It updates w.world at once, so a caller that rolls back must
+// restore that.
 func (w *writer) change(ctx context.Context, tx pgx.Tx) (row string, err error) {
 	features, orders := len(w.world.features), len(w.world.orders)
 	switch chance := w.rand.IntN(100); {

@@ -50,6 +50,8 @@ func MayBeDamaged(s string) bool { return strings.Contains(s, "\uFFFD") }
 // Matches reports whether stored is s, or what json.Marshal has left of s.
 func Matches(s, stored string) bool { return s == stored || string([]rune(s)) == stored }
 
+// escape writes each byte that is not UTF-8 as mark and two digits. It does the same to the NUL of a mark that s already has, so that Unescape
+// restores that too.
 func escape(s string) string {
 	var out []byte
 	for s != "" {
@@ -85,6 +87,7 @@ func rewritten(v reflect.Value, f func(string) string) reflect.Value {
 }
 
 // rewrite applies f to the strings in v. It replaces what v refers to by copies, because other goroutines may read that.
+// It does not reach into interfaces, arrays, byte slices or unexported fields.
 func rewrite(v reflect.Value, f func(string) string) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct: // an embedded one has settable fields even if it is not exported

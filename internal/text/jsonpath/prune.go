@@ -43,6 +43,8 @@ type pruning struct {
 }
 
 // value reads a value, and returns what is left of it. The paths begin at the value.
+// An empty path selects the whole value, which then uses up room in place of its parts. If it does not fit, only what the longer paths select is
+// left. Here and below, ok is false if the input is not JSON.
 func (s *pruning) value(paths [][]Step) (kept []byte, ok bool) {
 	s.space()
 	longer := slices.DeleteFunc(slices.Clone(paths), func(path []Step) bool { return len(path) == 0 })
@@ -62,7 +64,7 @@ func (s *pruning) value(paths [][]Step) (kept []byte, ok bool) {
 }
 
 // members reads a value, and returns it with only the members or elements that paths lead into. A scalar becomes an empty object,
-// which has no members either, and cannot be mistaken for a value.
+// which has no members either, and cannot be mistaken for a value. No path may be empty.
 func (s *pruning) members(paths [][]Step) (kept []byte, ok bool) {
 	first := s.peek()
 	end := closing(first)
@@ -91,6 +93,7 @@ func (s *pruning) members(paths [][]Step) (kept []byte, ok bool) {
 }
 
 // appendItem appends a member or element, unless it is nil. Repeated names could make the result grow without a bound.
+// So an item is dropped once kept is too long, and s.cut is set. kept begins with its opening bracket.
 func (s *pruning) appendItem(kept, item []byte) []byte {
 	switch {
 	case item == nil:

@@ -55,6 +55,7 @@ func (s *scanner) recorded() (data []byte, fits bool) {
 // more reports whether there is another byte, and makes it available.
 func (s *scanner) more() bool { return s.at < len(s.buf) || s.refill() }
 
+// refill replaces the buffer, which must be used up, and reports whether it has a byte. It first copies the old bytes to every open recording.
 func (s *scanner) refill() bool {
 	for i := range s.recordings {
 		r := &s.recordings[i]

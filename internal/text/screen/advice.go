@@ -46,6 +46,8 @@ func (s *Screen) fold(line string, column, indent int) string {
 }
 
 // unbroken returns the parts of a line between which it may be broken. A command reaches to the end of its clause.
+// Each span is a pair of byte offsets. A clause that begins with a program's name stays whole if it is shorter than room, or has arguments.
+// Otherwise it counts as a sentence, and may be broken.
 func unbroken(line string, room int) (spans [][]int) {
 	tokens := token.FindAllStringIndex(line, -1)
 	for i := 0; i < len(tokens); i++ {

@@ -61,6 +61,7 @@ func (s *Screen) Facts(heading string, facts Facts) {
 }
 
 // Table prints rows below their header. On a terminal that is too narrow, the last column gets lines of its own.
+// Each row must have as many cells as the header. The cells are escaped, and the header is not.
 func (s *Screen) Table(header []string, rows [][]string) {
 	s.Break()
 	all, widths := [][]string{header}, make([]int, len(header))

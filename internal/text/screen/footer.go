@@ -42,6 +42,7 @@ func (f *Footer) Show(lines ...string) {
 
 const eraseBelow = "\r\x1b[J"
 
+// draw returns the text for f.drawn, and prints nothing. To move the cursor back, it counts the rows that the terminal adds by wrapping.
 func (f *Footer) draw(lines []string) string {
 	if len(lines) == 0 {
 		return ""

@@ -72,7 +72,7 @@ func newScreen(w io.Writer, progress *Progress) *Screen {
 	return s
 }
 
-// IsTerminal reports whether the screen is a terminal.
+// IsTerminal reports whether the screen is laid out for a terminal. One from WithFooter is, even in a pipe.
 func (s *Screen) IsTerminal() bool { return s.width > 0 }
 
 // Err returns the first error of a write.

@@ -12,6 +12,7 @@ func Matches(pattern, subject string) bool { return match(pattern, subject, fals
 // Covers reports whether pattern matches every subject that the pattern s matches.
 func Covers(pattern, s string) bool { return match(pattern, s, true) }
 
+// match is Covers if isPattern is set, and Matches otherwise. They differ only for a > in s, which in a pattern is covered only by another >.
 func match(pattern, s string, isPattern bool) bool {
 	for {
 		want, patternRest, patternContinues := strings.Cut(pattern, ".")
