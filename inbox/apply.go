@@ -90,7 +90,8 @@ func (s *session) work(starting, handling context.Context) error {
 	}
 }
 
-// workOnLane works on a lane, and on others that are ready, up to the first parked one.
+// workOnLane applies events of a lane, and of others that are ready, until it meets a parked lane. It then makes one attempt to release
+// that. After an error or the end of starting, lanes may not be handed back: the session ends, and its queue with it.
 func (s *session) workOnLane(starting, handling context.Context, l *lane) (err error) {
 	switch {
 	case l.parked:
@@ -111,7 +112,9 @@ func (s *session) settle(ctx context.Context, e *Event, err error) error {
 	return s.repeat(ctx, e, err, func() error { return s.apply(ctx, e) })
 }
 
-// repeat calls again for as long as that may help against err. A final failure parks e.
+// repeat calls again for as long as that may help against err. A final failure parks e. err is the result of the first attempt, and may be
+// nil. It returns nil once an attempt has succeeded or e is parked. Otherwise it returns the error at which worthRepeating stops, or that
+// of ctx. If parking fails, the next attempt handles e anew.
 func (s *session) repeat(ctx context.Context, e *Event, err error, again func() error) error {
 	for attempt := 1; ; attempt++ {
 		var failed *failure
@@ -159,7 +162,8 @@ func (s *session) apply(ctx context.Context, e *Event) error {
 	return s.handle(limited, tx, []*Event{e}, tx.commit)
 }
 
-// claim begins the transaction of an event. It returns none if the event was applied before, or is now stored to wait.
+// claim begins the transaction of an event, which the caller must end. Without a transaction and an error, the event is finished: it was
+// applied before, or is now stored to wait. If the lease is lost, the error is errTakenOver.
 func (s *session) claim(ctx context.Context, e *Event) (transaction, error) {
 	if s.blocksReading(e) {
 		return nil, s.park(ctx, e, nil)
@@ -183,7 +187,9 @@ func (s *session) blocksReading(e *Event) bool {
 // idleTimeout returns the timeout for an open transaction from which the server hears nothing.
 func (s *session) idleTimeout() string { return strconv.FormatInt(s.cfg.Timeout.Milliseconds(), 10) }
 
-// handle lets the handler apply events in tx, and commits. An error is a failure.
+// handle lets the handler apply events in tx, and then calls commit, which may also chain a new transaction. After an error it rolls tx
+// back, and returns a *failure. A failed commit may have succeeded, so it is transient: the next claim finds out. Nothing is transient once
+// ctx has ended, so a handler that timed out is not repeated at once.
 func (s *session) handle(ctx context.Context, tx transaction, events []*Event, commit func(context.Context) error) error {
 	fresh, err := s.withoutStale(ctx, tx, events)
 	if err == nil && len(fresh) > 0 {
@@ -214,7 +220,8 @@ func (s *session) countHandled(events ...*Event) {
 	}
 }
 
-// withoutStale returns the events without those that follow a later version of their aggregate, and remembers the versions.
+// withoutStale returns the events without those that follow a later version of their aggregate, and remembers the versions. It writes them
+// in tx, so a rollback undoes that. An event without a version, or with the same one, is never stale.
 func (s *session) withoutStale(ctx context.Context, tx transaction, events []*Event) ([]*Event, error) {
 	if !s.cfg.DiscardStale {
 		return events, nil
@@ -288,7 +295,9 @@ func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
 	return err
 }
 
-// parkAs inserts the row of a parked event, and reports whether it was not claimed before. cause may be nil, and pause is a result of retryDelay.
+// parkAs inserts the row of a parked event, and reports whether it was not claimed before. cause may be nil, and pause is a result of
+// retryDelay. If the lease is lost, the error is errTakenOver. The caller must have no open transaction, because this needs a connection of
+// the pool.
 func (s *session) parkAs(ctx context.Context, e *Event, attempts int, cause error, pause any) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
@@ -349,7 +358,8 @@ func (s *session) errorText(ctx context.Context, err error) (string, error) {
 }
 
 // release applies the first parked event of an aggregate, if it is due. It reports whether the next one may follow.
-// A batch handler gets more events with it after each success, and fewer after a failure.
+// A batch handler gets more events with it after each success, and fewer after a failure. After a failed batch it returns true too, so that
+// the smaller one follows at once. Errors are only logged.
 func (s *session) release(ctx context.Context, l *lane) (more bool) {
 	aggregate := l.aggregate
 	limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)

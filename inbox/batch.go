@@ -52,7 +52,9 @@ type batchRow struct {
 	Body      []byte `json:"body,omitzero"`
 }
 
-// applyBatch applies events of a lane, and of others that are ready, together. If it comes upon a parked lane, it returns that.
+// applyBatch applies events of a lane, and of others that are ready, together. If it comes upon a parked lane, it returns that. The caller
+// must hand that lane back with queue.released. After an error no event is marked as finished, and the next session skips those that were
+// committed.
 func (s *session) applyBatch(starting, handling context.Context, l *lane) (parked *lane, err error) {
 	events, taken, parked := s.gather(l)
 	slices.SortFunc(events, func(a, b *Event) int { return cmp.Compare(a.seq, b.seq) })
@@ -80,7 +82,8 @@ func (s *session) applyBatch(starting, handling context.Context, l *lane) (parke
 	return parked, nil
 }
 
-// gather returns the events of a batch, and how many are from each lane.
+// gather returns the events of a batch, and how many are from each lane. The events stay in their lanes, which the caller must hand back
+// with finishFirst. A parked lane ends the batch, and is returned. The batch is empty if queue.hold has taken back every lane.
 func (s *session) gather(l *lane) (events []*Event, taken map[*lane]int, parked *lane) {
 	taken = map[*lane]int{}
 	for bytes := 0; l != nil && !l.parked; l = s.queue.another() {
@@ -126,7 +129,9 @@ func (s *session) settleAll(starting, handling context.Context, events []*Event)
 	return nil
 }
 
-// applyAll tries to apply events in one transaction. It returns the smaller batches that are left to do, in their order.
+// applyAll tries to apply events in one transaction. It returns the smaller batches that are left to do, in their order. A failure of the
+// handler or the commit is no error here: it splits the batch. Events that cannot be claimed, or that block reading, go to parkAll, and the
+// others are returned untried.
 func (s *session) applyAll(ctx context.Context, events []*Event) (parts [][]*Event, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
@@ -158,7 +163,8 @@ func (s *session) applyAll(ctx context.Context, events []*Event) (parts [][]*Eve
 	return parts, nil
 }
 
-// parkAll stores the chosen events to wait, unless they were claimed before. It returns the others as one batch.
+// parkAll stores the chosen events to wait, unless they were claimed before. It returns the others as one batch. That batch may be empty.
+// The chosen events must have distinct keys. If the lease is lost, the error is errTakenOver.
 func (s *session) parkAll(ctx context.Context, events []*Event, chosen func(*Event) bool) ([][]*Event, error) {
 	var rows []batchRow
 	var others []*Event

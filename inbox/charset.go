@@ -50,6 +50,8 @@ func (c *Consumer) fit(ctx context.Context, s string) (fitting string, err error
 	return fitting, err
 }
 
+// canStore reports whether the database returns s unchanged. It may ask on a connection of the pool, and caches the answer. A refused
+// character is false, and no error.
 func (c *Consumer) canStore(ctx context.Context, s string) (bool, error) {
 	set := &c.charset
 	if !isText(s) || set.unicode.Load() {

@@ -36,7 +36,9 @@ func (c *Consumer) envelope(ctx context.Context, e *Event) (subject, headers str
 	return stored[0], toJSON(header), nil
 }
 
-// parkedEvent returns the event in a row of the table parked.
+// parkedEvent returns the event in a row of the table parked. The handler sees subject and headers as they were published. key, aggregate
+// and markers keep their stored form, because statements compare them with other rows. So markers is read before the original headers are
+// restored.
 func parkedEvent(row batchRow) *Event {
 	var header nats.Header
 	_ = json.Unmarshal([]byte(row.Headers), &header) // envelope has written it

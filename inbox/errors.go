@@ -32,7 +32,7 @@ type configError struct {
 func (e *configError) Error() string { return e.err.Error() + ": " + e.hint }
 func (e *configError) Unwrap() error { return e.err }
 
-// explain returns the error with a hint if trying again cannot help, and otherwise nil.
+// explain returns the error with a hint if trying again cannot help, and otherwise nil. So callers also use it to decide whether to retry.
 func explain(err error) error {
 	var known *configError
 	if errors.As(err, &known) {

@@ -60,7 +60,9 @@ const (
 		ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, state = excluded.state RETURNING holder::text`
 )
 
-// updateGroup changes the group under the lock of the consumer's row, and renews the lease. id is this instance.
+// updateGroup changes the group under the lock of the consumer's row, and renews the lease. id is this instance. Before change is called,
+// expired members are removed. It returns the group as it was saved. With errOtherStream or errDisagree, change is not called and nothing
+// is written. It works also after ctx has ended.
 func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, change func(*group)) (_ *group, err error) {
 	// A statement that is cancelled would close the connection, which is still needed to leave the group.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
@@ -122,7 +124,8 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	return &g, tx.commit(ctx)
 }
 
-// shared reports whether a group is known to hold the lease. Without partitions, the table may be missing or forbidden.
+// shared reports whether a group is known to hold the lease. Without partitions, the table may be missing or forbidden. An error gives
+// false, which only suppresses a warning.
 func (c *Consumer) shared(ctx context.Context, conn Store) bool {
 	var yes bool
 	if query(ctx, conn, []any{&yes}, "SELECT has_table_privilege(to_regclass('tidegate_inbox.sharing'), 'SELECT') IS TRUE") != nil || !yes {
@@ -197,7 +200,8 @@ func (g *group) balance(id string) {
 	}
 }
 
-// advance stores the position of at.Owner in its partitions, unless one was further when it took it.
+// advance stores the position of at.Owner in its partitions, unless one was further when it took it. Such a partition takes only the
+// Marker.
 func (g *group) advance(at partition) {
 	for i, p := range g.Partitions {
 		if p.Owner != at.Owner {

@@ -93,7 +93,7 @@ type Consumer struct {
 	// receiver takes the place of the handler. It is nil except in tidegate deliver.
 	receiver receiver.Receiver
 
-	// streams holds the streamIDs that Config.Stream has had for this instance.
+	// streams holds the streamIDs that Config.Stream has had for this instance. After its first session.open, it also holds "".
 	streams map[string]bool
 	// admitted is what admit found last.
 	admitted tenure

@@ -65,7 +65,8 @@ const (
 		      WINDOW earlier AS (PARTITION BY markers ORDER BY id)) AS p`
 )
 
-// acquire waits until this instance is the active one.
+// acquire waits until this instance is the active one. It returns the first error of a server or of ctx, and the lease is not valid then.
+// conn is the reserved connection.
 func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 	l := &lease{consumer: c.cfg.Name}
 	for warned := false; ; {
@@ -93,7 +94,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 func (c *Consumer) unable() bool { return c.receiver != nil && c.receiver.Unable() }
 
 // save stores how far all events are finished. It returns errTakenOver if this instance is no longer the active one. last
-// releases the lease.
+// releases the lease. done and seen are as in the fields of lease. A table that was set back behind the last save is errTakenOver too.
 func (l *lease) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	var seq uint64
 	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved, l.offered, l.interrupted)

@@ -25,7 +25,8 @@ func (c *Consumer) createConsumer(ctx context.Context, stream jetstream.Stream, 
 	return consumer, err
 }
 
-// deleteAbandoned reports whether it has deleted a consumer. The user may lack the permission to list them.
+// deleteAbandoned deletes the ephemeral JetStream consumers with this description that have no open pull and are not new. It reports
+// whether it has deleted any. Errors are ignored, because the user may lack the permission to list them.
 func deleteAbandoned(ctx context.Context, stream jetstream.Stream, description string) (deleted bool) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout/2)
 	defer cancel()

@@ -14,7 +14,8 @@ type gap struct {
 	since int64
 }
 
-// countMissed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
+// countMissed counts the messages that the stream has dropped before they were read: those behind last, up to upTo. It raises s.seen, so
+// overlapping calls count a sequence once, and leaves the gap for noteGaps. Any goroutine may call it.
 func (s *session) countMissed(last, upTo uint64) {
 	if upTo <= last {
 		return

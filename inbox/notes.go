@@ -16,7 +16,7 @@ const (
 		SELECT count(*) FROM cleared WHERE ` + limitIdleSQL
 )
 
-// readNotes returns the consumer's notes, and those with some more names. They are empty if it may keep none.
+// readNotes returns the consumer's notes, and those with some more names. They are empty if it may keep none. The map is nil then.
 func (c *Consumer) readNotes(ctx context.Context, conn Store, more ...string) (notes inboxnote.Notes, err error) {
 	if c.mayNote {
 		err = c.queryReserved(ctx, conn, []any{fromJSON{&notes}}, inboxnote.ReadSQL, c.cfg.Name, inboxnote.Names(more...))

@@ -31,7 +31,8 @@ const (
 		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`
 )
 
-// admit waits until this instance may compete for the lease, and stores in c.admitted what it found.
+// admit waits until this instance may compete for the lease, and stores in c.admitted what it found. It begins again if the holder changes
+// between its two waits. It takes no lock, so acquireSQL and updateGroup compare c.admitted with the row again.
 func (c *Consumer) admit(ctx context.Context, conn Store) error {
 	for {
 		if err := c.outwaitOtherStream(ctx, conn); err != nil {
@@ -50,7 +51,8 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 }
 
 // outwaitOtherStream waits while the position belongs to another stream, and sets c.admitted. It writes nothing. It returns a
-// configError if instances that read another stream stay active.
+// configError if instances that read another stream stay active. If their row stops changing for long enough, this instance is admitted as
+// their successor.
 func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 	var before tenure
 	var beatBefore string
@@ -97,7 +99,8 @@ func (c *Consumer) outwaitOtherStream(ctx context.Context, conn Store) error {
 	}
 }
 
-// compare adds the stream of a stored position to c.streams if this instance reads it. It describes the one that this instance reads.
+// compare adds id, the streamID of the stored position at, to c.streams if this instance reads that stream. The caller finds the verdict
+// there. The returned text is only for messages, and describes the stream that this instance reads.
 func (c *Consumer) compare(ctx context.Context, id string, at streamPlace) (string, error) {
 	if c.streams[id] {
 		return id, nil
@@ -131,7 +134,7 @@ func (c *Consumer) refuse(ctx context.Context, conn Store, owner tenure, own str
 	}
 }
 
-// reportContest reports an instance that is being refused.
+// reportContest logs and counts that another instance is being refused: see refuse. It does so once, however many beats that lasts.
 func (s *session) reportContest(ctx context.Context, conn Store) {
 	var contested bool
 	if query(ctx, conn, []any{&contested}, contestedSQL, s.cfg.Name) != nil {

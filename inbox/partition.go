@@ -80,7 +80,8 @@ func (p partition) hasReached(stream string, marker streamPlace) bool {
 }
 
 // earliest returns a position up to which all partitions are finished. If some are from before a restore of the stream, it matches
-// no message, and session.open goes by its time.
+// no message, and session.open goes by its time. partitions must not be empty. Stream is "" if they are in different streams. Owner and
+// Marker of the result mean nothing.
 func earliest(partitions []partition) partition {
 	first := partitions[0]
 	for _, p := range partitions {

@@ -64,7 +64,9 @@ func refusal(m *nats.Msg) error {
 }
 
 // pull requests messages of a consumer once, and calls each for them. With single it asks for one message of any size.
-// It reports whether the next message is so large that it needs this.
+// It reports whether the next message is so large that it needs this. An expired pull is no error, even without a message. If not even a
+// heartbeat arrives within silence, the error is errSilent. After any error, also one of each, replies may be left over, so r must not pull
+// again.
 func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single bool, silence time.Duration, each func(*nats.Msg) error) (large bool, err error) {
 	batch, bytes := min(pullMessages, cmp.Or(of.Config.MaxRequestBatch, pullMessages)), r.maxBytes
 	if single {

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxBytes     = 32 << 20 // the size of all events in memory, unless a single one is larger
+	maxBytes     = 32 << 20 // the size of all events in memory from which no more are added
 	maxReleasing = 100      // aggregates with parked events that are released at the same time
 	// maxSending replaces maxReleasing for a receiver. That has queues of its own, and needs to see every event that is due: otherwise
 	// events that hang would keep all other retries out.
@@ -83,6 +83,8 @@ func (q *queue) add(ctx context.Context, e *Event) error {
 	return nil
 }
 
+// tryAdd adds e unless the queue is paused or full. e's own size is not considered, so an event of any size gets in. It enters its lane
+// when the barrier of its table allows.
 func (q *queue) tryAdd(e *Event) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -182,7 +184,7 @@ func (q *queue) another() *lane {
 }
 
 // hold takes a lane back if parked events of its aggregate are being released. Were its events stored behind those, a busy
-// aggregate would never leave the table.
+// aggregate would never leave the table. If it returns true, the caller no longer has the lane, and released makes it ready again.
 func (q *queue) hold(l *lane) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -192,7 +194,8 @@ func (q *queue) hold(l *lane) bool {
 	return q.releasing[l.aggregate]
 }
 
-// remove removes the first event of a lane. The caller holds q.mu.
+// remove removes the first event of a lane. The caller holds q.mu. It moves the position over all finished events, and admits those that
+// have waited at the table's barrier. The worker keeps the lane, even if it is empty.
 func (q *queue) remove(l *lane) {
 	e := l.events[0]
 	l.events[0] = nil
@@ -235,7 +238,8 @@ func (q *queue) blocks(e *Event, workers int, maxBlocking time.Duration) bool {
 	return q.full() && len(q.lanes) < workers && time.Since(e.read) > maxBlocking
 }
 
-// release hands out a lane for the parked events of each aggregate that has none, maxReleasing at a time.
+// release hands out a lane for the parked events of each aggregate that has none, maxReleasing at a time. due replaces the list of the last
+// call.
 func (q *queue) release(due ...string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -252,7 +256,8 @@ func (q *queue) releaseDue() {
 	}
 }
 
-// released returns a lane from release. more reports whether further events of it are to be released now.
+// released takes back a parked lane that release has handed out. With more, it becomes ready again, and otherwise it makes room for the
+// next aggregate that is due. A lane that hold has taken becomes ready in both cases.
 func (q *queue) released(l *lane, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

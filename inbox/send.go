@@ -83,7 +83,7 @@ func (d *sender) dispatch(start func(func() error)) error {
 	}
 }
 
-// sendLane finishes the first events of a lane, and hands the lane back.
+// sendLane finishes the first events of a lane, and hands the lane back. After an error it keeps the lane, because the session ends.
 func (d *sender) sendLane(l *lane) error {
 	events := d.queue.peek(l, checkAtOnce)
 	skipped, err := d.checks.do(events...)
@@ -126,7 +126,8 @@ func (d *sender) isSending(e *Event) bool {
 	return own || marker
 }
 
-// send returns once an event is accepted and recorded, or parked.
+// send returns once an event is accepted and recorded, or parked. Other outcomes are repeated without a limit, after the delay that the
+// receiver names. After an error the event is unfinished, parked means nothing, and the next session may send it again.
 func (d *sender) send(e *Event) (parked bool, err error) {
 	for {
 		result, err := d.attempt(e)
@@ -150,7 +151,8 @@ func (d *sender) send(e *Event) (parked bool, err error) {
 	}
 }
 
-// attempt sends an event from memory once, unless it has to make room.
+// attempt sends an event from memory once, unless it has to make room. Then, or if the receiver gives it no turn, nothing is sent, and the
+// outcome is receiver.Aside: the caller parks it without counting an attempt.
 func (d *sender) attempt(e *Event) (receiver.Result, error) {
 	aside := receiver.Result{Outcome: receiver.Aside}
 	// After an outage every event is old, although its aggregate is not slow.
@@ -168,7 +170,8 @@ func (d *sender) attempt(e *Event) (receiver.Result, error) {
 	return d.request(turn, e)
 }
 
-// await returns the turn of an event, at a time at which the lease cannot have expired.
+// await returns the turn of an event, at a time at which the lease cannot have expired. A turn is the receiver's permission for one
+// request. The caller must use it with Send, or Cancel it.
 func (d *sender) await(key string) (receiver.Turn, error) {
 	for {
 		turn, err := d.receiver.Await(d.starting, key)
@@ -248,7 +251,8 @@ func (d *sender) recordAll(events []*Event) (struct{}, error) {
 	return struct{}{}, err
 }
 
-// runUnderLease runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column.
+// runUnderLease runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column. dest and
+// args are the other columns and parameters. Without the lease, the error is errTakenOver. e is only named in the log.
 func (d *sender) runUnderLease(e *Event, dest []any, text string, args ...any) error {
 	var leased bool
 	dest = append([]any{&leased}, dest...)

@@ -42,7 +42,9 @@ func (d *sender) releaseLane(l *lane) error {
 	return nil
 }
 
-// sendParked returns sql.ErrNoRows if no event of the aggregate is due.
+// sendParked makes one attempt with the first parked event of an aggregate. It deletes the row if the event is accepted, and postpones it
+// after any other answer. It returns sql.ErrNoRows if no event is due, or the lease is lost. After another error the row may stay marked as
+// being sent, until the next session calls unmarkParked.
 func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
 	id, key, err := d.nextParked(aggregate)
 	if err != nil {
@@ -96,7 +98,8 @@ func (d *sender) nextParked(aggregate string) (id int64, key string, err error) 
 	return id, key, err
 }
 
-// postpone stores the result of a request that was not accepted in the row of its event.
+// postpone stores the result of a request that was not accepted in the row of its event. That also ends the mark of markSQL. attempts is
+// the count before the request, and only receiver.Failed raises it.
 func (d *sender) postpone(e *Event, id int64, attempts int, result receiver.Result) (err error) {
 	cause := errors.New(result.Reason)
 	var reason any

@@ -68,7 +68,8 @@ func (s *session) applySeries(starting, handling context.Context, l *lane) (park
 	return parked, err
 }
 
-// following returns what to apply after the first event of l: a lane that is ready, or else l again. A parked lane has no event.
+// following returns what to apply after the first event of l: a lane that is ready, or else l again. A parked lane has no event. Both
+// results are nil if nothing follows. A lane other than l is taken from the queue, so the caller must hand it back.
 func (s *session) following(l *lane) (*lane, *Event) {
 	if next := s.queue.another(); next != nil {
 		if next.parked {

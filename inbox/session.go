@@ -14,6 +14,9 @@ import (
 )
 
 // session is the time during which this instance is the active one.
+//
+// Its workers have two contexts. starting ends at a stop or an error, and no event begins after that. handling ends only at an error, so
+// that a stop lets the running handlers finish.
 type session struct {
 	*Consumer
 	lease *lease
@@ -62,7 +65,9 @@ func (c *Consumer) session(ctx context.Context) error {
 	return c.serve(ctx, conn, l, nil)
 }
 
-// serve applies events under a lease, and saves the position at the end.
+// serve applies events under a lease, and saves the position at the end. sh is nil without partitions. The last save happens also after an
+// error or the end of ctx, except when an instance without partitions was taken over. The session's error takes precedence over that of the
+// save.
 func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (err error) {
 	c.stats.readUntil.Store(0)
 	c.stats.parkedRead.Store(false)
@@ -116,7 +121,8 @@ func (c *Consumer) connect(ctx context.Context) (conn Store, release func(), err
 	return c.store.reserve(ctx)
 }
 
-// run applies events. It returns when all of its goroutines have ended, with the error that ended them.
+// run applies events. It returns when all of its goroutines have ended, with the error that ended them. That is nil if ctx ended them:
+// errors after a stop are dropped. The heartbeat ends after the workers, so that the lease is renewed while they finish.
 func (s *session) run(ctx context.Context, conn Store) error {
 	// An event that was begun is finished after ctx has ended. An error ends everything.
 	handling, fail := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -165,7 +171,8 @@ func every(ctx context.Context, interval time.Duration, f func(context.Context) 
 	return nil
 }
 
-// heartbeat saves the position, which renews the lease. It also updates the statistics, and releases the parked events that are due.
+// heartbeat saves the position, which renews the lease. It also updates the statistics, and releases the parked events that are due. conn
+// is the reserved connection. An error ends the session.
 func (s *session) heartbeat(ctx context.Context, conn Store) error {
 	// A statement that is cancelled would close the connection, which is still needed to give up the lease.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.expiry)
@@ -199,7 +206,9 @@ func (s *session) heartbeat(ctx context.Context, conn Store) error {
 	return nil
 }
 
-// limitReading stops reading while the table is full. That is a problem only if failed events hold up all of it: a backlog drains by itself.
+// limitReading stops reading while the table is full. That is a problem only if failed events hold up all of it: a backlog drains by
+// itself. The table is tidegate_inbox.parked, and its limit is Config.MaxParked. This call also clears Stats.Problem at each beat, once the
+// session has a reader.
 func (s *session) limitReading(table parkedTable) {
 	full := table.failed+table.waiting >= int64(s.cfg.MaxParked)
 	s.queue.pause(full)
@@ -231,7 +240,8 @@ const removeSQL = `WITH old AS (DELETE FROM tidegate_inbox.processed
 	SELECT count(*), pg_relation_size('tidegate_inbox.processed') / current_setting('block_size')::int FROM old WHERE ` + limitIdleSQL
 
 // removeIDs removes old ids from the next part of the table processed, so that a day covers all of it. It waits until the
-// events that a former instance may have applied without saving the position have been read again.
+// events that a former instance may have applied without saving the position have been read again. It always returns nil, because an error
+// would end the session. After a failure the next call tries the same part.
 func (s *session) removeIDs(ctx context.Context) error {
 	finished := s.hasCaughtUp()
 	if s.keepIDs == 0 || !finished || s.share.behind(min(s.until, s.queue.position().seq)) {

@@ -84,7 +84,8 @@ func (c *Consumer) serveShare(ctx context.Context, conn Store, g *group, id stri
 }
 
 // save stores the position and renews the lease, with or without partitions. last is set at the end of the session.
-// It ends a session whose share is to change.
+// It ends a session whose share is to change. That is an orderly stop, and no error. The error is errTakenOver if this instance has lost
+// the lease or all of its partitions.
 func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	if err := s.noteGaps(ctx, conn); err != nil {
 		return err

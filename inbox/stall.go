@@ -2,7 +2,8 @@ package inbox
 
 import "time"
 
-// reportStall reports work that takes clearly longer than Config.Timeout, again and again until done is called.
+// reportStall reports work that takes clearly longer than Config.Timeout, again and again until done is called. report runs on another
+// goroutine, and the work counts in Stats.Stalled meanwhile. Call done exactly once. No report follows it.
 func (c *Consumer) reportStall(report func()) (done func()) {
 	finished, reported := make(chan struct{}), make(chan struct{})
 	timer := time.AfterFunc(c.cfg.Timeout+c.beat, func() { // a handler that heeds its context has returned by then

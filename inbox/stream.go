@@ -30,6 +30,7 @@ func streamID(info *jetstream.StreamInfo) string {
 // dropped returns the sequence of the last message before the stream's first one, or 0.
 func dropped(info *jetstream.StreamInfo) uint64 { return max(info.State.FirstSeq, 1) - 1 }
 
+// lookUp asks NATS for the stream and its present state. A retention other than limits is a *configError.
 func (c *Consumer) lookUp(ctx context.Context) (jetstream.Stream, *jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
@@ -41,7 +42,8 @@ func (c *Consumer) lookUp(ctx context.Context) (jetstream.Stream, *jetstream.Str
 }
 
 // prepare checks both servers and the subjects, so that an instance that could not read does not become the active one. At a consumer's first start
-// it stores where to begin.
+// it stores where to begin. It runs before each session, and sets mayNote, subjects and the charset. Its reader only tests that NATS
+// accepts the subjects.
 func (c *Consumer) prepare(ctx context.Context) error {
 	var known int
 	if err := query(ctx, c.store, []any{&known}, knownSQL, c.cfg.Name); err != nil {
@@ -123,7 +125,9 @@ func inactiveThreshold(stream jetstream.Stream) time.Duration {
 	return min(wanted, cmp.Or(stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold, wanted))
 }
 
-// open finds the position from which to read.
+// open finds the position from which to read, stores it in s.lease, and creates s.queue. If the stream was created again or restored,
+// sequences prove nothing, so it goes by time. A position that is too early is safe, because applied events are skipped by their ids. After
+// an error s.queue is still nil.
 func (s *session) open(ctx context.Context) error {
 	stream, info, err := s.lookUp(ctx)
 	if err != nil {
@@ -181,7 +185,8 @@ func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
 	return stored, err
 }
 
-// unchanged returns false if the stream has another message at this place, or none yet, because it was restored from a backup.
+// unchanged returns false if the stream has another message at this place, or none yet, because it was restored from a backup. It returns
+// true if nothing can be compared: the time is unknown, or the message was deleted. With an error it always returns false.
 func (c *Consumer) unchanged(ctx context.Context, stream jetstream.Stream, m streamPlace) (bool, error) {
 	if m.stored == 0 {
 		return true, nil
@@ -220,7 +225,8 @@ type reader struct {
 }
 
 // read fills the queue in stream order until ctx ends. Whenever messages may have been lost on the way, it begins again behind
-// the last one that it has.
+// the last one that it has. It also changes between a reader with filters and a sweep. It returns an error only if nextReader does, which
+// ends the session.
 func (s *session) read(ctx context.Context) error {
 	last := s.lease.done
 	silence := s.silence
@@ -268,7 +274,8 @@ func (s *session) read(ctx context.Context) error {
 	}
 }
 
-// nextReader returns the reader that follows one that has ended with outcome, and left a backlog.
+// nextReader returns the reader that follows one that has ended with outcome, and left a backlog. outcome is nil for the first reader. Only
+// errDense leads to a sweep, which reads without filters.
 func (s *session) nextReader(ctx context.Context, last streamPlace, outcome error, backlog uint64) (*reader, error) {
 	if !errors.Is(outcome, errDense) {
 		return s.resume(ctx, last, s.cfg.Subjects)
@@ -283,7 +290,7 @@ func (s *session) nextReader(ctx context.Context, last streamPlace, outcome erro
 }
 
 // resume returns a reader that continues after last. A JetStream consumer does not outlive a restore, so the stream is compared after
-// it is there, unless the comparison needs the only free consumer.
+// it is there, unless the comparison needs the only free consumer. If the stream was restored, the error is errChanged.
 func (s *session) resume(ctx context.Context, last streamPlace, filters []string) (*reader, error) {
 	r, err := s.newReader(ctx, s.stream, last, filters)
 	if err != nil {
@@ -351,7 +358,8 @@ func (s *session) receive(ctx context.Context, r *reader, silence time.Duration)
 	return err
 }
 
-// enqueue waits for room in the queue, and adds the next message of a reader. first is set for the first message of a pull.
+// enqueue waits for room in the queue, and adds the next message of a reader. first is set for the first message of a pull. Any error ends
+// the reader. r.last has then moved only if the error is from sweep.count, so the next reader neither skips nor repeats a message.
 func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first bool) error {
 	meta, err := m.Metadata()
 	if err != nil {
@@ -410,7 +418,8 @@ func (s *session) accept(ctx context.Context, m *nats.Msg, at streamPlace) error
 	return s.queue.add(ctx, e)
 }
 
-// lookAtStream updates the statistics, and ends the session if the stream was created again.
+// lookAtStream updates the statistics, counts dropped messages, and moves s.seen to the stream's end if nothing is outstanding. It returns
+// an error, which ends the session, only if the stream was deleted or created again. A lag that cannot be read counts as unknown.
 func (s *session) lookAtStream(ctx context.Context) error {
 	read := false
 	defer func() { s.stats.lagRead.Store(read) }()

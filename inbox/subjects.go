@@ -27,8 +27,9 @@ const (
 		FROM tidegate_inbox.reader WHERE consumer = $1`
 )
 
-// outwaitOtherSubjects waits while the lease belongs to an instance with other subjects that runs, or may return. It returns the
-// holder that it has seen last, early if that is not the admitted one.
+// outwaitOtherSubjects waits while the lease belongs to an instance with other subjects. The wait ends when that has released the lease at
+// a stop, or has not run for c.grace. It returns the holder that it has seen last. If that is not c.admitted.holder, it returns at once,
+// and admit begins again.
 func (c *Consumer) outwaitOtherSubjects(ctx context.Context, conn Store) (holder string, err error) {
 	seenRunning := time.Now()
 	var warned, noted time.Time
@@ -83,7 +84,8 @@ func leftNote(filter string) string { return inboxnote.LeftPrefix + hashed(filte
 // filtersOf splits a list of subjects as the table reader has it.
 func filtersOf(subjects string) []string { return strings.Fields(cmp.Or(subjects, ">")) }
 
-// reportChangedSubjects says what a takeover from other subjects means for their events, and for its own.
+// reportChangedSubjects says what a takeover from other subjects means for their events, and for its own. It also notes where each removed
+// filter was left, so that findSkipped can check it if it returns.
 func (s *session) reportChangedSubjects(ctx context.Context, conn Store) error {
 	before, at := s.lease.subjects, s.lease.done.seq
 	if before == s.subjects {
@@ -119,7 +121,7 @@ func uncovered(filters, others string) []string {
 }
 
 // findSkipped finds out whether an instance with other subjects has passed over events since this instance's subjects were last
-// active. It returns the notes that change.
+// active. It returns the notes that change. The caller writes them. The value 0 clears a note, and the map is nil only with an error.
 func (s *session) findSkipped(ctx context.Context, notes inboxnote.Notes) (inboxnote.Notes, error) {
 	changes := inboxnote.Notes{}
 	skippedAfter, isReported := notes[inboxnote.SkippedAfter], notes.Within(inboxnote.SkippedAt, inboxnote.ReportedFor)
@@ -157,7 +159,8 @@ func (s *session) findSkipped(ctx context.Context, notes inboxnote.Notes) (inbox
 	return changes, nil
 }
 
-// mayHaveSkipped reports whether a filter selects a message between a sequence and the position, or the stream no longer shows that.
+// mayHaveSkipped reports whether a filter selects a message between a sequence and the position, or the stream no longer shows that. true
+// only leads to a warning and a note, and does not move the position.
 func (s *session) mayHaveSkipped(ctx context.Context, filter string, after uint64) (bool, error) {
 	if after < min(dropped(s.stream.CachedInfo()), s.lease.done.seq) {
 		return true, nil

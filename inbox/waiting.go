@@ -13,7 +13,8 @@ const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_fo
 		WHERE consumer = $1 AND holder = $2::uuid RETURNING 1)
 	SELECT count(*) FROM shown WHERE ` + limitIdleSQL
 
-// renewed is called after each renewal of the lease, with the time at which that began.
+// renewed is called after each renewal of the lease, with the time at which that began. It lets await hand out turns for the length of a
+// lease, and stores or removes the reason why events wait. Only heartbeat calls it.
 func (d *sender) renewed(ctx context.Context, conn Store, began time.Time) {
 	d.leasedAt.Store(&began)
 

@@ -86,7 +86,8 @@ type Parked struct {
 // Records reports whether the checkpoint records messages in a stream. Such a stream must not be created again. cp may be nil.
 func (cp *Checkpoint) Records(stream string) bool { return cp != nil && cp.Newest(stream) > 0 }
 
-// Behind reports whether cp is older than known. A source's checkpoint never moves back by itself.
+// Behind reports whether cp is older than known. A source's checkpoint never moves back by itself. An operator's recovery may move it back,
+// so AcceptedAt decides first.
 func (cp *Checkpoint) Behind(known *Checkpoint) bool {
 	if c := cp.AcceptedAt.Compare(known.AcceptedAt); c != 0 {
 		return c < 0
@@ -159,6 +160,8 @@ type checkpointEntry struct {
 	Writer string `json:"writer"`
 }
 
+// encode returns the entry for NATS, and leaves cp unchanged. The version is tablesVersion only with Tables, so that programs that do not
+// know tables can read all other entries.
 func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	cp, err := cp.normalize()
 	if err != nil {
@@ -208,6 +211,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	return data, nil
 }
 
+// decodeCheckpoint reads an entry of any supported version, and returns it normalized. writer identifies the process that wrote it.
 func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	if err := checkVersion(data); err != nil {
 		return nil, "", err

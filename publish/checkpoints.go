@@ -55,6 +55,9 @@ func OpenCheckpoints(ctx context.Context, c *Conn, replicas int, storage jetstre
 
 // Load returns the checkpoint of a source as the bucket's leader has it, nil if there is none. From then on, Save treats every
 // other writer as a conflict.
+//
+// Load may be called again for the same source. An entry that was deleted or set back since is then a *LostCheckpointError. An entry that
+// cannot be decoded, or belongs to another source, is a *CheckpointError.
 func (k *Checkpoints) Load(ctx context.Context, source string) (*Checkpoint, error) {
 	if err := checkSource(source); err != nil {
 		return nil, err
@@ -68,6 +71,7 @@ func (k *Checkpoints) Load(ctx context.Context, source string) (*Checkpoint, err
 	return cp, err
 }
 
+// load is one attempt of Load. After an error, revision and known are unchanged, so that ConfirmLoss can repeat it.
 func (k *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
 	source := k.source
 	data, revision, err := k.read(ctx)
@@ -95,7 +99,8 @@ func (k *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
 }
 
 // Verify checks that the entry is still the one that was last read or written. The error is a *LostCheckpointError if it was
-// deleted or set back, and a *ConflictError if another process has written it. Verify changes nothing.
+// deleted or set back, and a *ConflictError if another process has written it. Verify changes nothing. It asks once, so a loss needs
+// ConfirmLoss. Before any entry was read or written, it returns nil.
 func (k *Checkpoints) Verify(ctx context.Context) error {
 	k.lock <- struct{}{}
 	defer func() { <-k.lock }()
@@ -109,7 +114,8 @@ func (k *Checkpoints) Verify(ctx context.Context) error {
 	return k.checkUnexpectedRevision(data, revision)
 }
 
-// checkUnexpectedRevision returns an error for an entry at an unexpected revision, unless it is a write of this process that was applied late.
+// checkUnexpectedRevision returns an error for an entry at an unexpected revision, unless it is a write of this process that was applied
+// late. data is nil if there is no entry. An older entry is a loss regardless of its writer, and one that cannot be decoded is a conflict.
 func (k *Checkpoints) checkUnexpectedRevision(data []byte, revision uint64) error {
 	if data == nil && k.known != nil {
 		return k.gone()
@@ -188,7 +194,8 @@ func (k *Checkpoints) update(ctx context.Context, data []byte) (revision uint64,
 	return revision, causeOf(ctx, err)
 }
 
-// settle reads the entry after a failed write. It reports whether data was written after all, and adopts the entry's revision.
+// settle reads the entry after a failed write, and reports whether data was written after all. It adopts a new revision only if this
+// process wrote it, which may also have been an earlier Save. The caller holds the lock.
 func (k *Checkpoints) settle(ctx context.Context, data []byte) (written bool, err error) {
 	current, revision, err := k.read(ctx)
 	if err != nil || revision == k.revision {

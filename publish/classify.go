@@ -66,9 +66,11 @@ const (
 	codeInactiveThreshold           = 10153
 )
 
+// ErrNotAck means that the reply to a published message is neither a stream's acknowledgement nor its refusal.
 var ErrNotAck = errors.New("read acknowledgement")
 
-// Classify returns the class and the reason of an error of this package or of the NATS client.
+// Classify returns the class and the reason of an error of this package or of the NATS client. An unknown error is Fatal, and so is nil. If
+// err wraps several errors, the first case decides: an interrupted read is Transient even if its cause is not.
 func Classify(err error) (c Class, reason string) {
 	var (
 		refused    *AckError
@@ -112,6 +114,7 @@ func isVerdict(err error) bool {
 		errors.As(err, &forged) || errors.As(err, &dup)
 }
 
+// classifyCode classifies a refusal of JetStream. errCode is its specific error code and decides first. code is its HTTP-like status.
 func classifyCode(code, errCode int) (Class, string) {
 	switch errCode {
 	case codeStoreFailed, codeAccountResources, codeServerResources:
@@ -133,6 +136,8 @@ func classifyCode(code, errCode int) (Class, string) {
 	return Fatal, ReasonRefused
 }
 
+// classifyClient classifies an error of the NATS client or the network. The first two cases also match net.Error, so they must come before
+// it.
 func classifyClient(err error) (Class, string) {
 	var (
 		network net.Error

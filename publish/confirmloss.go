@@ -16,6 +16,9 @@ const secondCheck = 750 * time.Millisecond
 
 // ConfirmLoss calls check. If that reports a loss, ConfirmLoss calls it again after a moment, and only the second result counts.
 // doubt is called with true after the first report of a loss, and with false if the second check succeeds. It may be nil.
+//
+// A loss is an error of IsLoss, or jetstream.ErrStreamNotFound. If the second check fails in any way, or ctx ends before it, the doubt
+// remains.
 func ConfirmLoss(ctx context.Context, doubt func(bool), check func() error) error {
 	err := check()
 	if !IsLoss(err) && !errors.Is(err, jetstream.ErrStreamNotFound) {

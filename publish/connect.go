@@ -144,6 +144,8 @@ func (c *Conn) dial(cfg Config, opts []nats.Option) (settings natscontext.Settin
 // apiPrefix is the prefix of JetStream API subjects, unless a domain or a context sets another.
 const apiPrefix = "$JS.API."
 
+// useJetStream sets js, and the matching prefix for the requests that this package sends itself. It sends nothing. Config.Domain takes
+// precedence over the natscli context.
 func (c *Conn) useJetStream(cfg Config, settings natscontext.Settings) (err error) {
 	domain := cfg.Domain
 	if domain == "" {
@@ -163,6 +165,8 @@ func (c *Conn) useJetStream(cfg Config, settings natscontext.Settings) (err erro
 	return err
 }
 
+// options returns the client's options, and sets c.dialer. The time that is left in ctx also limits each later reconnect. The order
+// matters: renewOptions replaces the reconnect delay and the credentials before it.
 func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option, error) {
 	writeTimeout := cfg.WriteTimeout
 	if writeTimeout == 0 {
@@ -287,7 +291,7 @@ func (c *Conn) MaxPayload() int { return int(c.nc.MaxPayload()) }
 // ServerVersion returns the version of the connected server.
 func (c *Conn) ServerVersion() string { return c.nc.ConnectedServerVersion() }
 
-// OlderThan reports whether the connected server has an older version.
+// OlderThan reports whether the connected server has an older version. It returns false if the version is unknown, as while disconnected.
 func (c *Conn) OlderThan(major, minor, patch int) bool {
 	var v [3]int
 	if _, err := fmt.Sscanf(strings.TrimPrefix(c.ServerVersion(), "v"), "%d.%d.%d", &v[0], &v[1], &v[2]); err != nil {

@@ -32,6 +32,8 @@ func (c *Conn) onReconnect(h Hooks) nats.ConnHandler {
 	}
 }
 
+// onError handles the errors that the client reports asynchronously. Only a missing permission reaches Hooks.Refused, and not one for an
+// optional request.
 func (c *Conn) onError(h Hooks) nats.ErrHandler {
 	return func(_ *nats.Conn, _ *nats.Subscription, err error) {
 		if c.isClosed() && errors.Is(err, net.ErrClosed) { // the last subscriptions end with the connection

@@ -77,7 +77,8 @@ func (r *reader) close(ctx context.Context) {
 	_, _ = c.js.UpdateConsumer(ctx, r.info.Stream, r.info.Config)
 }
 
-// fetch requests the next messages of a consumer, at most r.batch, and yields those that are there.
+// fetch requests the next messages of a consumer, at most r.batch, and yields those that are there. An error is yielded last. After it, or
+// after the caller has left the loop early, replies may be left over, so r must not fetch again.
 func (r *reader) fetch(ctx context.Context) iter.Seq2[*nats.Msg, error] {
 	return func(yield func(*nats.Msg, error) bool) {
 		each := func(m *nats.Msg) bool {

@@ -32,6 +32,8 @@ func (cp *Checkpoint) normalize() (*Checkpoint, error) {
 	)
 }
 
+// agree gives both names of a field, and before, the value of the name that was assigned since before. If both were assigned different
+// values, current wins, and the result is an error.
 func agree[T any](names string, current, deprecated, before *T, equal func(T, T) bool) (err error) {
 	switch {
 	case equal(*deprecated, *before):

@@ -83,6 +83,8 @@ const (
 	gulpSize = 64 << 10
 )
 
+// Write offers p in parts of gulpSize, each with a short deadline. Missing that is no error: the rest of p then goes in parts of pieceSize,
+// each with the full limit. The fence is asked before every part, so a prefix of p may be written when it refuses.
 func (c *guarded) Write(p []byte) (written int, err error) {
 	for most := gulpSize; ; {
 		if c.fence != nil {

@@ -37,8 +37,9 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 	return s.transforms(ctx)
 }
 
-// hasRemovedItself returns ErrForgotten if a message that is younger than the duplicate window can only have been purged. No fingerprint
-// shows that if the stream was empty at the last checkpoint.
+// hasRemovedItself is the result of VerifyDuplicate for a message that is gone, although it is younger than the duplicate window. It
+// returns ErrForgotten if only a purge explains that. No fingerprint shows such a purge if the stream was empty at the last checkpoint. If
+// a limit or a single deletion explains it, the result is true: the row counts as stored.
 func (s *Stream) hasRemovedItself(ctx context.Context, seq uint64) (bool, error) {
 	info, err := s.conn.streamInfo(ctx, s.Name)
 	if err != nil {
@@ -92,7 +93,8 @@ func (r *Row) isIn(stored *Message) bool {
 	return same == 0 && (r.Varies || bytes.Equal(stored.Data, m.Body))
 }
 
-// isOtherCloudEvent reports whether the application has given r and a stored message different values of ce-id.
+// isOtherCloudEvent reports whether the application has given r and a stored message different values of ce-id. A ce-id that is absent, or
+// only repeats the message id, is not the application's. mayDiffer ignores all ce- headers, so only this compares it.
 func (r *Row) isOtherCloudEvent(stored *Message) bool {
 	isOwn := func(id, msgID string) bool {
 		return id != "" && id != string(event.AppendAttribute(nil, []byte(msgID)))

@@ -65,7 +65,7 @@ func (c *Conn) EnsureStream(ctx context.Context, s StreamConfig, subjects []stri
 }
 
 // withWildcardFix names the cause if a stream is refused and one of its subjects begins with a wildcard. Such a subject overlaps
-// those of the server itself, so no stream can get it.
+// those of the server itself, so no stream can get it. It changes the *StreamError inside err, and always returns err.
 func withWildcardFix(err error, subjects []string) error {
 	const codeInvalidConfig = 10052
 	var (
@@ -101,6 +101,8 @@ func (s StreamConfig) made(subjects []string) jetstream.StreamConfig {
 	}
 }
 
+// makeStream creates the stream if mayMake allows it, and reads it back. Another client may have been faster, so the result can have other
+// settings and subjects.
 func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string, named bool) (*streamInfo, error) {
 	if err := mayMake(s, subjects, named); err != nil {
 		return nil, err
@@ -134,7 +136,8 @@ func mayMake(s StreamConfig, subjects []string, named bool) error {
 	return nil
 }
 
-// widenStream adds the missing subjects. The rest of the configuration stays as it is, unknown settings of newer servers included.
+// widenStream adds the missing subjects. The rest of the configuration stays as it is, unknown settings of newer servers included. It
+// updates the configuration in info. Without s.Create, a missing subject is an error.
 func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo, subjects []string) error {
 	wider, err := widened(s, info.config.Subjects, c.required(s, info.config.Subjects, subjects))
 	if err != nil {

@@ -85,7 +85,7 @@ const (
 
 // isPurged reports whether the message, which is no longer in the stream, was certainly purged. It returns false if the stream's
 // settings, then or now, may have removed the message, if an earlier check has accepted its removal, or if it was deleted on its own
-// while older messages remain.
+// while older messages remain. m is the bridge's newest acknowledged message. true is reported as a loss, so every doubt gives false.
 func (w *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
 	now := *w
 	now.recordStream(i)

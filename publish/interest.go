@@ -43,7 +43,8 @@ type Interest struct {
 }
 
 // Keeps reports whether the stream would keep a message at subject, according to the last call of ReadInterest. It returns true
-// before the first call, and false after a failed one.
+// before the first call, and false after a failed one. Only a stream with retention interest drops messages. Keeps sends no request, and
+// remembers a dropped subject for Interest.Missed. It is safe for concurrent use.
 func (s *Stream) Keeps(subject string) bool {
 	if s.interest == nil {
 		return true
@@ -55,7 +56,8 @@ func (s *Stream) Keeps(subject string) bool {
 	return false
 }
 
-// ReadInterest reads the consumers of a stream with retention interest. Other streams keep every subject, and need no request.
+// ReadInterest reads the consumers of a stream with retention interest. Other streams keep every subject, and need no request. Keeps uses
+// the result from then on. An error clears the filters, so that rows wait until a call succeeds.
 func (s *Stream) ReadInterest(ctx context.Context) (Interest, error) {
 	if s.interest == nil {
 		return Interest{Filters: []string{">"}}, nil
@@ -77,6 +79,9 @@ func (s *Stream) ReadInterest(ctx context.Context) (Interest, error) {
 	return in, nil
 }
 
+// readFilters returns the subjects that consumers want, nil if there are no consumers or after an error. If the filters cannot be listed or
+// compared, unknown says why, and any consumer counts for all subjects. A denied listing is not tried again for this Stream. The caller
+// holds interest.reading.
 func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown string, err error) {
 	if !s.transformed && !s.interest.denied {
 		filters, err = s.conn.listFilters(ctx, s.Name)

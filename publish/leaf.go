@@ -47,7 +47,8 @@ func (c *Conn) BehindLeaf() bool {
 func (c *Conn) MaxEntry() int { return c.MaxPayload() / 10 * 7 }
 
 // mayOverflow returns the stream's state if the leader's answer to q may be too large for a leaf node, and otherwise nil. A stream's
-// max_msg_size proves nothing: it may hold messages from before that was lowered.
+// max_msg_size proves nothing: it may hold messages from before that was lowered. If all of ParkedBucket is within MaxEntry, it notes that
+// in smallFrom, so that later calls need no request.
 func (c *Conn) mayOverflow(ctx context.Context, stream string, q msgGet) (*streamInfo, error) {
 	if stream == "KV_"+Bucket || !c.BehindLeaf() {
 		return nil, nil
@@ -66,7 +67,8 @@ func (c *Conn) mayOverflow(ctx context.Context, stream string, q msgGet) (*strea
 	return info, nil
 }
 
-// isSmall reports whether q asks for an entry that is within MaxEntry. Only rows and parts of earlier releases are not.
+// isSmall reports whether the entry of ParkedBucket that q asks for is known to be within MaxEntry. Only keys "row.…" and "part.…" that an
+// earlier release wrote can be larger. false is the safe answer: it only costs more requests.
 func (c *Conn) isSmall(q msgGet) bool {
 	for _, pattern := range []string{">", q.NextFor} {
 		value, _ := c.smallFrom.Load(pattern)
@@ -78,7 +80,9 @@ func (c *Conn) isSmall(q msgGet) bool {
 	return named && !strings.HasPrefix(key, "row.") && !strings.HasPrefix(key, "part.")
 }
 
-// getMsg returns nil if there is no such message.
+// getMsg returns the message that q asks for, nil if there is none. It asks the leader, unless the answer may be too large for a leaf node.
+// Then it asks replicas first. If they have nothing, they may only lag, so nil always rests on the leader's state or answer. If the state
+// shows the message and no replica returns it, the error is errIncomplete.
 func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, error) {
 	for try := range lagTries {
 		info, err := c.mayOverflow(ctx, stream, q)
@@ -126,7 +130,8 @@ func (q msgGet) isInside(s State) bool {
 // searches reports whether q asks by subject, so that a message after q.Seq may answer it.
 func (q msgGet) searches() bool { return q.LastFor != "" || q.NextFor != "" }
 
-// currentEntry asks the leader, because keys are overwritten, unless the entry that a replica has returned is too large for that.
+// currentEntry asks the leader, because keys are overwritten, unless the entry that a replica has returned is too large for that. m is that
+// entry. If it is nil after a search, later searches from there on count as small.
 func (c *Conn) currentEntry(ctx context.Context, q msgGet, m *Message) (*Message, error) {
 	if m != nil && (&nats.Msg{Header: m.Header, Data: m.Data}).Size() > c.MaxEntry() {
 		return m, nil
@@ -150,7 +155,8 @@ func (c *Conn) riskLeader(ctx context.Context, stream string, q msgGet) (*Messag
 	return m, err
 }
 
-// getRaw asks any replica. It returns nil if that has no such message.
+// getRaw asks any replica. It returns nil if that has no such message. The error is errNoRawRead if neither a direct get nor a consumer is
+// possible.
 func (c *Conn) getRaw(ctx context.Context, stream *jetstream.StreamConfig, q msgGet) (*Message, error) {
 	request := directGet + stream.Name
 	direct := stream.AllowDirect && !c.avoids(request)
@@ -173,6 +179,7 @@ func (c *Conn) getRaw(ctx context.Context, stream *jetstream.StreamConfig, q msg
 	return c.getConsumed(ctx, stream, q)
 }
 
+// getDirect is getRaw by a direct get. It removes the headers that the server has added.
 func (c *Conn) getDirect(ctx context.Context, stream string, q msgGet) (*Message, error) {
 	body, err := json.Marshal(q)
 	if err != nil {
@@ -211,6 +218,7 @@ func takeLast(h nats.Header, name string) string {
 	return values[len(values)-1]
 }
 
+// getConsumed is getRaw through a temporary consumer. That skips deleted messages, so a later message answers q only if q searches.
 func (c *Conn) getConsumed(ctx context.Context, stream *jetstream.StreamConfig, q msgGet) (*Message, error) {
 	if stream.Retention != jetstream.LimitsPolicy { // a consumer would remove the message
 		return nil, errNoRawRead
@@ -241,7 +249,8 @@ func (c *Conn) getConsumed(ctx context.Context, stream *jetstream.StreamConfig, 
 	return nil, nil
 }
 
-// waitForReader creates a reader that begins with the answer to q. At max_consumers it waits, unless that was in vain the last time.
+// waitForReader creates a reader that begins with the answer to q. At max_consumers it waits, unless that was in vain the last time. If no
+// consumer becomes free, the error is errNoRawRead.
 func (c *Conn) waitForReader(ctx context.Context, stream string, q msgGet) (*reader, error) {
 	config := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverLastPolicy, FilterSubject: consumerFilter([]string{cmp.Or(q.LastFor, q.NextFor)})}
 	if q.LastFor == "" {

@@ -34,7 +34,8 @@ func (c *Conn) optional(ctx context.Context, subject string) (context.Context, c
 	}
 }
 
-// optionalDenied reports whether err denies an optional request, and if so ends the request.
+// optionalDenied reports whether err denies an optional request, and if so ends the request. It returns true also if the request has ended
+// already, so that a late denial does not reach Hooks.Refused.
 func (c *Conn) optionalDenied(err error) bool {
 	names := func(subject string) bool { return strings.Contains(err.Error(), subject) }
 	if !errors.Is(err, nats.ErrPermissionViolation) || !slices.ContainsFunc([]string{"." + listConsumers, "." + deleteConsumer, "." + directGet}, names) {

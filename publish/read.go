@@ -30,7 +30,8 @@ func (s *Stream) Read(ctx context.Context, after, last uint64) iter.Seq2[*Messag
 	}
 }
 
-// ReadWithRetry is Read for a whole stream, which may take minutes. After an interruption it continues where it stopped.
+// ReadWithRetry is Read for a whole stream, which may take minutes. After an interruption it continues where it stopped. It yields an error
+// if that is not Transient, if ctx has ended, or if the failures outlast a command's wait limit.
 func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		// A command's limits are in the context, so that they reach all of its connections without becoming public API.
@@ -135,7 +136,8 @@ func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint
 	return end, nil
 }
 
-// searchLast finds the last existing message in (after, last] by binary search. It returns after if there is none.
+// searchLast finds the last existing message in (after, last] by binary search. It returns after if there is none. If the subject has a
+// message beyond last, it returns last, as lastOf does.
 func (s *Stream) searchLast(ctx context.Context, subject string, after, last uint64) (uint64, error) {
 	for after < last {
 		middle := last - (last-after)/2
@@ -194,7 +196,7 @@ const (
 )
 
 // consume reads through a temporary consumer up to the message at end. If that message was removed in the meantime, it asks the
-// leader again how far to read.
+// leader again how far to read. The messages have no data. It returns nil also if each returns false.
 func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint64, each func(*Message) bool) error {
 	ctx, release := s.conn.connected(ctx)
 	defer release()
@@ -258,7 +260,8 @@ func consumerFilter(subjects []string) string {
 const walkAhead = 16
 
 // walk requests each message, with its data. It is for streams that remove consumed messages, which allow no
-// second consumer or would keep messages for it, for those at max_consumers, and for the bucket of checkpoints.
+// second consumer or would keep messages for it, for those at max_consumers, and for the bucket of checkpoints. It calls each in order, on
+// the caller's goroutine, for the messages of subject in (after, end] until that returns false.
 func (c *Conn) walk(ctx context.Context, stream, subject string, after, end uint64, each func(*Message) bool) error {
 	for found := uint64(0); after < end; {
 		var all errgroup.Group

@@ -17,7 +17,7 @@ import (
 type Review struct {
 	Exists bool
 	// Subjects are those that the stream would have after EnsureStream. For a stream that does not exist yet, overlapping ones
-	// are not merged here.
+	// are not merged here. It is nil if an existing stream is refused.
 	Subjects []string
 	// Config is the configuration that the stream has, or with which it would be created.
 	Config jetstream.StreamConfig
@@ -26,11 +26,14 @@ type Review struct {
 	Unsynced bool
 	// Now is the server's time when it answered. It is zero before nats-server 2.10.
 	Now time.Time
-	// Refused is the error that EnsureStream would return, nil if it would return a stream.
+	// Refused is the error that EnsureStream would return before it changes anything, or nil. The server may still refuse the change.
 	Refused error
 }
 
-// ReviewStream reports what EnsureStream would do, and changes nothing. After an error nothing is known about the stream.
+// ReviewStream reports what EnsureStream would do, and changes nothing. named means that a checkpoint records messages in the stream, so
+// that a missing stream is refused with a *LostError. Unlike EnsureStream, it does not ask a second time then (see ConfirmLoss).
+//
+// A refusal is in Review.Refused. An error means that the request failed, and that nothing is known about the stream.
 func (c *Conn) ReviewStream(ctx context.Context, s StreamConfig, subjects []string, named bool) (*Review, error) {
 	info, err := c.streamInfo(ctx, s.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {

@@ -21,7 +21,8 @@ func (s *Stream) SetWritten(subjects []string, acknowledged uint64) {
 	s.written, s.acknowledged = subjects, acknowledged
 }
 
-// forTail returns s as a tail with so many messages is read from it.
+// forTail returns the Stream from which to read a tail with so many messages. Above searchAll, that is a copy that reads only the bridge's
+// subjects: see SetWritten. s itself is the safe answer, and only slower. Ignore the Stream after an error.
 func (s *Stream) forTail(ctx context.Context, messages uint64, source string) (*Stream, error) {
 	if messages <= searchAll || len(s.written) == 0 {
 		return s, nil

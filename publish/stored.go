@@ -78,7 +78,8 @@ type msgGet struct {
 	NextFor string `json:"next_by_subj,omitempty"`
 }
 
-// askLeader returns nil if there is no such message.
+// askLeader sends q to the stream's leader, and returns nil if there is no such message. A large answer can close a leaf node's link, so
+// use getMsg, which checks that first.
 func (c *Conn) askLeader(ctx context.Context, stream string, q msgGet) (*Message, error) {
 	var answer struct {
 		Message struct {

@@ -121,7 +121,8 @@ func (c *Conn) OpenStream(ctx context.Context, name string, own []string) (*Stre
 	return s, nil
 }
 
-// Reopen returns the stream with its current configuration. It does not change s, because other goroutines use it.
+// Reopen returns the stream with its current configuration. It does not change s, because other goroutines use it. The result lacks what
+// ReadOnly, SetWritten, IgnoreOrderUpTo, SetLostUpTo, Acknowledged and ReadInterest have recorded in s.
 func (s *Stream) Reopen(ctx context.Context) (*Stream, error) {
 	return s.conn.OpenStream(ctx, s.Name, s.own)
 }
@@ -161,6 +162,7 @@ func (s *Stream) checkOwn(info *streamInfo) error {
 	return nil
 }
 
+// take fills a new Stream from its configuration and from the present connection. It must run before other goroutines get s.
 func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.Subjects = c.Subjects
 	s.bounds = s.conn.bounds[s.Name]
@@ -227,6 +229,8 @@ type streamInfo struct {
 	created, now time.Time
 }
 
+// streamInfo asks once for a stream's configuration and state. A missing stream is jetstream.ErrStreamNotFound. It also records the domain
+// that has answered, for Stream.Domain and BehindLeaf.
 func (c *Conn) streamInfo(ctx context.Context, name string) (*streamInfo, error) {
 	var answer struct {
 		Config json.RawMessage `json:"config"`

@@ -108,7 +108,8 @@ func (t *Tail) Began(r *Row) (seq uint64, ok bool) {
 	return t.Has([]byte(r.First.ID), r.Aggregate, r.Position)
 }
 
-// Has returns the stream sequence of a row's message. p is the row's outbox position, zero if it was read from its table.
+// Has returns the stream sequence of a row's message. p is the row's outbox position, zero if it was read from its table. It also finds a
+// message whose id has no time in it, as format 1 wrote it.
 func (t *Tail) Has(msgID, aggregate []byte, p event.Position) (seq uint64, ok bool) {
 	if p.Compare(t.Highest) > 0 {
 		return 0, false
@@ -144,7 +145,8 @@ func (t *Tail) placeOf(msgID string, aggregate []byte, p event.Position) place {
 }
 
 // Overtaken reports whether the stream holds a later row of an aggregate than the one at outbox position p. removed is set if the
-// row at p may have been stored and removed since, as streams with limits do. Otherwise it was never stored.
+// row at p may have been stored and removed since, as streams with limits do. Otherwise it was never stored. Ignore removed unless yes is
+// set. Among the survivors of an accepted loss, only a limit per subject counts as removal.
 func (t *Tail) Overtaken(aggregate []byte, p event.Position) (removed, yes bool) {
 	switch {
 	case p.IsZero():
@@ -172,7 +174,8 @@ func (t *Tail) RemovedAtMarker(table string, marker bool, p event.Position) bool
 	return p.Compare(t.markers[table]) < 0
 }
 
-// Add records a message if it belongs to the source.
+// Add records a message if it belongs to the source. Has finds every such message. One up to Stream.unordered does not count for Newest or
+// as a marker, and one up to Stream.foreign overtakes no row either.
 func (t *Tail) Add(m *Message) {
 	id, ok := m.ID(t.source)
 	if !ok {

@@ -45,6 +45,8 @@ func (w *Verifier) Outdated() bool { return w.last != nil && w.stream.differsFro
 // was acknowledged before the call. The error is a *LostError if the stream was deleted, created again, restored to an older
 // state or purged, and a *NotCoveredError if a subject was removed. After any other error nothing is known. A purge that the
 // stream's own limits can explain is not detected: see Fingerprint.
+//
+// A successful check moves the fingerprint to m, if m has an id. One *LostError is only a suspicion, so call Check through ConfirmLoss.
 func (w *Verifier) Check(ctx context.Context, m Mark) error {
 	info, err := w.readInfo(ctx, m)
 	if err != nil {
@@ -68,7 +70,7 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 }
 
 // QuickCheck is Check without the subjects, and without requests for single messages unless there is a reason for doubt. It is
-// fast enough to run before every checkpoint.
+// fast enough to run before every checkpoint. Without such a reason, Fingerprint and State stay as they were.
 func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
 	info, err := w.readInfo(ctx, m)
 	if err != nil {
@@ -87,7 +89,10 @@ func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
 	return w.updateFingerprint(ctx, info, m)
 }
 
-// readInfo asks for the stream's state, and remembers the answer. If the stream does not exist, the error is a *LostError up to m.
+// readInfo asks for the stream's state, and remembers the answer for Outdated. The first answer also sets began and from, the baseline
+// against which checkWithoutFingerprint detects a purge.
+//
+// If the stream does not exist, the error is a *LostError up to m. That is only a suspicion, because readInfo asks once: see ConfirmLoss.
 func (w *Verifier) readInfo(ctx context.Context, m Mark) (*streamInfo, error) {
 	info, err := w.stream.conn.streamInfo(ctx, w.stream.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -114,7 +119,8 @@ func (w *Verifier) lost(m Mark, reason string) *LostError {
 	}
 }
 
-// compare checks the stream's state against the mark and the fingerprint.
+// compare checks the stream's state against the mark and the fingerprint. It returns a *LostError, or the error of a request. A new
+// creation time alone is no loss, because the stream may have been restored completely.
 func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error {
 	known := w.fingerprint.Seq > 0 || m.MsgID != ""
 	createdAgain := known && !w.fingerprint.Created.IsZero() && !w.fingerprint.Created.Equal(info.created)
@@ -143,7 +149,8 @@ func (w *Verifier) checkWithoutFingerprint(info *streamInfo, m Mark) error {
 	return nil
 }
 
-// lostAfterLast returns the error for the loss of everything after the stream's last message, and describes that message.
+// lostAfterLast returns the error for the loss of everything after the stream's last message, and describes that message. If the message
+// cannot be read, it returns that error instead.
 func (w *Verifier) lostAfterLast(ctx context.Context, info *streamInfo, m Mark) error {
 	reason := endsBeforeReason(info.state, m)
 	var last *Message
@@ -198,7 +205,7 @@ func (w *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *stream
 }
 
 // recreated corrects how far the loss reaches in a stream that was created again. It reaches to the mark, or to the fingerprint's
-// message if that is newer or if the message at the mark is the new stream's own.
+// message if that is newer or if the message at the mark is the new stream's own. It returns lost or the error of a request, never nil.
 func (w *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error {
 	if m.Seq < w.fingerprint.Seq {
 		lost.To = w.fingerprint.Seq

@@ -41,7 +41,8 @@ func (b Blocker) String() string {
 }
 
 // Blockers returns the open transactions that have a transaction ID, except that of backend pid.
-// pg_locks shows them to every role. The details come from pg_stat_activity and depend on the role.
+// pg_locks shows them to every role. The details come from pg_stat_activity and depend on the role. The oldest comes first. A transaction
+// is listed once more for each open savepoint that has written.
 func Blockers(ctx context.Context, conn *pgx.Conn, pid uint32) ([]Blocker, error) {
 	const query = `
 		SELECT coalesce(l.pid, 0), l.transactionid::text, coalesce(p.gid, ''), coalesce(a.usename, p.owner, ''), coalesce(a.application_name, ''),

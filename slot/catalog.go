@@ -96,7 +96,7 @@ func (t *catalogTable) equal(o *catalogTable) bool {
 
 // Compare returns a *DriftError if rows may have been missing from the stream between c and now,
 // although EnsurePublication finds nothing to fix. Other tables may come and go. Changes that do not
-// affect the publication are not drift either: indexes, statistics, vacuum, privileges, columns.
+// affect the publication are not drift either: indexes, statistics, vacuum, privileges, columns. Only the first difference is reported.
 func (c *Catalog) Compare(now *Catalog) error {
 	drift := func(table, seen string) error {
 		object := "publication " + now.name

@@ -20,7 +20,8 @@ func (s *Stream) readUnconverted(ctx context.Context) error {
 	return pgsession.Set(ctx, s.pg, pgsession.Setting{Name: "client_encoding", Value: s.charset.Name})
 }
 
-// decode decodes a message into s.msg, with its texts in UTF-8.
+// decode decodes a message into s.msg, with its texts in UTF-8. s.msg is valid until the next call, and may share memory with data. The
+// caller must store a new Relation in s.tables.
 func (s *Stream) decode(data []byte) error {
 	m := &s.msg
 	if err := s.dec.Decode(data, m); err != nil || s.charset == nil {

@@ -21,7 +21,7 @@ const (
 	CheckSynchronous = "synchronous_standby_names"
 )
 
-// Problems returns every error that Check could return, in the same order.
+// Problems returns every error that Check could return, in the same order. If c itself is invalid, that is the only error.
 func (s *Server) Problems(c Config) (all []error) {
 	if err := c.validate(); err != nil {
 		return []error{err}
@@ -57,6 +57,8 @@ func (s *Server) decodes() bool {
 	return s.WALLevel == "logical" || raisedOnDemand
 }
 
+// check returns a *RefusedError for a slot that the bridge cannot have created, and a *LostError for a lost one. The loss comes last, so
+// that another program's slot is never reported as ours to recover. A slot that is in use is no error.
 func (s *State) check(c Config, database string) error {
 	refuse := func(seen, fix string) error {
 		return &RefusedError{Check: "slot " + c.Slot, Seen: seen, Fix: fix}

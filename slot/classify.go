@@ -21,7 +21,8 @@ import (
 )
 
 // classify turns an error of PostgreSQL, or of connecting to it, into the type that callers
-// distinguish. Transient errors, and errors that have such a type already, are returned unchanged.
+// distinguish. Transient errors, and errors that have such a type already, are returned unchanged. So is an error without a known fix. c
+// supplies only the names of the slot and the publications, which may be empty.
 func classify(err error, c Config) error {
 	var (
 		pe    *pgconn.PgError
@@ -38,6 +39,9 @@ func classify(err error, c Config) error {
 	return err
 }
 
+// classifyServer is classify for pe, which is a part of err. The typed errors come before Transient, which also holds for objectInUse.
+// Transient comes before the hints, because a *RefusedError is not transient. If publications disagree, the server does not say which, and
+// Changes is blamed before Features.
 func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 	switch {
 	case pe.Code == objectInUse:
@@ -153,7 +157,8 @@ func Transient(err error) bool {
 }
 
 // transientCode reports whether an SQLSTATE is transient. That holds for connection exceptions, except the protocol violation
-// with which poolers answer; for operator intervention; and for insufficient resources, except limits set by configuration.
+// with which poolers answer; for operator intervention; and for insufficient resources, except limits set by configuration. A cancelled
+// query and a dropped database are not transient. A slot in use and a read-only server are.
 func transientCode(code string) bool {
 	switch code {
 	case protocolViolation, configurationLimitExceeded, queryCanceled, databaseDropped:

@@ -132,6 +132,8 @@ type creationResult struct {
 	err  error
 }
 
+// run sends the command, and waits for its result, the timeout or the end of ctx. The command itself is not cancelled with ctx: giveUp
+// terminates its walsender, and needs the result to know whether the slot is ours to drop. The caller closes both connections.
 func (k creation) run(ctx context.Context, command string) (*Created, error) {
 	done := make(chan creationResult, 1)
 	go func() {

@@ -133,6 +133,8 @@ SELECT n.nspname || '.' || c.relname AS name, to_jsonb(r) ->> 'prattrs' IS NOT N
  ORDER BY 1`)
 }
 
+// checkIdentities returns an error for the first table of UnidentifiedSQL: a *DriftError for a column list, and a *RefusedError for a
+// missing replica identity. name is the publication, which need not exist.
 func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []string) error {
 	var table string
 	var listed bool

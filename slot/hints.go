@@ -54,7 +54,8 @@ func hintTLS(err error) string {
 // Messages differ between versions and may be translated, so an SQLSTATE's general hint comes last.
 type serverHint struct{ code, text, fix string }
 
-// hintServer returns the fix for pe, which is a part of err.
+// hintServer returns the fix for pe, which is a part of err. The first match in serverHints wins. It returns "" if there is none, and for a
+// pooler's transient error. It does not advise TLS if the server has declined that.
 func hintServer(err error, pe *pgconn.PgError) string {
 	if transientInPooler(pe) {
 		return ""

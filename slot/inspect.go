@@ -92,6 +92,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn, c Config) (*Server, error) {
 	return s, nil
 }
 
+// read fills all fields but Slot. SystemID and Timeline have a query of their own, which is skipped if the role lacks the privilege.
 func (s *Server) read(ctx context.Context, conn *pgx.Conn) error {
 	const query = `
 		SELECT d.datname, d.oid, current_setting('server_version_num')::int, current_setting('wal_level'),

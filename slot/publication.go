@@ -32,6 +32,8 @@ const (
 	changes operations = "insert, update, delete"
 )
 
+// ensureYield does the work of EnsurePublication and EnsureFeatures. sql creates the publication; without create it is only shown as the
+// fix. publish is inserts for outboxes, which get two more checks. created can be true together with an error.
 func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create bool, sql string) (created bool, err error) {
 	c := Config{Publication: name}
 	for _, table := range tables {
@@ -85,6 +87,7 @@ func createSQL(name string, tables []string, publish operations) string {
 	return fmt.Sprintf("CREATE PUBLICATION %s WITH (publish = '%s', publish_via_partition_root = true)", target, publish)
 }
 
+// createPublication runs sql. It returns false without an error if the publication exists by now, so the caller has to check it.
 func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (created bool, err error) {
 	_, err = conn.Exec(ctx, sql)
 	var pe *pgconn.PgError
@@ -170,6 +173,8 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 		"read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead; or drop them if they are empty and unused")
 }
 
+// checkPublication returns a *DriftError for the first reason why the publication does not send these operations for all rows of the
+// tables. It changes nothing: create is the SQL that is shown as the fix for a missing publication. That error wraps errNoPublication.
 func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create string) error {
 	drift := func(seen, fix string, err error) error {
 		return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Err: err}
@@ -237,7 +242,8 @@ func checkExcepted(ctx context.Context, conn *pgx.Conn, name, table string, tabl
 	return errkind.Excepted.Mark(errkind.FixIsSQL.Mark(e))
 }
 
-// notPublished returns a *DriftError that says why the publication does not yield a table under its own name.
+// notPublished returns a *DriftError that says why the publication does not yield a table under its own name. root is the publication's
+// publish_via_partition_root. If the query fails, it returns that error, so the result is never nil.
 func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root bool) error {
 	const query = `SELECT c.relkind = 'p', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE p.pubname = $1 AND r.prrelid = c.oid),
@@ -274,7 +280,7 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 }
 
 // publishedTables returns the published tables by the name that the stream uses, with the row filters of the wanted ones. Only a filter
-// takes locks.
+// takes locks. The value is "" for a table that has no filter or is not wanted.
 func publishedTables(ctx context.Context, conn *pgx.Conn, name string, wanted []string) (map[string]string, error) {
 	query := `SELECT n.nspname || '.' || c.relname, coalesce((
 			SELECT (SELECT to_jsonb(v) ->> 'rowfilter' FROM pg_publication_tables v WHERE (v.pubname, schemaname, tablename) = (p.pubname, n.nspname, c.relname))

@@ -32,7 +32,7 @@ type System struct {
 }
 
 // Stream is one replication session. One goroutine calls Connect, optionally History, then Start,
-// Run and Finish, in this order. Any goroutine may call Confirm, Wake, Progress and Close.
+// Run and Finish, in this order. Once Start has succeeded, any goroutine may call Confirm, Wake, Progress and Close.
 type Stream struct {
 	cfg     Config
 	log     *slog.Logger
@@ -97,6 +97,8 @@ func Connect(ctx context.Context, c Config) (*Stream, error) {
 	return s, nil
 }
 
+// connectReplication connects with the current credentials from Config.Login. They go into the field of this copy of c that the URL came
+// from, so that an error names the right key.
 func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err error) {
 	used := &c.ReplicationURL
 	if *used == "" {
@@ -175,7 +177,8 @@ func (s *Stream) PID() int { return int(s.pid) }
 
 // Start acquires the slot and returns its confirmed_flush_lsn, which no other session can move any more. The
 // server sends from then on, so Run must follow well within wal_sender_timeout. A Handler that is Full keeps
-// the session alive while its owner prepares. If another session holds the slot, the error is an *ActiveError.
+// the session alive while its owner prepares. If another session holds the slot, the error is an *ActiveError. A failed start closes the
+// Stream.
 func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 	if s.pg == nil {
 		return 0, errors.New("start slot: the session was started before, or is closed")
@@ -236,7 +239,9 @@ func (s *Stream) hijack(ctx context.Context) error {
 	return s.conn.SetDeadline(time.Time{})
 }
 
-// startReplication starts streaming at the slot's confirmed_flush_lsn.
+// startReplication sends START_REPLICATION, and waits until the server has accepted it. The stream begins at the slot's
+// confirmed_flush_lsn, or at Config.From if that is later. Data that has arrived already stays in s.frames for Run. Start interrupts the
+// wait through the socket's deadline.
 func (s *Stream) startReplication() error {
 	command := []byte(startCommand(s.cfg, s.version))
 	if s.charset != nil {
@@ -276,7 +281,8 @@ func (s *Stream) startReplication() error {
 	}
 }
 
-// pendingError returns the error with which the server has already ended the stream, or nil if it has not.
+// pendingError returns the error with which the server has already ended the stream, or nil if it has not. It reads for up to a second and
+// discards all other messages, so the session cannot be used afterwards.
 func (s *Stream) pendingError() error {
 	_ = s.conn.SetReadDeadline(time.Now().Add(time.Second))
 	for {

@@ -60,6 +60,8 @@ func SetUp(pc *pgconn.Config, application string) {
 	}
 }
 
+// applySettings sets up a new connection as SetUp describes. A command's lock_timeout comes last, so that it replaces the one in
+// sessionSettings.
 func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) error {
 	replication := pc.RuntimeParams["replication"] != ""
 	// A command's limits are in the context, so that they reach all of its connections without becoming public API.

@@ -63,7 +63,8 @@ func (s *Stream) startSieve(h Handler, e *TooLargeError, data []byte) bool {
 	return true
 }
 
-// sift passes the buffered bytes through the sieve, and hands the change over at its end.
+// sift passes the buffered bytes through the sieve, and hands the change over at its end. done is false while more bytes are needed. It
+// must run before the next Fill or Next of s.frames, which would drop those bytes.
 func (s *Stream) sift() (done bool, err error) {
 	v := s.sieve
 	v.write(s.frames.Rest())

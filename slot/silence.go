@@ -16,7 +16,7 @@ const (
 )
 
 // busy reports whether our walsender is working at this moment, by an SQL query: it waits neither for WAL nor for the client, so it
-// is decoding.
+// is decoding. It returns false also if the query or its connection fails. The session then ends with ErrSilent, which is transient.
 func (s *Stream) busy(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()

@@ -67,7 +67,8 @@ func WaitFree(ctx context.Context, c Config, onHolder func(Holder)) error {
 }
 
 // askHolder reads the slot's holder over conn, or over a new connection if conn is nil or closed.
-// The Holder of a free slot is zero.
+// The Holder of a free slot is zero. It returns the connection for the next call also with an error, nil if it could not connect. The
+// caller closes it.
 func askHolder(ctx context.Context, c Config, conn *pgx.Conn) (Holder, *pgx.Conn, error) {
 	if conn == nil || conn.IsClosed() {
 		var err error

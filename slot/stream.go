@@ -80,7 +80,7 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 	}
 }
 
-// drain passes the buffered messages to h until h is full.
+// drain passes the buffered messages to h until h is full, more bytes are needed, or an error occurs. It does not read from the socket.
 func (s *Stream) drain(h Handler) (full bool, err error) {
 	for {
 		if h.Full() {
@@ -175,8 +175,8 @@ func (s *Stream) keepalive(h Handler, body []byte) error {
 	return nil
 }
 
-// oversize handles the prefix of a message above the limit. Only changes are reported; a
-// logical message, for example, is skipped.
+// oversize handles the prefix of a message above the limit. Rows go to oversizeRow, and a Truncate is decoded from the prefix. A Begin,
+// Commit or Relation ends the stream with an error. Any other message, such as a logical one, is logged and skipped.
 func (s *Stream) oversize(h Handler, m wire.Message) error {
 	walStart, data, err := wire.XLogData(m.Body)
 	if err != nil || len(data) == 0 {
@@ -269,7 +269,8 @@ func (s *Stream) control(m wire.Message) error {
 }
 
 // notice returns an error if PostgreSQL 18 reports a missing publication. A notice is the only sign: the stream
-// continues without its rows. The text may be translated, so notice only looks for the publication's name.
+// continues without its rows. The text may be translated, so notice only looks for the publication's name. That holds for
+// Config.Publication and Config.Changes. Every other notice is only logged, also one about Config.Features.
 func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == notInPrerequisiteState && names(n.Message, s.cfg.Publication) {
 		return publicationGone(s.cfg.Publication, pgconn.ErrorResponseToPgError((*pgproto3.ErrorResponse)(n)))
@@ -281,7 +282,8 @@ func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	return nil
 }
 
-// read waits until data arrives or a timer is due.
+// read reads from the socket once. It returns nil when data has arrived, a timer is due, or another goroutine has interrupted it, so nil
+// does not promise data. An error means that the connection has ended.
 func (s *Stream) read() error {
 	due := s.due()
 	if s.gather.on {

@@ -84,7 +84,8 @@ type signals struct {
 }
 
 // Confirm declares everything before lsn durable. Run reports it to the server within a fraction of a second. An LSN
-// below an earlier one is ignored; one beyond the server's WAL ends Run with an error. Any goroutine may call it.
+// below an earlier one is ignored; one beyond the server's WAL ends Run with an error. Any goroutine may call it. Start must have succeeded
+// before.
 func (s *Stream) Confirm(lsn decoder.LSN) {
 	for {
 		old := s.durable.Load()
@@ -100,7 +101,8 @@ func (s *Stream) Confirm(lsn decoder.LSN) {
 	}
 }
 
-// RequestKeepalive makes Run ask the server how far it has sent the WAL: see Handler.Idle. Any goroutine may call it.
+// RequestKeepalive makes Run ask the server how far it has sent the WAL: see Handler.Idle. Any goroutine may call it. Start must have
+// succeeded before.
 func (s *Stream) RequestKeepalive() {
 	s.ping.Store(true)
 	s.interrupt()
@@ -169,7 +171,8 @@ func (s *Stream) due() time.Time {
 	return t
 }
 
-// tick checks the server's silence and sends a status, if either is due.
+// tick checks the server's silence and sends a status, if either is due. With a regular status it may shrink the read buffer, so no
+// wire.Message may be in use.
 func (s *Stream) tick(ctx context.Context, now time.Time) error {
 	if err := s.tickSilence(ctx, now); err != nil {
 		return err
@@ -211,7 +214,8 @@ func (s *Stream) tickSilence(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// status sends a standby status update with the latest confirmed LSN.
+// status sends a standby status update with the latest confirmed LSN. reply asks the server for a keepalive at once. Only the goroutine of
+// Run and Finish may call it.
 func (s *Stream) status(now time.Time, reply bool) error {
 	// The flag is cleared before the LSN is read, so that a Confirm in between causes another status.
 	s.dirty.Store(false)

@@ -58,7 +58,8 @@ func (e *TooLargeError) Column(name string) ([]byte, bool) {
 // insertHeader is the length of what precedes the columns of an Insert: 'I', the relation's OID, 'N', the number of columns.
 const insertHeader = 1 + 4 + 1 + 2
 
-// insertPrefix returns the relation's OID and the complete leading columns of a truncated Insert.
+// insertPrefix returns the relation's OID and the complete leading columns of a truncated Insert. An Update or Delete begins in the same
+// way, but its first row may be the old one. oid is 0 if data is too short.
 func insertPrefix(data []byte) (oid uint32, row decoder.Tuple) {
 	if len(data) < insertHeader {
 		return 0, nil

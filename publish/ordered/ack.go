@@ -60,6 +60,8 @@ func parseAck(data []byte) (a pubAck, ok bool) {
 	}
 }
 
+// field reads the value of a key into a. It returns false for a bad value and for any other key, such as "error", which decodeAck then
+// reads.
 func (c *ackCursor) field(a *pubAck, key []byte) (ok bool) {
 	switch string(key) {
 	case "stream":
@@ -140,6 +142,8 @@ func (c *ackCursor) boolean() (v, ok bool) {
 	return false, false
 }
 
+// decodeAck is the slow path of readAck, for any JSON. A stream's refusal is a *publish.AckError, and every other error wraps
+// publish.ErrNotAck.
 func decodeAck(data []byte) (pubAck, error) {
 	var a struct {
 		Error *struct {

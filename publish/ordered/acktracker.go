@@ -130,6 +130,7 @@ func (t *ackTracker) skip(s *publish.Stream, p event.Position) {
 	t.advance()
 }
 
+// push gives e the next row number. An entry that has a resume mark already counts as sent.
 func (t *ackTracker) push(e trackedRow) {
 	if t.end-t.base == uint64(len(t.ring)) {
 		t.grow()
@@ -169,7 +170,7 @@ func (t *ackTracker) countSent(ord uint64) {
 	t.uncovered++
 }
 
-// acked records that a message of r is stored at a stream sequence.
+// acked records that a message of r is stored at a stream sequence. seq is 0 if it is not known. r must have a resume mark.
 func (t *ackTracker) acked(r *Row, seq uint64, id string) {
 	if b := r.acks; seq > b.high {
 		b.high, b.highID = seq, id

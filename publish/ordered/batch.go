@@ -76,7 +76,8 @@ func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	return p.canBatch(first.head, d.stream) && d.ready.rows < d.pace.fullBatch()
 }
 
-// backlogOf returns about how many rows wait for a stream.
+// backlogOf returns about how many rows wait for a stream, as input for its pace. Usually that is the waiting rows of all streams. While
+// some rows are Stalled, only the stream's own ready rows count.
 func (p *Publisher) backlogOf(d *streamAcks) int {
 	if p.Stalled() {
 		return d.ready.rows
@@ -85,7 +86,8 @@ func (p *Publisher) backlogOf(d *streamAcks) int {
 }
 
 // collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
-// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
+// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers. The caller must send all
+// of them: their queues are no longer ready, and only the outcome of the batch brings them back.
 func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	first := q.head
 	d := first.acks
@@ -149,7 +151,8 @@ func (p *Publisher) canBatch(r *Row, s *publish.Stream) bool {
 	return r.Sent.IsZero() && r.Size <= maxBatchedRow
 }
 
-// sendBatch sends rows as an atomic batch, or a single one alone.
+// sendBatch sends rows as an atomic batch, or a single one alone. Only the last message asks for an answer. After any error of the client,
+// all of the rows stay in flight until Resolve, also those that were not written.
 func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 	last := rows[len(rows)-1]
 	if len(rows) == 1 {
@@ -184,7 +187,7 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 }
 
 // ackBatch handles the answer to a batch, and returns its rows if all of them are stored: the last at ack's stream sequence, and the others
-// right before it.
+// right before it. After any other answer a part may be stored, so it returns nil, and the rows stay in flight until Resolve.
 func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []*Row {
 	rows := last.batch
 	if err != nil || string(ack.stream) != last.Stream.Name || ack.count != len(rows) {

@@ -46,7 +46,8 @@ func (p *Publisher) resumeWithConsumer(now time.Time) {
 
 // mayExceedUncovered reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
-// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
+// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own. For that, the call raises exemptBelow, even
+// if r is not sent then.
 func (p *Publisher) mayExceedUncovered(r *Row) bool {
 	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
 		p.exemptBelow = max(p.exemptBelow, r.ord+1)

@@ -28,8 +28,13 @@ func (p *Publisher) InFlight() (messages int, bytes int64) {
 // Waiting returns the number of rows that were added and are neither in flight nor done.
 func (p *Publisher) Waiting() int { return p.waiting }
 
-// Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
-// refuses messages do not count. Nor do those that are still too few for a batch.
+// Ready returns the number of aggregates whose next row only waits for room to be sent. The caller stops reading new rows while it is high.
+// So it leaves out the aggregates that are no reason to stop:
+//   - those whose next row is Bulk, because new rows may pass them;
+//   - those of a stream that refuses messages, if Options.MaxAhead lets the other streams continue meanwhile;
+//   - one full batch of a stream that gathers rows into batches, so that the next batch can fill.
+//
+// Rows that wait for a retry or for a consumer never count.
 func (p *Publisher) Ready() (n int) {
 	for _, d := range p.tracker.streams {
 		switch {
@@ -43,7 +48,7 @@ func (p *Publisher) Ready() (n int) {
 	return n
 }
 
-// ReadyBulk returns the number of Bulk rows that only wait for room to be sent.
+// ReadyBulk returns the number of aggregates whose next row is Bulk, and only waits for room to be sent.
 func (p *Publisher) ReadyBulk() (n int) {
 	for _, d := range p.tracker.streams {
 		n += d.ready.bulk
@@ -59,7 +64,8 @@ func (p *Publisher) Stalled() bool {
 // Idle reports whether every row that was added is done.
 func (p *Publisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 }
 
-// Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
+// Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded. It describes the first
+// such stream that still has rows. Ignore reason and since unless yes is set.
 func (p *Publisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
 		if !yes && d.window.reason != "" {

@@ -169,6 +169,9 @@ func (p *Publisher) Skip(s *publish.Stream, at event.Position) {
 // or those of a batch. It returns none if the answer came too late, if the rows will be sent again, or if only a row's First is
 // stored. If an error concerns a row, Ack returns that row, which is not Done, and its queue stops. Classify returns what the
 // error means. After a *DuplicateError, call Confirm, Again or Rename. The slice is valid until the next call.
+//
+// Two errors come without a row: a *publish.ForeignAckError for another JetStream domain, and a *publish.ForgedAckError for a second,
+// different answer. Both are checked also for a message that is no longer in flight.
 func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	a := p.inFlight.find(m.Subject)
 	if a == nil {
@@ -339,7 +342,8 @@ func (p *Publisher) takeOutOfFlight(r *Row) {
 	p.waiting++
 }
 
-// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
+// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue. r must be the head of the
+// queue, and the queue must be in no list or heap. r.queue and r.acks are nil afterwards.
 func (p *Publisher) complete(r *Row, seq uint64) {
 	if r.inFlight {
 		p.takeOutOfFlight(r)

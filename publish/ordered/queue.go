@@ -25,6 +25,7 @@ func (q *aggregateQueue) push(r *Row) {
 	q.tail = r
 }
 
+// pop removes the first row and returns it. The queue must not be empty, nor be in the queueHeap, which has counted that row.
 func (q *aggregateQueue) pop() *Row {
 	r := q.head
 	q.head = r.behind
@@ -39,6 +40,7 @@ func (q *aggregateQueue) pop() *Row {
 // queueList is a linked list of queues, from which any can be removed.
 type queueList struct{ first, last *aggregateQueue }
 
+// pushBack appends q, which must be in no list.
 func (l *queueList) pushBack(q *aggregateQueue) {
 	q.in = l
 	q.prev = l.last
@@ -51,6 +53,7 @@ func (l *queueList) pushBack(q *aggregateQueue) {
 	l.last = q
 }
 
+// remove takes out q, which must be in l. It clears q.next, so a loop has to read that first.
 func (l *queueList) remove(q *aggregateQueue) {
 	if q.prev == nil {
 		l.first = q.next

@@ -11,8 +11,9 @@ type queueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the queue's first row and its rank next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type readyQueue struct {
+	// ord is the row's rank, which differs from Row.ord for a Bulk row.
 	ord uint64
 	row *Row
 	*aggregateQueue
@@ -37,6 +38,7 @@ func (h *queueHeap) first() *aggregateQueue {
 	return h.queues[0].aggregateQueue
 }
 
+// push adds a queue that has rows. Its head must not change until remove. A caller that appends a row meanwhile must count it in h.rows.
 func (h *queueHeap) push(q *aggregateQueue) {
 	q.ready, q.index = true, len(h.queues)
 	if q.head.Bulk {
@@ -47,6 +49,7 @@ func (h *queueHeap) push(q *aggregateQueue) {
 	h.up(q.index)
 }
 
+// remove takes out q, which must be in h with the head that it had at push.
 func (h *queueHeap) remove(q *aggregateQueue) {
 	i, last := q.index, len(h.queues)-1
 	if i != last {

@@ -94,7 +94,7 @@ func storedIn(tails []*publish.Tail, r *Row, asked func(*publish.Tail, *publish.
 	return 0, false
 }
 
-// becomeUncertain stops all sending until Resolve.
+// becomeUncertain stops all sending until Resolve. The first reason is kept.
 func (p *Publisher) becomeUncertain(reason string) {
 	if p.uncertain == "" {
 		p.uncertain = reason
@@ -107,7 +107,7 @@ func (p *Publisher) needsNewLookUp(r *Row, now time.Time) bool {
 	return r.outcomeUnknown && now.Sub(r.lookedUp) > r.Stream.DuplicateWindow/2
 }
 
-// unknown yields the rows whose outcome is unknown.
+// unknown yields the rows that are in flight or have outcomeUnknown set. The aggregates come in no fixed order.
 func (p *Publisher) unknown(yield func(*Row) bool) {
 	for _, q := range p.queues {
 		for r := q.head; r != nil; r = r.behind {

@@ -21,7 +21,7 @@ func (p *Publisher) MarkDone(r *Row) {
 }
 
 // Remove removes the row for which Ack or Tick returned an error from its queue, and all rows that wait behind it. It returns
-// them in order. They are then reserved.
+// them in order. They are then reserved. Call Enqueue or MarkDone for each, or the checkpoint stops at them.
 func (p *Publisher) Remove(r *Row) []*Row {
 	if p.broken != nil && p.broken.Row == r {
 		p.broken = nil

@@ -6,7 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// pump sends rows until nothing more may be sent.
+// pump sends rows until nothing more may be sent. It is safe to call after any change of state. A queue whose first row the stream would
+// drop moves to noConsumer instead.
 func (p *Publisher) pump(now time.Time) {
 	for !p.halted && p.uncertain == "" && p.broken == nil {
 		q := p.pick(now)
@@ -48,7 +49,9 @@ func (p *Publisher) batchable(q *aggregateQueue) int {
 	return q.rows
 }
 
-// pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
+// pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first. The queue stays in its list
+// or heap. A retry that needs a new look-up stops all streams: pick returns nil, and makes the publisher uncertain once nothing is in
+// flight.
 func (p *Publisher) pick(now time.Time) *aggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
@@ -91,7 +94,7 @@ func (p *Publisher) exceedsBytes(r *Row) bool {
 
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
-// would let the checkpoint advance.
+// would let the checkpoint advance. The result is nil if d has no such queue.
 func (p *Publisher) admitted(d *streamAcks) *aggregateQueue {
 	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayExceedUncovered(first.head) {
 		return first
@@ -119,7 +122,8 @@ func (d *destination) anyOutOfOrder() *aggregateQueue {
 	return nil
 }
 
-// begin records that a row is about to be sent.
+// begin records that a row is about to be sent. The row is in flight from here on. The caller has taken its queue out of the ready heap or
+// the retry list.
 func (p *Publisher) begin(r *Row, now time.Time) {
 	p.waiting--
 	if r.Sent.IsZero() {
