@@ -44,6 +44,8 @@ func (b *Binding) Fill(ev *Event, row decoder.Tuple) error {
 	return err
 }
 
+// fillKey sets ev.Key from ev.ID and ev.created, which must be filled. The key stays nil without an id, or if the binding cannot read its
+// columns. For a change, the caller of Fill must have set Position and CommittedAt before.
 func (b *Binding) fillKey(ev *Event) {
 	if ev.ID == nil || b.keyless {
 		return
@@ -114,6 +116,8 @@ func (b *Binding) check(ev *Event, row decoder.Tuple) *PoisonError {
 	return nil
 }
 
+// fillCreatedAt keeps the text of created_at, even an invalid one, and sets ev.CreatedAt. NULL and infinity leave that zero, and are no
+// error. Table.Zone applies only here, and not to the key: see Binding.AppendKey.
 func (b *Binding) fillCreatedAt(ev *Event, row decoder.Tuple) *PoisonError {
 	ev.created = ev.keep(b.text(row, partCreatedAt))
 	if ev.created == nil || isInfinite(ev.created) {
@@ -159,7 +163,8 @@ func (b *Binding) text(row decoder.Tuple, p part) []byte {
 	return nil
 }
 
-// size returns how many bytes of memory Fill needs for row.
+// size estimates how many bytes of memory Fill needs for row. It leaves out what readers produce. Too small a result only costs an
+// allocation.
 func (b *Binding) size(row decoder.Tuple) int {
 	n := 0
 	for p := range parts {

@@ -41,7 +41,8 @@ func (t *pathTree) add(path []jsonpath.Step, number int) {
 	t.children = append(t.children, c)
 }
 
-// child returns the tree for the member with a quoted name or, if that is nil, for an element.
+// child returns the tree for the member with a quoted name or, if that is nil, for an element. It returns nil if no path leads there. t may
+// be nil.
 func (t *pathTree) child(name []byte, index int) *pathTree {
 	if t == nil || t.children == nil {
 		return nil
@@ -61,7 +62,8 @@ func (t *pathTree) child(name []byte, index int) *pathTree {
 }
 
 // find validates doc and sets found[n] to the JSON at path n, in one pass. Of members with the same name the last one counts, as in
-// jsonb. If doc is not JSON, at is the offset of the error.
+// jsonb. If doc is not JSON, at is the offset of the error. found is then partly filled, and must not be used. Its entries alias doc, and
+// are nil for a path that doc lacks. A nil t only validates.
 func (t *pathTree) find(doc []byte, found [][]byte) (at int, ok bool) {
 	s := jsonScanner{doc: doc, found: found}
 	ok = s.value(t)
@@ -116,6 +118,7 @@ func (s *jsonScanner) value(t *pathTree) (ok bool) {
 	if t == nil {
 		return s.skip()
 	}
+	// An earlier member of the same name may have set these.
 	for _, n := range t.passes {
 		s.found[n] = nil
 	}

@@ -71,7 +71,8 @@ func (b *Binding) Pin() {
 	}
 }
 
-// absent returns the keys of t.Optional that are unmapped in a table with cols.
+// absent returns the keys of t.Optional that are unmapped in a table with cols. After Binding.Pin it returns the pinned keys, regardless of
+// cols. It returns none if the table looksDamaged.
 func (t *Table) absent(wants []want, cols []Column) (keys []string) {
 	if pinned, ok := t.pinned.Load().([]string); ok {
 		return pinned
@@ -101,7 +102,8 @@ func looksDamaged(found, lacking int, sparse bool) bool {
 	return lacking == 1 && !sparse
 }
 
-// fieldOf returns the field of a part, and whether it needs a reader.
+// fieldOf returns the field of a part, and whether it needs a reader. In an outbox of kind event, three parts get a constant if they are
+// unmapped: the aggregate type is the table's name without its schema, the aggregate id is sharedAggregate, and the event type is "event".
 func (t *Table) fieldOf(w want, cols []Column) (f Field, read bool) {
 	f, given := t.Fields[w.key]
 	if !given {
@@ -190,7 +192,8 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	return nil
 }
 
-// addInput returns the index in b.inputs of the column that a configuration key names.
+// addInput returns the index in b.inputs of the column that a configuration key names. It adds the column unless it is there already. key
+// is used only in the error.
 func (b *Binding) addInput(name, key string) (int, error) {
 	at := index(b.columns, name)
 	if at < 0 {

@@ -31,7 +31,8 @@ func (ev *Event) clear(b *Binding) {
 	}
 }
 
-// reserve makes room for n bytes. It releases the memory of a much larger previous row.
+// reserve makes room for n bytes. It releases the memory of a much larger previous row. It is called after clear, because it does not keep
+// the buffer's content.
 func (ev *Event) reserve(n int) {
 	if c := cap(ev.buf); c >= max(n, leastMemory) && (c <= idleMemory || c/4 <= n) {
 		return
@@ -54,7 +55,8 @@ func (ev *Event) keepBytea(text []byte) []byte {
 	return buf[start:len(buf):len(buf)]
 }
 
-// keep appends a copy of v to ev's memory, which must have room, and returns the copy. It returns nil for nil.
+// keep appends a copy of v to ev's memory, and returns the copy. It returns nil for nil. If reserve has left too little room, the memory
+// grows, and earlier copies stay valid.
 func (ev *Event) keep(v []byte) []byte {
 	if v == nil {
 		return nil

@@ -89,7 +89,8 @@ var (
 	uuidForm   = regexp.MustCompile(`^([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})$`)
 )
 
-// printed returns a configured value as PostgreSQL prints it for a type, or else what is wanted.
+// printed returns a configured value as PostgreSQL prints it for a type. If the value does not fit, or the type cannot be filtered, want is
+// not empty, and says for an error message what is expected. The caller removes padding: see unpadded.
 func printed(oid uint32, value string) (text, want string) {
 	if value == Null {
 		return Null, ""

@@ -58,7 +58,9 @@ func (ev *Event) target(p part) *[]byte {
 	return nil
 }
 
-// fillFields runs all readers, after the plain columns were read, and returns the first error.
+// fillFields runs all readers, after the plain columns were read, and returns the first error. ev.values[i] first holds the JSON at the
+// path of reader i, which readInput puts there, and then that reader's result. An aggregate without a type is unknown, so its id is cleared
+// too.
 func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) {
 	if b.isPlain() {
 		return nil
@@ -99,7 +101,8 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 	return first
 }
 
-// readInput keeps a column's value, and puts the JSON at its paths into ev.values.
+// readInput keeps a column's value, and puts the JSON at its paths into ev.values. The payload's column is not copied again, so fillPayload
+// must have run.
 func (b *Binding) readInput(ev *Event, in *input, value decoder.Value) (v inputValue) {
 	switch {
 	case value.Kind == decoder.ValueNull:
@@ -126,7 +129,8 @@ func (b *Binding) readInput(ev *Event, in *input, value decoder.Value) (v inputV
 	return v
 }
 
-// read returns the value of r, or why the row cannot be published. member is the JSON at its path.
+// read returns the value of r, or why the row cannot be published. member is the JSON at its path. It is nil if r has no path, or the
+// document lacks it. A nil value without a reason means NULL, or that a header is left out.
 func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why string) {
 	switch {
 	case r.broken:
@@ -186,7 +190,8 @@ func (r *reader) without(reason string, required bool) (value []byte, why string
 	return nil, reason + ": set a default in " + r.key
 }
 
-// decode returns the text of a string, and other JSON as it is. With decodeNone, a string stays JSON too.
+// decode returns the text of a string, and other JSON as it is. With decodeNone, a string stays JSON too. It leaves base64 to cut. For a
+// payload that is a string and holds no JSON document, it sets ev.ContentType to text.
 func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 	if isContainer(member) && r.needsScalar() {
 		return nil, "an object or array cannot be used in " + r.key
@@ -234,7 +239,8 @@ func (r *reader) cut(ev *Event, text []byte) (value []byte, why string) {
 	return slices.Clip(text), ""
 }
 
-// fromBase64 decodes a payload in the standard alphabet with padding. Line breaks are ignored, because PostgreSQL's encode writes them.
+// fromBase64 decodes a payload in the standard alphabet with padding. Line breaks are ignored, because PostgreSQL's encode writes them. If
+// the result is a JSON object or array, it sets ev.ContentType to JSON.
 func (r *reader) fromBase64(ev *Event, text []byte) (value []byte, why string) {
 	value, err := base64.StdEncoding.AppendDecode([]byte{}, text)
 	if err != nil {

@@ -182,6 +182,8 @@ func (t *Table) configures(w want, defaultColumn string) bool {
 	return hasField || w.column != defaultColumn || slices.Contains(t.Named, w.key)
 }
 
+// bindPart binds a part to a reader or to a whole column. It records the column's name even if the table lacks it: Event.Row stores a
+// previous key under that name.
 func (b *Binding) bindPart(w want) error {
 	f, read := b.table.fieldOf(w, b.columns)
 	if read {

@@ -74,7 +74,8 @@ func IsOptional(k Kind, key string) bool {
 	return slices.ContainsFunc(wanted(k, Columns{}), func(w want) bool { return w.key == key && w.must <= detected })
 }
 
-// find returns the index of the wanted column in cols, or -1 if none is needed.
+// find returns the index of the wanted column in cols. It returns -1 without an error for a part that may be unmapped and is, and for a
+// detected column that is absent or has another type. It also returns -1 with every error.
 func (w want) find(t *Table, cols []Column) (int, error) {
 	if w.column == "" {
 		if w.must <= detected {

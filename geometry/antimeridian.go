@@ -87,7 +87,8 @@ type lineCutter struct {
 }
 
 // cutLine cuts a line at the antimeridian. Edges of a ring that lie on the antimeridian are omitted, and restored when the
-// stretches are joined. around is the number of turns that a ring makes around a pole.
+// stretches are joined. around is the number of turns that a ring makes around a pole. It is positive eastwards. line must have at least
+// two positions, and is not changed.
 func cutLine(line []float64, stride int, ring bool) (stretches [][]float64, around int) {
 	k := lineCutter{stride: stride, ring: ring}
 	short := jumps(line, stride)

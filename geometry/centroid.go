@@ -41,7 +41,7 @@ func (s *shape) centroid() (x, y float64) {
 }
 
 // unroll makes the longitudes continuous if the bounding box crosses the antimeridian. Otherwise the centroid of Fiji would lie in
-// Africa.
+// Africa. west and east are those of the box. It changes s.coords, so the GeoJSON must be written before.
 func (s *shape) unroll(west, east float64) {
 	for i := 0; west > east && i < len(s.coords); i += s.stride {
 		if s.coords[i] <= east {

@@ -19,7 +19,7 @@ var typeNames = [...]string{
 	typeMultiPolygon:    "MultiPolygon",
 }
 
-// geometry writes s, and reports whether the result is within the limit.
+// geometry writes s, and reports whether the result is within the limit. After false, w.buf may lack positions, and must not be published.
 func (w *writer) geometry(s *shape) bool {
 	switch s.typ {
 	case typePoint, typeLineString, typePolygon:
@@ -104,7 +104,7 @@ func (w *writer) line(line []float64, stride int) {
 }
 
 // ring writes a ring: the exterior counter-clockwise, a hole clockwise. A ring without an area gets the direction that
-// ST_ForcePolygonCCW gives it.
+// ST_ForcePolygonCCW gives it. A ring that rounding would reverse or flatten is written with all its digits.
 func (w *writer) ring(ring []float64, stride int, exterior bool) {
 	area, doubt := signedArea(ring, stride)
 	write := w.position

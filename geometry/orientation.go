@@ -20,8 +20,9 @@ func signedArea(ring []float64, stride int) (area, doubt float64) {
 	return area, length * 2 / scale
 }
 
-// rounded returns the signed area of a ring as it is published. harmed reports whether the ring must not be rounded, because that
-// would reverse or flatten it, or leave it with fewer than three distinct positions.
+// rounded decides how a ring is published, given its signedArea. Only the sign of published counts: it is area or, if that is 0, the
+// area after rounding, in another unit. harmed reports whether the ring must not be rounded, because that would reverse or flatten it, or
+// leave it with fewer than three distinct positions.
 func rounded(ring []float64, stride int, area float64) (published float64, harmed bool) {
 	short := slices.Clone(ring)
 	for i, v := range short {

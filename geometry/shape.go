@@ -40,7 +40,8 @@ func (s *shape) trim() {
 	}
 }
 
-// decode reads EWKB into s. It returns StatusEmpty, StatusUnsupported (a curve), or StatusOK if there is something to encode.
+// decode reads EWKB into s. It returns StatusEmpty, StatusUnsupported (a curve), or StatusOK if there is something to encode. With an
+// error, the status means nothing.
 func (s *shape) decode(ewkb []byte) (Status, error) {
 	c := cursor{data: ewkb}
 	h := c.header()

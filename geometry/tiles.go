@@ -31,6 +31,7 @@ func AppendBufferedTiles(dst []Tile, zooms []int, limit, buffer int, boxes ...[4
 	}
 	last := -1
 	for _, z := range zooms {
+		// The first zoom that fits becomes last, which ends this loop.
 		for ; z > last; z-- {
 			if tiles, ok := appendZoom(dst, z, limit, margin, boxes); ok {
 				dst, last = tiles, z
@@ -40,7 +41,8 @@ func AppendBufferedTiles(dst []Tile, zooms []int, limit, buffer int, boxes ...[4
 	return dst
 }
 
-// appendZoom appends the tiles of one zoom. It reports false if there are more than limit.
+// appendZoom appends the tiles of one zoom. It reports false if there are more than limit. The caller must then drop the result, and go on
+// with its own dst.
 func appendZoom(dst []Tile, z, limit int, margin float64, boxes [][4]float64) ([]Tile, bool) {
 	all := make([]block, 0, 4)
 	for _, box := range boxes {

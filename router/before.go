@@ -38,7 +38,8 @@ func (r *Route) locateBefore(ev *event.Event, g *geometry.Feature) {
 
 // cellBefore returns the H3 cell of the previous geometry. If the row's key is a cell, the result has the same
 // resolution. The application may have computed that key from another point than the bridge does. So if the bridge's
-// own cell is unchanged, the feature has not moved, and the row's key is returned.
+// own cell is unchanged, the feature has not moved, and the row's key is returned. So it is for a deleted feature. The result is 0 if the
+// previous geometry has no point. g.Previous must not be nil.
 func (r *Route) cellBefore(ev *event.Event, g *geometry.Feature) uint64 {
 	own, isCell := geometry.ParseCell(ev.RoutingKey)
 	if !isCell {

@@ -21,7 +21,7 @@ const allToken = "$all"
 const everywhere = math.MaxUint64
 
 // locateChange is locate for a change of a table. A removal goes to where the row was, or everywhere if that is unknown. Other changes
-// never take the previous place, so a row that loses its geometry leaves it.
+// never take the previous place, so a row that loses its geometry leaves it. A marker goes everywhere. locate has emptied r.key and r.cell.
 func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
 	r.marker = ev.PayloadNull
 	r.locateNow(ev, g)

@@ -37,7 +37,8 @@ func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geo
 	return append(r.appendTiles(dst, g), '}')
 }
 
-// appendValues appends the key and properties of a change, and the member "previous" of a change or a feature.
+// appendValues appends the key and properties of a change, and the member "previous" of a change or a feature. dst must end within an
+// object, after a member. The payload of a change is a list of members without braces. g may be nil.
 func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
 	var properties []byte
 	if r.config.Table.Changes && !r.marker {

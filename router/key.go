@@ -8,7 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// readKeyColumns reads the values of the key columns that the subject of a table names. The error is a *event.PoisonError.
+// readKeyColumns reads the values of the key columns that the subject of a table names. The error is a *event.PoisonError. The values go to
+// element.value, for appendSubject. A marker has no key, and needs none.
 func (r *Route) readKeyColumns(ev *event.Event) error {
 	for i := range r.subject {
 		e := &r.subject[i]

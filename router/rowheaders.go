@@ -21,7 +21,8 @@ var reserved = []string{"nats-", "tidegate-"}
 const cloudPrefix = "ce-"
 
 // rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text, and null is left
-// out. A row may override traceparent, tracestate and Content-Type.
+// out. A row may override traceparent, tracestate and Content-Type. Empty text, null and [] mean no headers. The text is validated first,
+// so the parsing needs no checks of bounds.
 func (r *Route) rowHeaders(ev *event.Event) error {
 	rest := skipSpace(ev.Headers)
 	if len(rest) == 0 || string(bytes.TrimRight(rest, " \t\r\n")) == "null" {
@@ -61,7 +62,8 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	return r.checkRepeated(ev, r.fields[own:])
 }
 
-// addRowHeader adds one of the row's headers. The first own fields are headers of the bridge.
+// addRowHeader adds one of the row's headers. r.fields[:own] are those of the bridge. If one of them has the name, in any case, it gets the
+// value, and keeps its place and spelling. checkRepeated does not see such a header, so its last value counts.
 func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error {
 	if bytes.IndexByte(name, '\\') >= 0 { // Symfony names headers after PHP classes
 		name = bytes.ReplaceAll(name, []byte(`\`), []byte("%5C"))
@@ -84,7 +86,7 @@ func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error
 	return nil
 }
 
-// checkRepeated returns an error if two of the row's own headers have the same name.
+// checkRepeated returns an error if two of the row's own headers have the same name. Names that differ in case are different here.
 func (r *Route) checkRepeated(ev *event.Event, fields []field) error {
 	if len(fields) < 2 {
 		return nil

@@ -11,7 +11,8 @@ import (
 )
 
 // locate determines the routing key and the cell of ev. If neither the row nor the geometry provides them, the previous
-// ones apply: for a deleted feature they are the last that is known.
+// ones apply: for a deleted feature they are the last that is known. It sets r.key, r.cell and r.before, which Left and PreviousKey still
+// read after Fill.
 func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
 	r.key = r.key[:0]
 	r.cell = 0
@@ -33,7 +34,8 @@ func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
 }
 
 // locateNow determines where the feature is. The row's key takes precedence. If that key is a cell, it is also the
-// feature's cell. The geometry's point provides what is missing.
+// feature's cell. The geometry's point provides what is missing. It expects r.key and r.cell to be empty, and leaves them so if they are
+// unknown. g may be nil.
 func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 	r.key = append(r.key, ev.RoutingKey...)
 	if cell, ok := geometry.ParseCell(ev.RoutingKey); ok {
@@ -55,7 +57,7 @@ func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 	}
 }
 
-// appendSubject appends ev's subject.
+// appendSubject appends ev's subject. It uses the results of locate and, for a published table, of readKeyColumns.
 func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 	for i := range r.subject {
 		e := &r.subject[i]

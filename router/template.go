@@ -68,7 +68,8 @@ const (
 	maxColumnName   = 63
 )
 
-// Columns returns the columns that a subject template names, each once. Those of an outbox belong in event.Table.Carried.
+// Columns returns the columns that a subject template names, each once. Those of an outbox belong in event.Table.Carried. It does not
+// validate the template: New does.
 func Columns(template string) []string {
 	var columns []string
 	template = strings.ReplaceAll(template, "{"+topicPrefix, "{"+columnPrefix)

@@ -85,7 +85,8 @@ func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 	return b.tables[t], nil
 }
 
-// Parked turns a parked row into one that can be published, with the current configuration.
+// Parked turns a parked row into one that can be published, with the current configuration. p.Content must be loaded. An
+// *UnpublishableError concerns only this row; any other error is one of PostgreSQL. A row that is returned may still be Unpublishable.
 func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
 	o := b.res.Source.Outbox(p.Table)
 	if o == nil {
@@ -115,7 +116,8 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 }
 
 // contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, if a
-// column is mapped now that was not parked, or if a value has to be corrected there.
+// column is mapped now that was not parked, or if a value has to be corrected there. So they are if outboxes[].only cannot be judged
+// without the table's types. If the filter certainly excludes the row, the error is ErrExcluded.
 func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
@@ -151,7 +153,7 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 var looksTyped = regexp.MustCompile(`^[tf]$| $|^-?\d+\.\d+$|^[\da-f-]{36}$`)
 
 // mayHaveLostType reports whether outboxes[].only needs the types of the table to judge a row. Without a filter, most columns are parked
-// as text.
+// as text. true is the safe answer: it costs a read of the table, whereas false lets the row be discarded.
 func mayHaveLostType(t *event.Table, parked *parking.Content) bool {
 	for i, c := range parked.Columns {
 		if t.Only[c.Name] != nil && c.TypeOID == pgtype.TextOID && looksTyped.Match(parked.Values[i].Data) {
@@ -162,7 +164,8 @@ func mayHaveLostType(t *event.Table, parked *parking.Content) bool {
 }
 
 // fromTable reads the row of p from its table, by its id. Values that were parked replace those of the table, which may have been
-// updated. why is the reason for reading it, for error messages.
+// updated. why is the reason for reading it, for error messages. If the table lacks the row, or has another one under its id, withoutTable
+// decides. A requested row is passed as a p with only a Key.
 func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
 	var parked event.Event
 	partial, _ := o.Table.BindColumns(p.Content.Columns) // it reads the columns that were parked
@@ -198,7 +201,8 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	return binding, values, b.checkRow(o, row)
 }
 
-// withoutTable returns the values of a parked row that is no longer in its table, if it only lacks columns that were added after it.
+// withoutTable returns the values of a parked row that is no longer in its table, if it only lacks columns that were added after it. That
+// is known only of a row that was parked with all its columns, in the queue of its whole table. Any other gets an *UnpublishableError.
 func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
 	// Other rows are parked with only their mapped columns, so they may have had a value.
 	if p.Aggregate == o.TableQueueKey {
@@ -245,7 +249,9 @@ func (b *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
 	return nil
 }
 
-// restore replaces values with the parked ones of the same columns, except those with a stray byte. It reports whether there are any, and all were equal.
+// restore overwrites values in place with the parked ones of the same column name and type, except those with a byte that cannot be
+// converted to UTF-8. It returns true if it has replaced at least one, and each was equal before. fromTable then takes both for the same
+// row.
 func restore(columns []event.Column, values decoder.Tuple, parked *parking.Content) (unchanged bool) {
 	common, equal := 0, 0
 	for i, v := range values {

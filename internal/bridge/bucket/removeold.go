@@ -24,7 +24,9 @@ func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkp
 	return s.run(ctx)
 }
 
-// run removes the old entries. It purges only those that parking.Settled covers, because a crash of NATS can revive purged entries.
+// run removes the old entries. It purges only those that parking.Settled covers, because a crash of NATS can revive purged entries. So it
+// saves that record first. nil does not mean that all are removed: it also ends if another instance has saved the record, or if the bucket
+// has no room for it.
 func (s *sweep) run(ctx context.Context) (err error) {
 	s.source = s.res.Config.Source.Name
 	s.unresolved = map[string]bool{}
@@ -142,7 +144,8 @@ type sweep struct {
 	unreadable error
 }
 
-// findOld returns the entries that are not needed any more, with only their keys and sequences.
+// findOld returns the entries that are not needed any more, with only their keys and sequences. Rows come first, then parts, answers and
+// requests. It also fills s.open, s.unresolved and s.answered. After an error the result must not be used.
 func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error) {
 	for _, kind := range []struct { // later kinds depend on earlier ones
 		pattern string
@@ -166,6 +169,8 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 	return old, s.unreadable
 }
 
+// visitRow reports whether the entry of a row may be removed: it is revived, to be forgotten, or released and not needed any more. It
+// records an unresolved row in s.unresolved and s.open, and one that it cannot read in s.unreadable. false is the safe answer.
 func (s *sweep) visitRow(e *publish.Message) (old bool) {
 	r, err := parking.Decode(s.source, e)
 	switch {
@@ -203,6 +208,8 @@ func (s *sweep) visitPart(ctx context.Context, e *publish.Message) (old bool) {
 	return err == nil && !s.unresolved[name]
 }
 
+// visitAnswer reports whether an answer may be removed: a final one after answeredFor, and any other once its request is settled. It
+// records a final one in s.answered, for visitRequest.
 func (s *sweep) visitAnswer(e *publish.Message) (old bool) {
 	request, ok := parking.RequestOf(s.source, e.Key())
 	if !ok || !parking.IsDone(e) {
@@ -212,6 +219,8 @@ func (s *sweep) visitAnswer(e *publish.Message) (old bool) {
 	return s.now.Sub(e.At) > answeredFor
 }
 
+// visitRequest reports whether a request may be removed: together with its final answer or, without one, if it is settled. It adds an
+// unfinished request to s.open. All answers must have been visited.
 func (s *sweep) visitRequest(e *publish.Message) (old bool) {
 	if at, ok := s.answered[e.Seq]; ok {
 		return s.now.Sub(at) > answeredFor

@@ -24,6 +24,10 @@ const RequestedRows = 2500
 
 // ReadRequested reads rows from their table, until ctx expires or they exceed ReadBytes: at least one, and not always all. If a row is
 // nil, refused has the reason.
+//
+// rows and refused have the same length, and belong to the first keys. The caller asks again for the rest. Rows that have to be read one by
+// one may fill up to twice ReadBytes. If the deadline passes while the first row is read alone, that row is refused. After an error the
+// results must not be used.
 func (b *Reader) ReadRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
 	r := requested{Reader: b, request: a, outbox: b.res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
 	refused = make([]string, len(keys))
@@ -71,7 +75,8 @@ type requested struct {
 const firstBatch = 64
 
 // readTogether reads the rows that can be published, in a few statements. It returns how many of the keys it has passed. After an error
-// of a statement, as for an id that does not fit its column, the rest is left to readAlone.
+// of a statement, as for an id that does not fit its column, the rest is left to readAlone. It then returns len(r.keys). A passed key whose
+// row is still nil needs readAlone. The only error is a failure to connect.
 func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 	conn, err := r.SQL.Conn(ctx)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 // Room estimates how much of the bucket's max_bytes is used. Rows get three quarters. The rest is for requests, answers and new
-// states of rows, without which no row could leave. Any goroutine may call its methods, but only one at a time Refresh.
+// states of rows, without which no row could leave. Any goroutine may call its methods, but Refresh must not overlap with
+// IsDue or another Refresh.
 type Room struct {
 	limit, used     atomic.Int64
 	readAt, sweepAt time.Time

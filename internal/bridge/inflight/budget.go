@@ -60,7 +60,7 @@ func (b *Budget) AddInLoop(items []Item) {
 	b.ahead.Add(n)
 }
 
-// Finish returns the memory of one finished row.
+// Finish returns the memory of one finished row. size is its Pub.Size. It is called exactly once for each row that AddInLoop has counted.
 func (b *Budget) Finish(size int64) {
 	after := b.used.Add(-size)
 	b.ahead.Add(-1)

@@ -31,7 +31,8 @@ type Builder struct {
 }
 
 // Build fills subject, headers and body of rows that are not Unpublishable, and checks them against Pub.Stream unless that is nil.
-// A row that can never be published becomes Unpublishable. An error is not the fault of a row.
+// A row that can never be published becomes Unpublishable. An error is not the fault of a row. After one, only some rows are built. It is
+// an error of LookUp, ErrStreamChanged, or a *publish.NotCoveredError.
 func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 	b.batch = b.batch[:0]
 	b.limits = nil
@@ -80,7 +81,8 @@ func (b *Builder) lend(r *Row) {
 	}
 }
 
-// takeBack keeps the buffers of a row's geometries for the next rows, unless they have grown large.
+// takeBack keeps the buffers of a row's geometries for the next rows, unless they have grown large. Without Parks it does nothing, and the
+// row keeps them.
 func (b *Builder) takeBack(r *Row) {
 	if r.geo == nil || !b.Parks {
 		return
@@ -100,10 +102,11 @@ func (b *Builder) takeBack(r *Row) {
 // maxSpare is about the rows of one Build.
 const maxSpare = 256
 
-// route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
+// route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place. That message
+// is Pub.First. The row's look-ups must be done. An error means that the row is unpublishable.
 func (r *Row) route() error {
 	route := r.Outbox.Route
-	feature := r.LookedUp()
+	feature := r.FinishLookups()
 	if o := r.Outbox; o.Plain != nil && o.Shape == nil && string(r.Event.Column(changes.GeometryColumn)) == changes.Absent {
 		route, feature = o.Plain, nil
 	}
@@ -159,7 +162,9 @@ func (r *Row) unshare() {
 	}
 }
 
-// check makes a row Unpublishable if a message exceeds a limit. A subject that the stream does not cover is not the row's fault.
+// check makes a row Unpublishable if a message exceeds a limit. Before that, it tries the current limits, and then a change without its
+// previous properties. A subject that the stream does not cover is not the row's fault, and is returned as an error. Only a row that is
+// OutOfOrder becomes Unpublishable for that too.
 func (b *Builder) check(ctx context.Context, r *Row) error {
 	known := Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload}
 	err := known.Check(r)
@@ -180,6 +185,7 @@ func (b *Builder) check(ctx context.Context, r *Row) error {
 	return err
 }
 
+// current returns a stream's present limits. It calls ReadLimits, which must be set, once for each stream in a Build.
 func (b *Builder) current(ctx context.Context, known Limits) Limits {
 	if b.limits == nil {
 		b.limits = map[*publish.Stream]Limits{}

@@ -44,7 +44,7 @@ func (r *Row) addChangeLookups(batch []*lookup.Row) []*lookup.Row {
 	return batch
 }
 
-// changedFeature is LookedUp for a change. Geometries give way to properties, the previous one first.
+// changedFeature is FinishLookups for a change. Geometries give way to properties, the previous one first.
 func (r *Row) changedFeature() *geometry.Feature {
 	feature := &r.geo.feature
 	if r.geo.before.lookup.Given {
@@ -55,7 +55,7 @@ func (r *Row) changedFeature() *geometry.Feature {
 }
 
 // routeWithoutPrevious fills the messages again with null as the previous properties, so that a row that fits a message can also be
-// changed. It returns false if there are none.
+// changed. It returns false if there are none, or if routing fails. r.Event is restored afterwards, so a row that is parked keeps them.
 func (r *Row) routeWithoutPrevious() bool {
 	whole := r.Event
 	if whole.Column(changes.PreviousColumn) == nil {

@@ -34,6 +34,8 @@ func (r *Row) needsGeo() bool { return r.Outbox.Features != nil || r.Event.Previ
 // AddLookups appends the look-ups of the feature's geometry and, if it was different, of its previous one. The previous
 // geometry is encoded as it was, or would have been, published. If the row has a previous place instead, it is looked up only if
 // it has to be transformed.
+//
+// It resets the results of an earlier call. The caller has the batch looked up, and then calls FinishLookups.
 func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 	if !r.needsGeo() {
 		return batch
@@ -97,9 +99,13 @@ func (r *Row) addPlace(batch []*lookup.Row) []*lookup.Row {
 	return batch
 }
 
-// LookedUp returns the feature with its geometries, after the look-ups. It returns nil if neither its geometry nor its previous
-// place is published.
-func (r *Row) LookedUp() *geometry.Feature {
+// FinishLookups combines the results of the row's look-ups into the feature that its messages describe. It returns nil if the row needs no
+// geometry and has no previous place.
+//
+// It clears r.Geometry and r.Previous, so call it once after AddLookups and the look-up. Only a change of a published table, which uses
+// neither, may be finished again: see routeWithoutPrevious. The result points into the row's buffers. It is valid until the next
+// AddLookups, or until Builder.takeBack or Pool.Put reuses them.
+func (r *Row) FinishLookups() *geometry.Feature {
 	if !r.needsGeo() {
 		return nil
 	}
@@ -137,7 +143,8 @@ func (r *Row) foundSuccessor() bool {
 	return stale || hasAnotherPlace
 }
 
-// previousPlace returns the previous place, or nil if it is unknown.
+// previousPlace returns the previous place that addPlace has prepared, or nil if it is unknown. It reduces a looked-up result to point and
+// box. The result has no Status, by which route and package router tell a place from a previous geometry.
 func (r *Row) previousPlace() *geometry.Feature {
 	point, box := &r.geo.before.feature, &r.geo.before.before.feature
 	if !point.HasPoint {
@@ -153,7 +160,8 @@ func (r *Row) previousPlace() *geometry.Feature {
 }
 
 // lookedUpPrevious returns the previous geometry, or nil if neither its published form nor its cell has changed. If a message has no
-// room for both geometries, only the bounding box and the point of the previous one are returned.
+// room for both geometries, only the bounding box and the point of the previous one are returned. It clears r.Previous, whose text is no
+// longer needed.
 func (r *Row) lookedUpPrevious() *geometry.Feature {
 	now, before := &r.geo.feature, &r.geo.before.feature
 	r.Previous, r.geo.before.lookup.Geometry = nil, nil

@@ -44,7 +44,7 @@ func TestPlaceInDegreesNeedsNoServer(t *testing.T) {
 		if lookups := r.AddLookups(nil); len(lookups) != 0 {
 			t.Errorf("SRID %s: %d look-ups", srid, len(lookups))
 		}
-		if was := r.LookedUp().Previous; was == nil || was.Lon != 13.405 || was.BBox != [4]float64{13.4, 52.52, 13.41, 52.53} {
+		if was := r.FinishLookups().Previous; was == nil || was.Lon != 13.405 || was.BBox != [4]float64{13.4, 52.52, 13.41, 52.53} {
 			t.Errorf("SRID %s: %+v", srid, was)
 		}
 	}
@@ -56,7 +56,7 @@ func TestPlaceInDegreesNeedsNoServer(t *testing.T) {
 func TestRowWithoutPreviousPlaceCostsNoMemory(t *testing.T) {
 	r := moved(t, "")
 	var batch []*lookup.Row
-	if allocs := testing.AllocsPerRun(100, func() { batch = r.AddLookups(batch[:0]) }); allocs != 0 || len(batch) != 0 || r.geo != nil || r.LookedUp() != nil {
+	if allocs := testing.AllocsPerRun(100, func() { batch = r.AddLookups(batch[:0]) }); allocs != 0 || len(batch) != 0 || r.geo != nil || r.FinishLookups() != nil {
 		t.Errorf("%v allocations, %d look-ups", allocs, len(batch))
 	}
 }

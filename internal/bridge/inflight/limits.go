@@ -33,7 +33,8 @@ func IsLimit(err error) bool {
 var ErrStreamChanged = errors.New("settings of a stream changed")
 
 // omitsByFormerLimit reports whether the look-up has left out a row's geometry, and the stream's limit has been raised since the session
-// began. An operator may have done that to retry this row.
+// began. An operator may have done that to retry this row. The look-up keeps the limit with which the session began, so Build then returns
+// ErrStreamChanged.
 func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
 	if !b.canRenewGeometryLimit(r) {
 		return false

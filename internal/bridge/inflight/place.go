@@ -17,7 +17,9 @@ const (
 	wordBytes = 6
 )
 
-// parsePrevious parses a previous place, with the point of a mode. shape is its geometry as hexadecimal EWKB, if the place carries that.
+// parsePrevious parses a previous place: {srid,x,y,xmin,ymin,xmax,ymax}, optionally followed by the centroid's x and y, and then by a
+// packed EWKB (see unpack). With mode Centroid, a centroid on Earth replaces x and y. shape is the EWKB in hexadecimal. It is nil if that
+// is absent or cannot be unpacked, and the place is still valid then.
 func parsePrevious(text []byte, mode geometry.PointMode) (place geometry.Place, shape []byte, ok bool) {
 	if bytes.Count(text, []byte(",")) < placeElements {
 		place, ok = geometry.ParsePlace(text)
@@ -53,7 +55,8 @@ func isOnEarth(place geometry.Place, x, y float64) bool {
 	return math.Abs(x) <= 540 && math.Abs(y) <= 90
 }
 
-// unpack returns the bytes that follow their length, in hexadecimal. It returns nil if the numbers are no such thing.
+// unpack returns packed bytes in hexadecimal. numbers[0] is their count, and each later number holds wordBytes of them, big-endian. It
+// returns nil if the numbers do not have that form.
 func unpack(numbers []float64) []byte {
 	if len(numbers) < 2 || math.Ceil(numbers[0]/wordBytes) != float64(len(numbers)-1) {
 		return nil

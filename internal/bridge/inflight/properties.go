@@ -20,8 +20,9 @@ func (b *Builder) renewLimit(ctx context.Context, r *Row) {
 	}
 }
 
-// makeRoom omits the geometries that do not fit beside properties of this size. The previous one goes first, and also gives way
-// to the previous properties.
+// makeRoom omits the geometries that do not fit into the limit. size and previous are the bytes of the present and the previous properties.
+// The present geometry must fit beside the present properties. The previous one must fit beside all three, even if the present geometry was
+// omitted.
 func (r *Row) makeRoom(size, previous int) {
 	most := cmp.Or(r.geo.limit, r.Outbox.Features.MaxBytes)
 	for f := &r.geo.feature; f != nil; f = f.Previous {
@@ -38,7 +39,8 @@ func (r *Row) hasProperties() bool {
 	return r.Outbox.Features != nil && len(r.Outbox.Features.Properties) > 0
 }
 
-// addProperties moves the looked-up properties of an outbox's feature into the row's messages, as their last members.
+// addProperties moves the looked-up properties of an outbox's feature into the row's messages, as their last members. It is called once
+// after the bodies were filled, and replaces their closing brace.
 func (r *Row) addProperties() {
 	found := &r.geo.lookup
 	status, properties := found.PropertiesStatus(), found.Properties

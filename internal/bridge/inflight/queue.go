@@ -26,7 +26,7 @@ const long = 512
 // Long reports whether the reader is far behind, so that more items would only fill memory.
 func (q *Queue) Long() bool { return q.long.Load() }
 
-// Put appends copies of items.
+// Put appends copies of items. A milestone at their start is merged into one at the end of the queue.
 func (q *Queue) Put(items ...Item) {
 	if len(items) == 0 {
 		return
@@ -48,7 +48,8 @@ func (q *Queue) Put(items ...Item) {
 	}
 }
 
-// Take returns all waiting items. The queue continues with the memory of spare, which is cleared.
+// Take returns all waiting items. The queue continues with the memory of spare, which is cleared. spare is nil, or an earlier result that
+// the caller no longer uses.
 func (q *Queue) Take(spare []Item) []Item {
 	clear(spare)
 	q.mu.Lock()

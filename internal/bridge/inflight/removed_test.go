@@ -25,7 +25,7 @@ func TestRemovalDoesNotGetTheGeometryOfALaterFeature(t *testing.T) {
 		r := &Row{Outbox: &source.Outbox{Features: &lookup.Table{}, Places: &lookup.Table{}}}
 		r.Event.EventType, r.Event.PreviousPlace = []byte(tt.kind), tt.place
 		*r.AddLookups(nil)[0].Feature = geometry.Feature{Status: tt.found, HasPoint: true}
-		f := r.LookedUp()
+		f := r.FinishLookups()
 		if f.Status != tt.want || f.HasPoint == (tt.want == geometry.StatusMissing) || (f.Previous == nil) != (tt.place == nil) {
 			t.Errorf("%s, found %s: %+v", tt.kind, tt.found, f)
 		}

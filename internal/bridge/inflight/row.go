@@ -141,7 +141,7 @@ type Pool struct {
 	maxRow, maxPayload atomic.Int64
 }
 
-// Get returns an empty row.
+// Get returns a new or a reused row. The Event and Number of a reused row keep their old values until the caller sets them.
 func (p *Pool) Get() *Row {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +158,8 @@ func (p *Pool) Get() *Row {
 	return r
 }
 
-// Put takes a finished row back.
+// Put takes a finished row back. The caller must not use the row or its slices afterwards. A large row, or one beyond the pool's bounds, is
+// left to the garbage collector.
 func (p *Pool) Put(r *Row) {
 	if r.Pub.Size > maxKeptBody {
 		return
@@ -208,7 +209,7 @@ func (r *Row) Slim() {
 }
 
 // Shed frees the values and the message of a large row that is being parked, and only has to be finished. The budget still counts them,
-// which leaves room for the entry in the bucket.
+// which leaves room for the entry in the bucket. Read the row's id and Content before: Shed clears them.
 func (r *Row) Shed() {
 	if r.Pub.Size > maxKeptBody {
 		e := &r.Event

@@ -72,7 +72,8 @@ func (x *TxGeometry) find(r *Row) {
 	}
 }
 
-// pass appends a row to out. A row that is Done was only read for the rows behind it, and ends here.
+// pass appends a row to out. A row that is Done was only read for the rows behind it, and ends here. Rows must pass in their order, because
+// each one's geometry becomes the previous one of its feature.
 func (x *TxGeometry) pass(out []Item, r *Row) []Item {
 	if r.FollowsFeature() {
 		r.Previous = x.changes.RecordEvent(r.Outbox.Table, r.Outbox.FeatureTable, r.Event.AggregateID, r.Geometry)
@@ -110,7 +111,8 @@ func (x *TxGeometry) limitWaiting(out []Item) []Item {
 	return out
 }
 
-// releaseFirst stops waiting for the first row's feature: its geometry will be looked up.
+// releaseFirst stops waiting for the first row's feature: its geometry will be looked up. x.waiting must not be empty. Its first row always
+// awaits a change, and is also the first in x.awaited for that change.
 func (x *TxGeometry) releaseFirst(out []Item) []Item {
 	r := x.waiting[0].Row
 	if rest := x.awaited[r.Awaits][1:]; len(rest) > 0 {

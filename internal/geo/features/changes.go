@@ -45,7 +45,9 @@ func (c *Changes) Size() int64 { return c.size }
 // Missed records that a change was too large to read.
 func (c *Changes) Missed() { c.missed = true }
 
-// Add takes a change of a feature and returns its geometry after the change. It returns nil if there is none, or if it is unknown.
+// Add takes a change of a feature and returns its Version after the change, whose Geometry is nil for NULL. It returns nil for a delete,
+// for a row without an id, and if the geometry or a property is unknown. In the last case it also forgets the feature's latest Version,
+// which is out of date. It copies what it keeps of m.
 func (c *Changes) Add(at Columns, m *decoder.Message) *Version {
 	c.remember(at, m)
 	if m.Kind == decoder.KindDelete {
@@ -125,6 +127,7 @@ func (c *Changes) hold(v *Version) {
 	}
 }
 
+// dropOldest frees the oldest Version. A map entry is deleted only if it still refers to that one: a later change may have replaced it.
 func (c *Changes) dropOldest() {
 	oldest := c.order[0]
 	c.order[0] = nil

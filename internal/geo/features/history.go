@@ -60,7 +60,8 @@ func (c *Changes) remember(at Columns, m *decoder.Message) {
 	}
 }
 
-// historyOf returns the history of a feature. A new one begins with the row before the change; nil if there was none.
+// historyOf returns the history of a feature, never nil. A new one begins with old, the row before the change, which is nil if the feature
+// did not exist. If the feature's history was dropped for lack of memory, the result is an empty one that is not kept.
 func (c *Changes) historyOf(at Columns, id []byte, old decoder.Tuple) *history {
 	c.key, _ = appendKey(c.key[:0], at.Table, id, nil)
 	if h := c.histories[string(c.key)]; h != nil {
@@ -83,7 +84,9 @@ func (c *Changes) historyOf(at Columns, id []byte, old decoder.Tuple) *history {
 }
 
 // RecordEvent records that an outbox has an event about a feature with geometry now, which is nil if the transaction did not
-// provide one. It returns the geometry that the outbox's subscribers have seen before, or nil if that is the same or unknown.
+// provide one. It returns the geometry that the outbox's subscribers have seen before, or nil if that is the same or unknown. Call it once
+// for each event, in their order: now becomes the previous geometry of the next. If now is nil, there is a result only if the transaction
+// has deleted the feature.
 func (c *Changes) RecordEvent(outbox *event.Table, t *Table, id []byte, now *Version) (previous *Version) {
 	if len(c.histories) == 0 {
 		return nil

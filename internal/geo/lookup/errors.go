@@ -64,9 +64,9 @@ func classify(doing string, err error) error {
 	}
 }
 
-// tookTooLong reports whether the server may have canceled a statement at its timeout. PostGIS can report another error in that
-// case.
-func tookTooLong(err error) bool { return isValueError(err) || sqlState(err) == "57014" }
+// mayBeTimeout reports whether statement_timeout may have caused err. That includes every value error, because PostGIS can report the
+// cancellation as another error. Only the elapsed time tells them apart.
+func mayBeTimeout(err error) bool { return isValueError(err) || sqlState(err) == "57014" }
 
 func sqlState(err error) string {
 	var pg *pgconn.PgError

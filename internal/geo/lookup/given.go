@@ -14,7 +14,8 @@ var pointHead = []byte("0101000020E6100000")
 const pointSize = 1 + 4 + 4 + 8 + 8
 
 // fillWithoutServer fills a row with a given geometry if that needs no server: the geometry is null, or a point that PostGIS would
-// return unchanged and report as valid. Empty points and coordinates that are not finite are left to the server.
+// return unchanged and report as valid. Empty points and coordinates that are not finite are left to the server. It returns false if it has
+// left the row untouched.
 func fillWithoutServer(r *Row) bool {
 	var values [columns][]byte
 	values[colFound] = []byte{1}

@@ -216,7 +216,8 @@ func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
 }
 
 // fillWithRetries fills rows from this server, and asks again for those whose commit is not visible yet. On the primary, it also reconnects after
-// transient errors. On a replica it returns them, so that the primary answers instead.
+// transient errors. On a replica it returns them, so that the primary answers instead. A fatal error on an older connection is tried once
+// more on a new one, and then returned. It also ends with the cause of ctx, or with a *waitError: see hasWaitedEnough.
 func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 	defer l.cause.Store(nil)
 	l.pending = append(l.pending[:0], rows...)
@@ -281,7 +282,9 @@ type waitError struct {
 func (e *waitError) Error() string { return e.cause }
 func (e *waitError) Unwrap() error { return e.last }
 
-// queryPending sends one statement per statementKey for all pending rows. Rows whose transaction is not visible stay pending.
+// queryPending connects if needed, and answers the pending rows in groups of one statementKey. Afterwards only the rows whose transaction
+// was not visible are pending. After an error all rows stay pending, possibly reordered, and the next call fills them again. Their order
+// does not matter, because each Row holds its own result.
 func (l *Lookup) queryPending(ctx context.Context) error {
 	if l.session == nil {
 		s, err := l.connect(ctx)
@@ -292,14 +295,14 @@ func (l *Lookup) queryPending(ctx context.Context) error {
 	}
 	l.session.invisible = l.session.invisible[:0]
 	for rest := l.pending; len(rest) > 0; {
-		same := partition(rest)
-		if err := l.session.answer(ctx, rest[:same]); err != nil {
+		groupSize := partition(rest)
+		if err := l.session.answer(ctx, rest[:groupSize]); err != nil {
 			return err
 		}
-		if err := l.session.writeProperties(ctx, rest[:same]); err != nil {
+		if err := l.session.writeProperties(ctx, rest[:groupSize]); err != nil {
 			return err
 		}
-		rest = rest[same:]
+		rest = rest[groupSize:]
 	}
 	l.pending = append(l.pending[:0], l.session.invisible...)
 	return nil

@@ -27,19 +27,20 @@ func (s *session) recheckAtMapEdge(ctx context.Context, rows []*Row) error {
 	return nil
 }
 
-// checkGeoJSON sets the validity of f to that of its GeoJSON, or to unknown if PostGIS cannot tell.
-func (s *session) checkGeoJSON(ctx context.Context, postgis string, f *geometry.Feature) error {
+// checkGeoJSON sets the validity of f to that of its GeoJSON. postgisSchema is the quoted schema of the extension. If PostGIS refuses the
+// value or the statement times out, the validity becomes unknown, which is no error. Any other error is returned, and leaves f as it is.
+func (s *session) checkGeoJSON(ctx context.Context, postgisSchema string, f *geometry.Feature) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	ctx, stop := s.watch.during(ctx, s.log)
 	defer stop()
-	sql := "SELECT " + postgis + ".ST_IsValid(" + postgis + ".ST_GeomFromGeoJSON($1::text))"
+	sql := "SELECT " + postgisSchema + ".ST_IsValid(" + postgisSchema + ".ST_GeomFromGeoJSON($1::text))"
 	result := s.conn.ExecParams(ctx, sql, [][]byte{f.JSON}, nil, nil, binaryFormat).Read()
 	if result.Err == nil {
 		f.Valid = isTrue(result.Rows[0][0])
 		return nil
 	}
-	if err := classify("check a published geometry", result.Err); !isValueError(err) && !tookTooLong(err) {
+	if err := classify("check a published geometry", result.Err); !isValueError(err) && !mayBeTimeout(err) {
 		return err
 	}
 	f.Valid, f.HasValid = false, false

@@ -24,7 +24,8 @@ func (t *Table) values() string {
 	return fmt.Sprintf("pg_catalog.left(%s || ROW(%s)::text, %d)", strings.Join(types, " || "), strings.Join(names, ", "), t.maxBytes())
 }
 
-// writeProperties sets the Properties of rows from their Values.
+// writeProperties sets the Properties of rows from their Values. They stay nil if there are no values, or if they reach the table's limit:
+// the statement may have cut such values off. All rows must be of one Table.
 func (s *session) writeProperties(ctx context.Context, rows []*Row) (err error) {
 	var record pgjson.Type
 	var known []byte // the OIDs that record is for

@@ -9,7 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/geometry"
 )
 
-// fill sets r's Feature from one row of the answer.
+// fill sets r's Feature from one row of the answer. values is indexed by the col constants, with nil for NULL, and is not kept. Unless the
+// row is Given, fill also sets r.Values.
 func fill(r *Row, values [][]byte) {
 	f := r.Feature
 	version := f.Version[:0] // its memory is reused

@@ -34,7 +34,8 @@ type replica struct {
 	forPrimary  []*Row
 }
 
-// answer fills rows, and returns those that the primary has to fill.
+// answer fills rows, and returns those that the primary has to fill. After any error those are all rows, even if some were filled, and the
+// replica is not asked for r.pause. The result is valid until the next call.
 func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row) []*Row {
 	if time.Now().Before(r.retryAt) {
 		return rows
@@ -62,7 +63,8 @@ func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row) []*R
 }
 
 // awaitReplay makes sure that the server has replayed the commits of all rows before it is asked about them. This takes a statement of
-// its own: the replay position that a statement reads may be later than its own snapshot.
+// its own: the replay position that a statement reads may be later than its own snapshot. It returns errBehind after r.timeout. A replica
+// that has failed last time is asked only once, so that rows do not wait for it again.
 func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row) error {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
@@ -99,7 +101,9 @@ func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row)
 	}
 }
 
-// reconnect opens a connection. A standby that was promoted while its primary goes on has a history of its own, and is not used.
+// reconnect opens a connection. A standby that was promoted while its primary goes on has a history of its own, and is not used. So a
+// server that is no standby must be the primary itself, which equal start times show. That may connect primary too. After an error the
+// caller disconnects r.
 func (r *replica) reconnect(ctx context.Context, primary *Lookup) error {
 	s, err := r.connect(ctx)
 	if err != nil {
@@ -127,7 +131,7 @@ func (r *replica) reconnect(ctx context.Context, primary *Lookup) error {
 }
 
 // fill asks the server. Rows that were read from their table have no commit LSN. They are not sent to a standby, which may not
-// have the commit yet.
+// have the commit yet. Those rows go to r.forPrimary, and so do the rows that a standby reports as missing or stale.
 func (r *replica) fill(ctx context.Context, rows []*Row) error {
 	r.asked, r.forPrimary = r.asked[:0], r.forPrimary[:0]
 	for _, row := range rows {

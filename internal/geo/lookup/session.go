@@ -108,7 +108,8 @@ func (s *session) close() {
 }
 
 // answer fills rows of one statementKey. If the server refuses a batch because of a value in it, the batch is halved until the
-// refused rows are alone.
+// refused rows are alone. Such a row gets a status, and is no error. A batch that times out is repeated row by row, and a single row
+// without the validity check. rows must not be empty.
 func (s *session) answer(ctx context.Context, rows []*Row) error {
 	s.asked = rows[0].Table
 	name, err := s.statement(ctx, rows[0].statementKey())
@@ -123,7 +124,7 @@ func (s *session) answer(ctx context.Context, rows []*Row) error {
 		}
 		return s.conn.ExecPrepared(ctx, name, keys, binaryFormat, binaryFormat)
 	})
-	if tookTooLong(err) && time.Since(began) >= validityTimeout {
+	if mayBeTimeout(err) && time.Since(began) >= validityTimeout {
 		if len(rows) > 1 {
 			return s.answerEach(ctx, rows)
 		}
@@ -158,7 +159,8 @@ func (s *session) answerEach(ctx context.Context, rows []*Row) error {
 	return nil
 }
 
-// answerWithoutValidity fills rows without checking whether their geometries are valid.
+// answerWithoutValidity fills rows without checking whether their geometries are valid. It raises statement_timeout for that, and restores
+// it after a success or a value error. After any other error the session is closed anyway.
 func (s *session) answerWithoutValidity(ctx context.Context, rows []*Row) error {
 	t := rows[0].Table
 	s.log.Warn("feature look-up timed out; repeating it without the validity check", "table", t.Table, "features", len(rows))
@@ -173,7 +175,8 @@ func (s *session) answerWithoutValidity(ctx context.Context, rows []*Row) error 
 }
 
 // answerRefused fills a row that the server refuses. A value that is not a key of the table finds no feature. Of a geometry that
-// PostGIS cannot process, version and SRID are kept.
+// PostGIS cannot process, version and SRID are kept. cause is the value error of the first attempt. If a property cannot be converted to
+// UTF-8, the row also becomes Unreadable.
 func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error {
 	const untranslatable = "22P05"
 	if sqlState(cause) == untranslatable && len(r.Table.Properties) > 0 {
@@ -205,7 +208,9 @@ func (s *session) askOnce(ctx context.Context, rows []*Row, sql string) error {
 // keptKeys is the size of the largest parameter, in bytes, whose memory is reused. It may contain geometries.
 const keptKeys = 1 << 20
 
-// ask runs one statement, and fills rows as the answers arrive.
+// ask runs one statement, and fills rows as the answers arrive. After a success it adds to s.invisible the rows whose transaction the
+// statement did not see, which have to be asked again. On a standby, awaitReplay has ruled that out. After an error some rows may be
+// filled.
 func (s *session) ask(ctx context.Context, rows []*Row, exec func(context.Context, [][]byte) *pgconn.ResultReader) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

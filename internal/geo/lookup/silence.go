@@ -112,7 +112,8 @@ func (w *watch) awaitSilence(ctx context.Context) bool {
 }
 
 // busy reports whether the server process is working, and not waiting for the client. If the server refuses to answer, it is at
-// least reachable: the statement's own timeout then applies.
+// least reachable: the statement's own timeout then applies. So busy returns true then, and also if the credentials have lapsed. It returns
+// false if the server cannot be reached. On false, during cancels the statement.
 func (w *watch) busy(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

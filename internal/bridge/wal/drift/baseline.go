@@ -56,7 +56,8 @@ func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon, began time.
 }
 
 // persistDrift records in the checkpoint's catalog that a table or a partition has become unlogged. Once it is logged again, the
-// server's catalog does not show that any more.
+// server's catalog does not show that any more. It only replaces the result of Verified, which the session then saves. Before the first
+// verified check it does nothing.
 func (m *Monitor) persistDrift(now *slot.Catalog) {
 	if last := m.verified.Load(); last != nil {
 		if c, err := newCatalog(last.catalog.Marked(now)); err == nil {
@@ -83,7 +84,8 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 }
 
 // CheckSince returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
-// accepted. Drift that still leaves rows out cannot be accepted.
+// accepted. Drift that still leaves rows out cannot be accepted. It is returned as an error. CheckSince takes no lock and replaces the
+// baseline, so no session may use the monitor meanwhile.
 func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -116,7 +118,9 @@ func fixFirst(err error) error {
 	return &exitcode.Error{Code: exitcode.Code(fatal), Err: fmt.Errorf("accept divergence: %w", err), Hint: exitcode.Hint(fatal) + "; then run the command again"}
 }
 
-// checkTwice checks twice, because only the second check can tell which transactions had ended before the first.
+// checkTwice checks twice, because only the second check can tell which transactions had ended before the first. Drift in the first check
+// becomes found, and the present catalog becomes the baseline. Any error of the second check is returned. data is the catalog that the
+// second check has read.
 func (m *Monitor) checkTwice(ctx context.Context, sql *pgx.Conn) (found *history.Finding, data json.RawMessage, err error) {
 	err = m.check(ctx, sql)
 	var drifted *slot.DriftError

@@ -91,7 +91,8 @@ func (m *Monitor) release() { <-m.lock }
 // Verified returns the catalog of the session's last check that found no change, or nil before the first one.
 func (m *Monitor) Verified() *Catalog { return m.verified.Load() }
 
-// SafeLSN returns the LSN up to which publication and tables are known to have yielded every row.
+// SafeLSN returns the LSN up to which publication and tables are known to have yielded every row. It is 0 while Verified returns nil. Any
+// goroutine may call both.
 func (m *Monitor) SafeLSN() decoder.LSN {
 	if c := m.verified.Load(); c != nil {
 		return c.catalog.LSN
@@ -179,6 +180,9 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 
 // compare returns an error if a change leaves rows out or may have done so. Rows of a table
 // that is new in the configuration cannot be missing.
+//
+// An unfit publication is not reported as a loss of rows if there is no baseline, if the baseline is of another publication, or if only new
+// tables are concerned. Its error is then returned as it is. A source without outboxes gets errorpolicy.ErrNoPublication in place of drift.
 func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
 	err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false)
 	var missing *slot.DriftError
@@ -208,7 +212,8 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	return m.driftError(err, m.lastGood, Point{now.At, now.LSN})
 }
 
-// Check runs a check during a session.
+// Check runs a check during a session. It also warns of unsent columns, and checks the features' publication. Those steps come last, so
+// SafeLSN may have advanced although they return an error.
 func (m *Monitor) Check(ctx context.Context) error {
 	if err := m.acquire(ctx); err != nil {
 		return err
@@ -233,8 +238,9 @@ func (m *Monitor) Check(ctx context.Context) error {
 // watchEvery is the interval of checks in Watch.
 const watchEvery = time.Second
 
-// Watch checks when due returns true, at most once a second, until ctx ends, a check finds drift or a synchronous bridge, or due returns an error. Other
-// outcomes are passed to report.
+// Watch checks once at its start, and then when due returns true, at most once a second. It returns nil when ctx ends. It returns an error
+// of due, drift, or the finding that PostgreSQL would count the bridge as a synchronous standby. Every other result of a check, including
+// nil, is passed to report. due and report run on the caller's goroutine.
 func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report func(error)) error {
 	defer m.Disconnect()
 	ticker := time.NewTicker(watchEvery / 4)

@@ -21,7 +21,7 @@ import (
 )
 
 // driftError adds to err which rows may be missing from the stream, between two points.
-// Errors that are not about drift are returned unchanged.
+// Errors that are not about drift are returned unchanged. So is every error if lastGood is zero. now.LSN is 0 if only the time is known.
 func (m *Monitor) driftError(err error, lastGood, now Point) error {
 	var (
 		drifted *slot.DriftError
@@ -74,7 +74,8 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 	return "If you want to look at the recent rows yourself: " + strings.Join(queries, "; ")
 }
 
-// whereRecent returns the clause that selects the rows that may have been committed since a time, or "" if none can.
+// whereRecent returns the clause that selects the rows that may have been committed since a time. It returns "", which selects all rows, if
+// the time is unknown or created_at is not a timestamp. The clause may select too many rows.
 func whereRecent(t *outboxsql.Table, from time.Time) string {
 	if t.CreatedName() == "" || t.CreatedInMillis() || from.IsZero() {
 		return ""

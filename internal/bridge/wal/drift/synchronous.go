@@ -40,7 +40,9 @@ func (m *Monitor) readWaiting(ctx context.Context, sql *pgx.Conn, now *slot.Cata
 	return waiting, srv.Check(m.source.Slot)
 }
 
-// verifyReplicated verifies a check, or else the earlier one that was held, if no commit before it still waits.
+// verifyReplicated verifies a check, or else the earlier one that was held, if no commit before it still waits. nil does not mean that a
+// check was verified: SafeLSN shows that. The held check is not replaced while one of its commits waits. Otherwise a server on which some
+// commit always waits would never pass a check.
 func (m *Monitor) verifyReplicated(now *heldCheck) error {
 	passed := m.held
 	switch {

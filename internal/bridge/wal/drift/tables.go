@@ -71,6 +71,9 @@ const maxListedParts = 4000
 
 // read reads the catalog for all published tables, between two LSNs. It reuses the last result for a table that is unchanged. With strict,
 // a refused table is an error; otherwise it gets a Problem.
+//
+// known is the ledger: the state of the tables that the checkpoint stores. At a start it is empty, with nil Tables, and no result is reused
+// or remembered. Through w.see, read may add tables to the publication.
 func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Reading, err error) {
 	s = changes.Reading{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
 	if len(w.source.Tables) == 0 {
@@ -167,7 +170,8 @@ func endOfWAL(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
 	return outboxsql.InsertLSN(ctx, sql)
 }
 
-// isRestoring reports whether pg_restore is connected to the database. Its own statements would fail if the publication had the table already.
+// isRestoring reports whether pg_restore is connected to the database. Its own statements would fail if the publication had the table
+// already. It returns false if the query fails.
 func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
 	err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore')").Scan(&yes)
 	return err == nil && yes
@@ -230,7 +234,9 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	return seen, err
 }
 
-// settle notes the WAL position once the transactions have ended that were open when the table was published. It does not wait.
+// settle notes the WAL position once the transactions have ended that were open when the table was published. It does not wait. Each
+// reading calls it again, until m.settled is not 0. Another version of the table's membership starts over with the transactions that are
+// open then.
 func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) error {
 	if m.version == version && m.settled != 0 {
 		return nil

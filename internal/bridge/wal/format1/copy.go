@@ -36,7 +36,8 @@ func (s *State) copyRows(ctx context.Context, rows []*row) (err error) {
 	return nil
 }
 
-// copyRow takes a copy of the row, so that its content is freed afterwards.
+// copyRow writes a row to the bucket, its parts first. Keys that exist are left as they are, so it may be repeated. table holds the columns
+// of the row's outbox. r is passed by value, so that its content is freed afterwards.
 func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails map[*publish.Stream]*publish.Tail) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

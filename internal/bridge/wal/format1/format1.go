@@ -82,6 +82,9 @@ func (s *State) create(ctx context.Context, m *event.Message) error {
 
 // pending returns the rows of the table, unless they were copied. It does not depend on the checkpoint's version, because the
 // checkpoint may have been deleted or rebased.
+//
+// It returns no rows if the table is absent or empty. If the role may not read it, that is an error only if the checkpoint shows that rows
+// were parked. Otherwise it is logged.
 func (s *State) pending(ctx context.Context) ([]*row, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -128,7 +131,8 @@ func (s *State) Parked(ctx context.Context) (func(table, key string) bool, error
 	return func(table, key string) bool { return parked[[2]string{table, event.KeyID(key)}] }, err
 }
 
-// checkHistory returns an error if the server lacks commits that have parked or released rows.
+// checkHistory returns an error if the server lacks commits that have parked or released rows. A checkpoint that names another slot or
+// database is an error too.
 func (s *State) checkHistory(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -156,6 +160,7 @@ func Lost(cp *publish.Checkpoint, server *history.Server) *history.Finding {
 	if last.IsZero() {
 		return nil
 	}
+	// last is an end of the WAL, and Lacks expects an LSN within it.
 	last.Commit--
 	if server.Lacks(last) == "" {
 		return nil

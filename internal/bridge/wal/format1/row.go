@@ -109,7 +109,8 @@ func (r *row) restoreColumns(o *source.Outbox, table []event.Column) {
 	}
 }
 
-// shapeLike turns a change of a feature that had no outbox row into a row of the outbox.
+// shapeLike turns a change of a feature that had no outbox row into a row of the outbox. Such a change was parked with the columns of
+// event.Table.Unannounced, in that order. They get the outbox's names, and its other columns are added as NULL.
 func (r *row) shapeLike(o *source.Outbox, table []event.Column) {
 	c := o.Table.Columns
 	for i, name := range []string{c.ID, c.FeatureID, c.EventType, c.FeatureVersion, c.CreatedAt, c.PreviousRoutingKey} {
@@ -134,7 +135,7 @@ func (r *row) column(name string) int {
 }
 
 // identify completes the key, and the aggregate of a row that was handed over. A row that cannot be read stays as it is: the attempt
-// to publish it parks it with the reason.
+// to publish it parks it with the reason. Only a transient error, or the end of ctx, is returned.
 func (s *State) identify(ctx context.Context, o *source.Outbox, r *row) error {
 	values := r.Content.Values
 	binding, err := o.Table.BindColumns(r.Content.Columns)

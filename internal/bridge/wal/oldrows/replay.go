@@ -125,7 +125,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	})
 }
 
-// IsPushedOut reports whether a stream had begun to remove the replay's messages by the time of a later comparison.
+// IsPushedOut reports whether a stream had begun to remove the replay's messages by the time of a later comparison. later must have
+// compared the same outboxes in the same order.
 func (r *ReplayOptions) IsPushedOut(later *missing.Found) bool {
 	for i, before := range r.Streams {
 		if later.Streams[i].First > before.Last+1 {
@@ -159,7 +160,11 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	return s.Resources.ShowGap(ctx)
 }
 
-// compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open.
+// compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open. The
+// gap is the range of transactions that the lost slot did not deliver, and missing.CompareGap decides about the proof.
+//
+// It sets r.OnlyGap. After a call of Replan it sets r.Whole, so that a replay that begins again does not plan again. The caller closes the
+// result.
 func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (*missing.Found, error) {
 	r.OnlyGap = false
 	if r.Whole || len(c.Sides) == 0 {
@@ -195,7 +200,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c miss
 	return missing.Compare(ctx, c)
 }
 
-// comparison returns the input of a comparison, without the snapshot and the gap.
+// comparison returns the input of a comparison, without the snapshot and the gap. An outbox that cannot be replayed is logged and left out.
 func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, left *publish.Checkpoint) (*missing.Comparison, error) {
 	b := s.Resources
 	if err := b.Source.RequireKeptRows("replay"); err != nil && len(b.Source.Tables) == 0 && !r.Window.Recovery {

@@ -33,7 +33,8 @@ func (s *Parker) beginForget(a *activeRequest, now time.Time) {
 	s.forgets = append(s.forgets, &forgetRequest{activeRequest: a, upto: s.session.Publisher.Highest(s.res.Bucket).Seq, deadline: now.Add(checkpointWait)})
 }
 
-// startForget carries out the oldest request to forget rows, in the background.
+// startForget carries out the oldest request to forget rows, in the background. It shares s.refreshing with startRefresh, so only one of
+// them runs at a time. The request stays first in s.forgets until finishForget answers it.
 func (s *Parker) startForget(now time.Time) {
 	if len(s.forgets) == 0 || s.refreshing || !s.res.Link.State().Up {
 		return

@@ -12,7 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Load reads the bucket before the first row of a session, and finishes what an earlier session was interrupted in.
+// Load reads the bucket before the first row of a session, and finishes what an earlier session was interrupted in. A released row stays in
+// s.rows only so that IsParked can skip it. It is left out if the slot does not send it again, or if its stream may have lost it.
 func (s *Parker) Load(ctx context.Context) error {
 	var rows []*parking.Row
 	saved := s.session.Saved()
@@ -67,7 +68,8 @@ func (s *Parker) Load(ctx context.Context) error {
 	return s.resumeRequests(ctx)
 }
 
-// Checkpoint returns what the next session must find in the bucket.
+// Checkpoint returns what the next session must find in the bucket. Rows is a lower bound. It leaves out the rows that are still being
+// written, and the busy ones, which the bucket may have as resolved already.
 func (s *Parker) Checkpoint() publish.Parked {
 	p := publish.Parked{Upto: s.session.Publisher.Highest(s.res.Bucket).Seq}
 	for _, q := range s.queues {
@@ -105,7 +107,8 @@ func (s *Parker) mayHaveLost(r *parking.Row) bool {
 	return o != nil && s.session.Saved().Lost[o.Stream.Name] > 0
 }
 
-// isStored reports whether the row's stream has its event.
+// isStored reports whether the row's stream has its event. It returns false if that cannot be told, and the row then stays parked. Only
+// Load may call it: see Session.IsStored.
 func (s *Parker) isStored(p *parking.Row) bool {
 	r := inflight.Row{Outbox: s.res.Source.Outbox(p.Table), Parked: true}
 	if r.Outbox == nil || p.Key == "" {

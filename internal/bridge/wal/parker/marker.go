@@ -35,7 +35,8 @@ func queueKey(r *inflight.Row) string {
 // markerWaits reports whether r is a marker that has to wait for parked rows.
 func (s *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && s.HasParked(r.Outbox) }
 
-// mayLeave reports whether a row may be published together with those before it in its queue.
+// mayLeave reports whether a row may be published together with those before it in its queue. A waiting row may, and a parked one only on
+// request. It does not check the earlier rows: callers stop at the first that may not leave.
 func (s *Parker) mayLeave(r *parkedRow) bool {
 	if r.Marker {
 		q := r.queue
@@ -60,7 +61,8 @@ func (s *Parker) discarded(r *parking.Row) {
 	}
 }
 
-// endQueue removes an empty queue. A marker may have waited for that.
+// endQueue removes an empty queue. A marker may have waited for that. It does nothing if q has ended before, even if a new queue has its
+// key.
 func (s *Parker) endQueue(q *parkedQueue, now time.Time) {
 	if s.queues[q.key] != q {
 		return

@@ -45,7 +45,7 @@ type Parker struct {
 
 	// fetching is set while rows are being read from the bucket.
 	fetching bool
-	// fetchAfter ends the pause after a read that has failed.
+	// fetchAfter ends the pause after a failed read of parked or of requested rows. It delays both kinds.
 	fetchAfter time.Time
 	requests
 	space
@@ -159,7 +159,8 @@ func (s *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue
 }
 
 // IsParked reports whether a row that the slot sends again is in the bucket already. The keys are compared too: after a failover
-// or a restore, another row may have the same position.
+// or a restore, another row may have the same position. A row that was released or discarded counts too, because the caller skips the row
+// on true. If either key is unknown, the name alone decides.
 func (s *Parker) IsParked(r *inflight.Row) bool {
 	if len(s.rows) == 0 || r.Pub.Position.Compare(s.resentUpTo) > 0 {
 		return false
@@ -174,6 +175,8 @@ func (s *Parker) IsParked(r *inflight.Row) bool {
 
 // park writes a reserved row to the bucket, at the end of q, or of a new queue if q is nil. While rows of q are being published,
 // the row waits in memory.
+//
+// park takes r over, and finishes it once the bucket has it. It does not check IsFull.
 func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	s.refuseRequested(r, now)
 	name := bucket.NameOf(r)
@@ -277,7 +280,8 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	}
 }
 
-// Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate.
+// Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate. They are parked even
+// if IsFull. The caller has set refused.Unpublishable.
 func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 	for _, p := range s.session.Publisher.Remove(&refused.Pub) {
 		switch r := inflight.Of(p); {
@@ -292,7 +296,7 @@ func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 	}
 }
 
-// describe returns the bucket's entry for a row.
+// describe returns the bucket's entry for a row. It must be called before r is counted in q.writing, and before r.Shed.
 func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	p := bucket.EntryOf(s.res.Config.Source.Name, r, time.Now())
 	p.Position = r.Pub.Position
@@ -330,7 +334,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 }
 
 // write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
-// bucket has it.
+// bucket has it. done runs in the loop. Large values are sent first, as parts in the same lane. write clears the values in state.Content.
 func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
 	conn := s.res.Conn
 	var size int64
@@ -354,7 +358,7 @@ func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 	s.session.Send(r, now)
 }
 
-// Show updates metrics and health.
+// Show updates metrics and health. It does nothing unless advanceQueue has run since the last call.
 func (s *Parker) Show() {
 	if s.shown {
 		return

@@ -46,7 +46,9 @@ type fetched struct {
 	readAt decoder.LSN
 }
 
-// startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
+// startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them. One batch is
+// read at a time, in the background, and release then gets it in the loop. A queue that is busy or being written is dropped from s.ready,
+// because advanceQueue adds it again.
 func (s *Parker) startRelease(now time.Time) {
 	if len(s.ready) == 0 || s.fetching {
 		return
@@ -143,7 +145,10 @@ func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
 	s.advanceQueue(kept.queue, now)
 }
 
-// fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch.
+// fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch. An error fails the
+// whole batch, whereas the fault of one row goes to its fetched.err.
+//
+// It runs outside the loop, and writes kept.Content. The rows are busy, so the loop does not use their content meanwhile.
 func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 	reader := bucket.NewReader(b.res)
 	defer reader.SQL.Close(ctx)
@@ -184,7 +189,8 @@ func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 	return nil
 }
 
-// load reads the first row from the bucket, and at the same time some that follow it.
+// load reads the first row from the bucket, and at the same time some that follow it. It sets their field loaded, which stays nil for a row
+// that the bucket does not have.
 func (b fetcher) load(ctx context.Context, batch []*fetched) error {
 	var reads errgroup.Group
 	for i, f := range batch {
@@ -201,6 +207,9 @@ func (b fetcher) load(ctx context.Context, batch []*fetched) error {
 
 // release redrives parked rows: it publishes those that were read. Rows that cannot be published stay parked. Rows that were
 // not read are tried again.
+//
+// err is the error of reading the batch. A fatal one is returned, and ends the session. After any other, the whole batch is read again. A
+// row that outboxes[].only now excludes is discarded.
 func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 	if err != nil {
 		if errorpolicy.Fatal(err) != nil {
@@ -242,7 +251,8 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 	return nil
 }
 
-// TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested.
+// TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested. A row that is Pub.Done was found
+// in its stream, and is only recorded as stored.
 func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
 	if kept, parked := r.Owner.(*parkedRow); parked && kept.HasLeft { // a repair may have made another departure, under the same id
 		r.Pub.Begun = r.Pub.First != nil
@@ -261,7 +271,7 @@ func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
 	}
 }
 
-// Stored records that the stream of a late row has stored it.
+// Stored records that the stream of a late row has stored it. It returns r to the pool, which clears r.Owner.
 func (s *Parker) Stored(r *inflight.Row, now time.Time) {
 	owner := r.Owner
 	s.session.FinishRow(r)
@@ -273,7 +283,8 @@ func (s *Parker) Stored(r *inflight.Row, now time.Time) {
 	}
 }
 
-// resolve writes to the bucket that a row is released or discarded, and removes it from its queue.
+// resolve writes to the bucket that a row is released or discarded, and removes it from its queue. kept.State changes at once, but the row
+// leaves its queue only when the write is stored. A row with a stateWrite is being released, and is busy already.
 func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 	if kept.stateWrite == nil {
 		s.setBusy(kept)
@@ -306,6 +317,9 @@ func (s *Parker) remove(kept *parkedRow) {
 }
 
 // parkAgain keeps a row parked if it still cannot be published, or if a row before it cannot. Otherwise it returns false.
+//
+// r must come from release, so that its Owner is a busy parkedRow with a stateWrite. After true, r is back in the pool, and that write is
+// sent or cancelled. After false, nothing has changed, and the caller publishes r.
 func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why := r.Unpublishable
@@ -363,7 +377,8 @@ func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
 	}
 }
 
-// cancelRelease leaves a row in its queue. why is nil if the row can be published but waits behind one that cannot.
+// cancelRelease leaves a busy row in its queue. If why is nil, its entry in the bucket stays as it is, and the reserved write is given
+// back. Otherwise why is stored as its reason, and the queue is blocked, so that the rows behind it stay too.
 func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	if why == nil {
 		s.finishReserved(kept.stateWrite)
@@ -375,7 +390,8 @@ func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	s.rewrite(kept, why, now, func(now time.Time) { s.clearBusy(kept, now) })
 }
 
-// regroup moves a row to another queue, to its place in the order in which rows were parked.
+// regroup moves a row to another queue, to its place in the order in which rows were parked. The move happens when the row's new entry is
+// stored. Until then to.writing keeps that queue from ending or being released. For why see rewrite.
 func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
 	to.writing++
 	if kept.Aggregate != "" { // writes for one aggregate are stored in order
@@ -392,7 +408,8 @@ func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.T
 	})
 }
 
-// rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot.
+// rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot. It uses up
+// kept.stateWrite. The row stays busy, so done must call clearBusy.
 func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
 	refused := parking.RefusedBehindParked

@@ -60,7 +60,8 @@ func (b fetcher) longestValue(table string) int {
 }
 
 // repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
-// reason for which the change is incomplete.
+// reason for which the change is incomplete. f.row must not be nil. It runs outside the loop, and sets f.readAt, which startRelease
+// saves in the checkpoint before the row is published.
 func (b fetcher) repair(ctx context.Context, sql *source.LazySQL, f *fetched, why string) {
 	lost, p := f.row, f.kept.Row
 	if !f.requested { // it has only waited behind a marker

@@ -74,7 +74,8 @@ const (
 	nextRequestEvery = 5 * time.Millisecond
 )
 
-// startRequest continues the request to publish rows, and looks for new requests.
+// startRequest continues the request to publish rows, and looks for new requests. Requests begin in the order of their revisions, so one
+// that has to wait also delays all later ones.
 func (s *Parker) startRequest(now time.Time) {
 	s.publishNext(now)
 	if s.asking || now.Before(s.askAt) || !s.res.Link.State().Up {
@@ -162,7 +163,8 @@ func (s *Parker) beginCopy(a *activeRequest) {
 	})
 }
 
-// retryOrDiscard carries out a request to retry or discard parked rows.
+// retryOrDiscard carries out a request to retry or discard parked rows. The answer is written when every row has a result, usually after
+// this returns. A row that is not in s.rows counts as released, because released rows are dropped from there.
 func (s *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 	a.open = len(a.Rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	retried := map[*parkedQueue]bool{}
@@ -202,7 +204,8 @@ func (s *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 	s.answerRows(a, now)
 }
 
-// recordResult records the result for a row whose retry or discard was requested. refused is empty if it has succeeded.
+// recordResult records the result for a row whose retry or discard was requested. refused is empty if it has succeeded. It ends the request
+// for this row, and may be called for a row without one. The retry that Load starts gets no answer.
 func (s *Parker) recordResult(kept *parkedRow, refused string) {
 	a := kept.request
 	kept.follows, kept.tooLarge = false, false
@@ -232,7 +235,8 @@ func (s *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
 	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.res.Config.Source.Name, a.revision)))
 }
 
-// answer writes the progress of a request to the bucket.
+// answer writes the progress of a request to the bucket. by comes from reserveAnswer. The next rows of a request to publish, or the next
+// such request, begin only when the answer is stored.
 func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 	source := s.res.Config.Source.Name
 	a.Answer.Fill(&by.Pub.Msg, source, s.res.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
@@ -248,7 +252,8 @@ func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 	s.session.Send(by, now)
 }
 
-// resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first.
+// resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first. It stops
+// at the first request that has to wait. startRequest continues from there.
 func (s *Parker) resumeRequests(ctx context.Context) error {
 	for {
 		next, err := s.nextRequest(ctx, s.after)
@@ -263,7 +268,7 @@ func (s *Parker) resumeRequests(ctx context.Context) error {
 }
 
 // mayPublish reports whether the saved checkpoint has reached the LSN at which the request's rows were selected. Until then they
-// may still come from the slot.
+// may still come from the slot. A request without a valid LSN does not wait.
 func (s *Parker) mayPublish(a *activeRequest) bool {
 	after, err := decoder.ParseLSN(a.After)
 	return err != nil || s.session.Saved().Confirmable >= after
@@ -330,7 +335,8 @@ func (s *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 	sql.Close(ctx)
 }
 
-// publishRequested sends the next rows of a request. Where rows has nil, refused has the reason at the same index.
+// publishRequested sends the next rows of a request. Where rows has nil, refused has the reason at the same index. a.Finished advances at
+// once, so that publishNext can read ahead. The command sees it only in the answer, after each of these rows has a result.
 func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
 	if a.answer == nil {
 		a.answer = s.reserveAnswer(a)
@@ -351,7 +357,7 @@ func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 }
 
 // refuseRequested records that a row which a command wants published was parked instead. The command does not wait for its
-// release.
+// release. It does nothing for other rows. It clears r.Owner, so a row that passes through park twice is counted once.
 func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 	asked, ok := r.Owner.(*requestedRow)
 	if !ok {

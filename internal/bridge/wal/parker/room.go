@@ -29,7 +29,8 @@ func (s *Parker) removable() publish.Checkpoint {
 	return saved
 }
 
-// startRefresh refreshes the room in the background.
+// startRefresh refreshes the room in the background. If room is scarce it also removes old entries, except while the checkpoint has a
+// phase: see bucket.IsPassed.
 func (s *Parker) startRefresh(now time.Time) {
 	if s.refreshing || !s.room.IsDue(now) || !s.res.Link.State().Up {
 		return

@@ -18,7 +18,8 @@ import (
 // ackBatch bounds the acknowledgements that are processed at once, so that the loop gets to its other work.
 const ackBatch = 1024
 
-// handleAcks processes m and the acknowledgements that have arrived after it, up to ackBatch of them.
+// handleAcks processes m and the acknowledgements that have arrived after it, up to ackBatch of them. An error ends the session. A refusal
+// that concerns one row goes to refused first, which may park the row instead.
 func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
 	for more := ackBatch; ; more-- {
 		rows, err := s.Publisher.Ack(m, now)
@@ -48,7 +49,8 @@ func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
 	}
 }
 
-// stored handles a row that a stream, or the bucket of parked rows, has stored.
+// stored handles a row that a stream, or the bucket of parked rows, has stored. The row goes back to the pool, so the caller must not use p
+// afterwards.
 func (s *Session) stored(p *ordered.Row, now time.Time) {
 	r := inflight.Of(p)
 	if p.Stream == s.bucket {
@@ -109,7 +111,8 @@ func (s *Session) notSent(err error, now time.Time) error {
 	return s.cannotStore(inflight.Of(send.Row), err, now)
 }
 
-// cannotStore parks a row that the stream or the client has refused permanently.
+// cannotStore parks a row that the stream or the client has refused permanently. A refused write to the bucket of parked rows cannot be
+// parked, and ends the session.
 func (s *Session) cannotStore(r *inflight.Row, err error, now time.Time) error {
 	if r.Pub.Stream == s.bucket {
 		return errorpolicy.FromNATS(fmt.Errorf("write a parked row: %w", err))
@@ -120,7 +123,8 @@ func (s *Session) cannotStore(r *inflight.Row, err error, now time.Time) error {
 }
 
 // verifyDuplicate reads the message that the stream already holds under the row's id. The row is stored only if that message is
-// its own: another event may have used the same id.
+// its own: another event may have used the same id. It reads in the background, and retries transient errors until the session ends. The
+// row's aggregate waits meanwhile.
 func (s *Session) verifyDuplicate(d *ordered.DuplicateError) {
 	s.Spawn(func(ctx context.Context) {
 		same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
@@ -131,7 +135,9 @@ func (s *Session) verifyDuplicate(d *ordered.DuplicateError) {
 	})
 }
 
-// duplicateVerified applies the result of verifyDuplicate in the loop. same means that the stream's message is the row's own.
+// duplicateVerified applies the result of verifyDuplicate in the loop. same means that the stream's message is the row's own. Confirm
+// returns false if only the first of the row's two messages is stored. Rename returns false for a row that cannot get another id, which
+// then waits until the stream has forgotten its id.
 func (s *Session) duplicateVerified(d *ordered.DuplicateError, same bool, err error, now time.Time) error {
 	switch {
 	case errors.Is(err, publish.ErrForgotten):
@@ -158,8 +164,8 @@ const (
 	maxDuplicateRetry = 30 * time.Second
 )
 
-// sendLater sends such a row again after a delay. The stream forgets the id when its duplicate window has passed. Other
-// aggregates continue.
+// sendLater sends a row again after a delay, because its stream calls it a duplicate and does not hold it. The stream forgets the id when
+// its duplicate window has passed. Other aggregates continue. All such rows share duplicateSince, which report resets after duplicateUntil.
 func (s *Session) sendLater(r *ordered.Row) {
 	now := time.Now()
 	if s.duplicateSince.IsZero() {

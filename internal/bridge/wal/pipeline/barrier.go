@@ -47,7 +47,8 @@ func (b *barrier) isTurnOf(r *inflight.Row) bool {
 	return !b.marker && !r.IsMarker()
 }
 
-// admit publishes, parks or postpones a row. It returns false if the row has to be parked and there is no room.
+// admit publishes, parks or postpones a row. It returns false if the row has to be parked and there is no room. Nothing has changed then,
+// and the caller keeps the row waiting. The row must be reserved, and have its turn. FinishRow counts b.open down again.
 func (s *Session) admit(b *barrier, r *inflight.Row, now time.Time) bool {
 	marker := r.IsMarker()
 	waits := s.parker.MustWait(r)

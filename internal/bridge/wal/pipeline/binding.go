@@ -67,7 +67,9 @@ type tableBinding struct {
 	direct *features.DirectChanges
 }
 
-// bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
+// bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE. The result is
+// never nil. An outbox is found by its name, or else by its OID. In the latter case it was renamed, and its rows are parked, unless it has
+// got its name back.
 func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	last := s.bindings[rel.OID]
 	same := last != nil && last.relation == rel

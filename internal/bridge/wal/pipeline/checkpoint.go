@@ -19,7 +19,7 @@ import (
 
 // checkpointing is the loop's state for saving checkpoints. Progress is saved in NATS before it is confirmed to PostgreSQL.
 type checkpointing struct {
-	// saved is the last checkpoint that was written to NATS.
+	// saved is the last checkpoint that was written to NATS. Its Phase is "" unless an initial copy or a replay is under way.
 	saved publish.Checkpoint
 	// savedRows is the publisher's Progress.FinishedRows that saved covers.
 	savedRows uint64
@@ -71,7 +71,9 @@ type pendingCheckpoint struct {
 	onlyRenews bool
 }
 
-// startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues.
+// startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues. One write runs at a time, and none
+// begins while a loss is suspected or NATS is disconnected. A due checkpoint without news is skipped, unless the claim on the source has to
+// be renewed.
 func (s *Session) startCheckpoint(now time.Time) {
 	age := now.Sub(s.savedAt)
 	endsCopy := s.saved.Phase != "" && s.copied() // rows from the slot wait for this checkpoint
@@ -111,7 +113,8 @@ func (s *Session) hasNews(c *pendingCheckpoint) bool {
 }
 
 // save writes a checkpoint, after checking that the streams still hold the messages that it covers. A renewal confirms
-// no further row, so it leaves that check to watchStreams.
+// no further row, so it leaves that check to watchStreams. It may run outside the loop, and must not use the loop's state. It completes c
+// with the ends and fingerprints of the last check.
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if !c.onlyRenews {
 		if err := s.streamChecker.BeforeCheckpoint(ctx, c.newest, c.checkpoint.Streams); err != nil {
@@ -131,6 +134,9 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 }
 
 // progress is nextCheckpoint without the tables, which take long to encode.
+//
+// It changes the loop's state: it advances the tracker and the horizons, and moves the receiver's notes into the ledger. So the ledger must
+// be encoded afterwards. The result may be dropped: a later call covers the same progress.
 func (s *Session) progress(now time.Time) pendingCheckpoint {
 	s.tracker.advance()
 	s.takeNotes()
@@ -179,6 +185,9 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 }
 
 // checkpointWritten confirms to PostgreSQL what the saved checkpoint covers. If the write has failed, it is tried again later.
+//
+// An error ends the session. It is a fatal error of the write, a conflict with another instance, or ErrReplayed. The checkpoint that ends
+// an initial copy or a replay otherwise lets the receiver take rows.
 func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Time) error {
 	s.saving = false
 	if err != nil {

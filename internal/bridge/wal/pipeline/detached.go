@@ -31,7 +31,8 @@ func (s *receiver) requestAttachCheck() {
 }
 
 // runAttachChecks answers the receiver's requests until wait has passed. It suspends the table unless the catalog shows that the partition
-// has stayed attached. Either way the receiver then goes on.
+// has stayed attached. Either way the receiver then goes on. A failed query suspends the table too. The only error is that of ctx. It runs
+// on the goroutine of watchTables, as the pause between its turns.
 func (s *Session) runAttachChecks(ctx context.Context, known *changes.Ledger, wait time.Duration) error {
 	for end := time.After(wait); ; {
 		select {

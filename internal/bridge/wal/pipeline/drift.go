@@ -25,7 +25,7 @@ func (s *Session) explainDrift(err error) error {
 
 // watchDrift checks for drift during the session, and ends the session if there is any. It checks while WAL arrives, and while
 // reading is paused, when WAL may grow unnoticed. An idle server is not queried. The session also ends once the next one can read
-// the features' publication.
+// the features' publication. It ends with ErrTablesChanged once the slot has reached Options.RestartAfter.
 func (s *Session) watchDrift(work context.Context) error {
 	due := func() (bool, error) {
 		if s.canReadFeatures() {
@@ -61,7 +61,8 @@ func (s *Session) unverified() bool {
 }
 
 // checkDriftLast checks for drift once more, so that a session that is stopped can confirm everything that it has finished. After
-// other errors it does nothing: a PostgreSQL that shuts down accepts no queries.
+// other errors it does nothing: a PostgreSQL that shuts down accepts no queries. It returns only drift. A check that merely fails does no
+// harm, because nothing beyond the last good check is confirmed.
 func (s *Session) checkDriftLast(why error) error {
 	if !errors.Is(why, context.Canceled) || s.replication.Progress().Received <= s.o.Postgres.Drift.SafeLSN() {
 		return nil

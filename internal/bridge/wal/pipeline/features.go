@@ -12,7 +12,8 @@ import (
 )
 
 // ReadTables reads the OIDs of the outboxes, and decides whether this session reads the features' publication: only if the slot
-// has reached an LSN at which that existed. It is called before Run.
+// has reached an LSN at which that existed. It is called before Run. It also sets s.slot: the publications and the LSN with which
+// replication starts.
 func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	if s.receiver.namedAt, err = outboxsql.InsertLSN(ctx, sql); err != nil {
 		return err

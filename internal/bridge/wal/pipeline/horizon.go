@@ -17,7 +17,8 @@ type horizons struct {
 }
 
 // advanceHorizon returns the horizon for a checkpoint. It stays where it is until rows older than the slot are stored. Horizons
-// are ordered by LSN, because transaction ids go back when data files are restored.
+// are ordered by LSN, because transaction ids go back when data files are restored. seen is the last verified catalog, or nil. A result
+// with XID 0 means that no horizon is known.
 func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog) history.Horizon {
 	h := &s.horizons
 	if seen == nil || point.Phase != "" {

@@ -122,7 +122,8 @@ func (s *Session) dispatchRows(now time.Time) {
 }
 
 // dispatch adds a row or a milestone to the tracker, and publishes, skips or parks the row. It returns false if the row has to be parked
-// and there is no room.
+// and there is no room. Nothing has changed then, and the same item must be dispatched again before any later one. A row of a published
+// table never returns false: it waits at its table's barrier.
 func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	r := it.Row
 	switch {
@@ -169,7 +170,8 @@ func (s *Session) retryBlocked(now time.Time) {
 	}
 }
 
-// FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not.
+// FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not. The loop calls it exactly once for each row.
+// It does not tell the publisher. r goes back to the pool, and must not be used afterwards.
 func (s *Session) FinishRow(r *inflight.Row) {
 	if !r.Pub.OutOfOrder { // late rows are not in the tracker
 		s.tracker.finishRow(r.Number)
@@ -198,7 +200,7 @@ const (
 
 // applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
 // as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
-// aggregate that is slow or stopped never stops the others.
+// aggregate that is slow or stopped never stops the others. If no case applies, the receiver stays as it is.
 func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
 	sent, _ := s.Publisher.InFlight()

@@ -41,7 +41,8 @@ type Parker interface {
 // A Parker uses the methods below.
 
 // ReserveBucketWrite returns a row for writing to the bucket of parked rows. No checkpoint covers what is published after it
-// until it is sent and stored. Writes with the same lane are stored in order.
+// until it is sent and stored. Writes with the same lane are stored in order. The caller must pass the row to Send, or give it back with
+// Publisher.MarkDone and FinishRow.
 func (s *Session) ReserveBucketWrite(lane []byte) *inflight.Row {
 	r := s.Resources.Pool.Get()
 	r.Pub.OutOfOrder = true
@@ -67,7 +68,8 @@ func (s *Session) PublishOutOfOrder(r *inflight.Row) {
 	s.transformer.outOfOrder.Put(inflight.Item{Row: r})
 }
 
-// IsStored reports whether the row's event is in its stream, in the part that the session has read.
+// IsStored reports whether the row's event is in its stream, in the part that the session has read. It changes r as Preparer.SkipStored
+// does. It uses the transformer's state, so it may only be called before that runs, as Parker.Load does.
 func (s *Session) IsStored(r *inflight.Row) bool {
 	s.transformer.Identify(r)
 	return s.transformer.SkipStored(r)

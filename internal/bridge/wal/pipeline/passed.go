@@ -41,7 +41,8 @@ type seenEnds struct {
 	lsn decoder.LSN
 }
 
-// arePassed takes an LSN with the time when its query began, and the LSN up to which all rows are finished.
+// arePassed reports whether the ends are passed. current is an LSN whose query began at askedAt. The first one that was asked for after
+// e.at is recorded in e.lsn, and later calls keep it. finished is the LSN up to which all rows are finished.
 func (e *seenEnds) arePassed(current decoder.LSN, askedAt time.Time, finished decoder.LSN) bool {
 	if e.lsn == 0 && askedAt.After(e.at) {
 		e.lsn = current
@@ -49,7 +50,9 @@ func (e *seenEnds) arePassed(current decoder.LSN, askedAt time.Time, finished de
 	return e.lsn != 0 && e.lsn <= finished
 }
 
-// passEnds records the seen ends in a checkpoint if they are passed, and reports whether it did.
+// passEnds reports whether the seen ends are passed, and then records in the checkpoint those that lie beyond their stream's mark. It
+// returns true even if it has recorded none: checkpointWritten then replaces the seen ends with newer ones. false is always safe, and only
+// makes a later read of the streams longer.
 func (s *Session) passEnds(point *publish.Checkpoint) bool {
 	check := s.o.Postgres.Drift.Verified()
 	if check == nil || !s.seenEnds.arePassed(s.o.Postgres.Drift.SafeLSN(), check.Began, s.tracker.confirmable) {

@@ -19,6 +19,7 @@ import (
 
 // receiver turns messages of the replication stream into rows and milestones. It runs on the goroutine of the replication connection,
 // so it only copies data and never waits: otherwise a slow NATS server would keep the connection from sending its status updates.
+// The one exception is checkRollback.
 type receiver struct {
 	// Where the stream is.
 
@@ -107,7 +108,7 @@ type receiver struct {
 	contested func(by string, at time.Time)
 }
 
-// Handle processes one message of the replication stream.
+// Handle processes one message of the replication stream. An error ends the session. Rows collect in s.pending until Flush.
 func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	switch m.Kind {
 	case decoder.KindBegin:
@@ -157,7 +158,8 @@ func (s *receiver) commit(end decoder.LSN) {
 }
 
 // Oversize handles a row larger than publish.max_row, of which only the beginning was read. If it belongs to an outbox, it
-// becomes a row that cannot be published.
+// becomes a row that cannot be published. It is skipped if the checkpoint covers it, or if the columns that were read show that the filter
+// excludes it. An update is no event, and takes no position. Changes of published tables go to HandlePart instead.
 func (s *receiver) Oversize(e *slot.TooLargeError) error {
 	b := s.bind(e.Relation)
 	if b.features != nil {
@@ -239,7 +241,8 @@ func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 }
 
 // position returns the outbox position of an insert. Inserts into every table of the outboxes' publication have one, but only
-// those into an outbox are events.
+// those into an outbox are events. It advances s.at, so it must be called exactly once for an insert, even one that is then skipped or
+// filtered.
 func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
 	switch b.role {
 	case roleCounted:

@@ -67,7 +67,9 @@ func (s *Session) startReconcile(now time.Time) {
 	})
 }
 
-// reconciled completes the rows whose messages were found. The publisher sends the others again.
+// reconciled completes the rows whose messages were found. The publisher sends the others again. drops is the count of NATS disconnections
+// when the read began. Only a fatal error is returned. After another error, or a new disconnection, the outcomes stay unknown, and
+// startReconcile reads again.
 func (s *Session) reconciled(reason string, drops uint64, tails []*publish.Tail, err error, now time.Time) error {
 	s.reading = false
 	if err != nil {

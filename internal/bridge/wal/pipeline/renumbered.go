@@ -14,7 +14,9 @@ import (
 // dropped. Its outbox rows cannot have their old positions, and with lower ones they would count as stored.
 const renumberedIndex = 1 << 31
 
-// readRenumbered reads which rows of such transactions are stored.
+// readRenumbered prepares for the transactions whose rows count from renumberedIndex: those from the checkpoint up to Ledger.Renumbered. It
+// tells the receiver that range, and the transformer which of their messages are stored, by commit and message id. It is called before
+// either of them takes a row.
 func (s *Session) readRenumbered(ctx context.Context) error {
 	if s.ledger.Renumbered == 0 {
 		return nil

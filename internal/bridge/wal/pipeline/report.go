@@ -13,7 +13,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
-// report updates metrics and health.
+// report updates metrics and health. The loop calls it at each tick. It also resets the back-off of sendLater, and requests copies after a
+// rollback.
 func (s *Session) report(now time.Time) {
 	m, h := s.Resources.Metrics, s.health()
 	h.Beat()
@@ -81,7 +82,8 @@ func (s *Session) hasProgressed(from *startingPoint, now time.Time) bool {
 	return caughtUp || passesWAL || s.Publisher.Progress().Position.Compare(from.position) > 0
 }
 
-// stage returns where the rows in memory are. The busy stage that is furthest along is the one that those before it wait for.
+// stage returns where the rows in memory are. The busy stage that is furthest along is the one that those before it wait for. It returns ""
+// if rows are in memory and no stage is busy.
 func (s *Session) stage() string {
 	sent, _ := s.Publisher.InFlight()
 	switch {
@@ -97,7 +99,8 @@ func (s *Session) stage() string {
 	return ""
 }
 
-// linkChanged handles a lost or restored NATS connection. After a loss, the outcome of messages in flight is unknown.
+// linkChanged handles a lost or restored NATS connection. After a loss, the outcome of messages in flight is unknown. It compares the count
+// of disconnections, because the connection may be back already. It returns an error only if the link has failed permanently.
 func (s *Session) linkChanged(now time.Time) error {
 	l := s.link().State()
 	if l.Fatal != nil {

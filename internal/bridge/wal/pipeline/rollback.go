@@ -21,7 +21,8 @@ const (
 
 // checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were
 // restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the
-// bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again.
+// bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again. It does so once in a
+// session, and its only error is a failure to record the gap.
 func (s *receiver) checkRollback() error {
 	if s.at.Compare(s.storedUpTo) > 0 || !s.begin.CommitTime.After(s.storedBefore) {
 		return nil

@@ -306,7 +306,8 @@ func whyEnded(ctx context.Context, err error) error {
 	return err
 }
 
-// prepare loads what the session continues from: the checkpoint, the ends of the streams, and the parked rows.
+// prepare loads what the session continues from: the checkpoint, the ends of the streams, and the parked rows. The receiver takes no rows
+// until openGate, and the transformer does not run yet, so their fields need no lock here. After a success, publish closes s.acks.
 func (s *Session) prepare(ctx context.Context) (err error) {
 	if err := s.openPublisher(); err != nil {
 		return errorpolicy.FromNATS(err)
@@ -338,7 +339,8 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	return s.parker.Load(ctx)
 }
 
-// publish runs the loop until the session ends. Then it waits for acknowledgements and saves the last checkpoint.
+// publish runs the loop until the session ends. Then it waits for acknowledgements and saves the last checkpoint. start runs a function in
+// a goroutine of the session, and ends the session with its error.
 func (s *Session) publish(ctx context.Context, start func(func(context.Context) error)) error {
 	b := s.Resources
 	b.Metrics.Active.Set(1)
@@ -400,7 +402,8 @@ func (s *Session) showUnreadable() {
 	}
 }
 
-// clearStatus resets what was reported about the session. Its problems last until a later session makes progress.
+// clearStatus resets what was reported about the session. The problems that are passed to Carry last until a later session makes progress.
+// Those that are degraded to "" end now.
 func (s *Session) clearStatus() {
 	m, h := s.Resources.Metrics, s.health()
 	s.Resources.Stats.Reset()
@@ -424,7 +427,8 @@ func (s *Session) openGate() {
 	s.replication.Wake()
 }
 
-// Post passes a result to the loop, unless ctx ends first.
+// Post passes a result to the loop, unless ctx ends first. The loop must not call it, because it blocks while s.results is full. An error
+// of r ends the session. r may never run if the session is ending.
 func (s *Session) Post(ctx context.Context, r result) {
 	select {
 	case s.results <- r:

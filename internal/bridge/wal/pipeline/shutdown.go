@@ -30,7 +30,8 @@ const (
 // drain is the graceful part of a shutdown: it sends the rows that the publisher has, and waits for their acknowledgements, so
 // that the next session has less to reconcile. That session publishes the rows that are still in the transformer. If the slot is
 // no longer held, its next holder publishes everything else: then nothing more is sent, and drain only waits for acknowledgements
-// of what was sent. It stops early if none can be expected any more.
+// of what was sent. It stops early if none can be expected any more. It also stops after drainTime(why), after maxAckSilence without an
+// answer, and at the first error. Stopping early loses nothing, because unfinished rows are not confirmed.
 func (s *Session) drain(why error) {
 	deadline := time.After(drainTime(why))
 	ticker := time.NewTicker(tick)
@@ -146,8 +147,12 @@ func drainTime(why error) time.Duration {
 	return drainAfterError
 }
 
-// finalCheckpoint saves and confirms what is finished. It does nothing if another instance has taken over, if NATS has lost
-// messages, or if it is disconnected.
+// finalCheckpoint saves and confirms what is finished. why is the reason for which the session ends. It does nothing if another instance
+// has taken over, if NATS has lost messages or is disconnected, or if an earlier write does not end in time. The next session then begins
+// at the older checkpoint.
+//
+// If all progress is saved already it only confirms, unless the catalog has changed or a stop was requested. It returns drift that the last
+// check has found, and the errors of checkpointWritten and of other background jobs.
 func (s *Session) finalCheckpoint(why error) error {
 	link := s.link().State()
 	if errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) {
@@ -220,8 +225,8 @@ func (s *Session) recordPurge() {
 	}
 }
 
-// leavePostgres closes the replication connection. After a stop, or when PostgreSQL shuts down, it sends a last status update
-// first.
+// leavePostgres closes the replication connection. After a stop, after ErrTablesChanged, or when PostgreSQL shuts down, it sends a last
+// status update first. Replication.Run must have returned.
 func (s *Session) leavePostgres(why error) {
 	if errors.Is(why, context.Canceled) || errors.Is(why, errorpolicy.ErrShutdown) || errors.Is(why, ErrTablesChanged) {
 		ctx, cancel := context.WithTimeout(context.Background(), finalStatusTimeout)

@@ -20,7 +20,8 @@ import (
 
 // acquireSlot connects and starts replication from the slot. The slot is the lock: from here on no other instance publishes for
 // this source, so the checkpoint is read afterwards. A slot that this start has created must still be the same one. If another
-// instance has created it again since, rows committed between the snapshot and the new slot would be in neither.
+// instance has created it again since, rows committed between the snapshot and the new slot would be in neither. The connection may be open
+// after an error too, and the caller closes it.
 func (s *Session) acquireSlot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*source.AnswerTimeout)
 	defer cancel()
@@ -51,7 +52,8 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 }
 
 // loadCheckpoint reads the checkpoint, compares it with the server, and reads the messages that were stored after it. The recovery
-// after a crash begins here too.
+// after a crash begins here too. It sets s.saved and s.ledger. In every mode except ModeResume it also writes a checkpoint. The slot must
+// be held.
 func (s *Session) loadCheckpoint(ctx context.Context) error {
 	cp, err := s.checkpoints().Load(ctx, s.sourceName())
 	if err != nil {
@@ -122,7 +124,8 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 }
 
 // checkDatabaseHasTail checks that the database also has the events that were published after the checkpoint. After a restore or a
-// failover it may not, and new rows may then use the ids of those events again.
+// failover it may not, and new rows may then use the ids of those events again. srv is nil at a first start, which has no history to
+// compare. readTail must have read every stream.
 func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
 	if srv == nil {
 		return nil
@@ -150,7 +153,8 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 }
 
 // firstCheckpoint saves the first checkpoint of a source that has a slot: nothing is published yet, and everything before the
-// slot's start counts as done.
+// slot's start counts as done. cp is what SavePhase has written, or nil if an existing slot is adopted. Only ModeCopy keeps the phase,
+// until its older rows are stored.
 func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, me publish.Identity) (*publish.Checkpoint, error) {
 	if cp == nil {
 		if err := SavePhase(ctx, s.Resources, nil, ModeAdopt, s.o.Streams); err != nil {

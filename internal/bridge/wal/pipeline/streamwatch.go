@@ -99,7 +99,7 @@ func (s *Session) newest() streamcheck.Newest {
 }
 
 // addLostRange adds the stream sequences at risk to a loss that was reported without them: everything up to the newest acknowledged
-// message. It is called after the loop has ended.
+// message. It is called after the loop has ended. It changes the *publish.LostError within err, and returns other errors as they are.
 func (s *Session) addLostRange(err error) error {
 	lost := (*publish.LostError)(nil)
 	if !errors.As(err, &lost) || lost.To > 0 {

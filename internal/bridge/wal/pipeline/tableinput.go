@@ -113,6 +113,9 @@ func (s *receiver) isCovered(t *tableInput) bool {
 
 // notePartition notes the partition of a change, if the stream has just described it. It does that after describing the table, before a
 // session's first change in the partition and after each change of its definition. The catalog has no trace of a dropped partition.
+//
+// It consumes s.described, so it must be called for every change, also of other tables. It suspends the table if the partition's replica
+// identity was not sufficient.
 func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 	table, part := s.described[0], s.described[1]
 	s.described = [2]*decoder.Relation{}
@@ -152,7 +155,8 @@ func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 }
 
 // tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
-// one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart.
+// one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart. true means that the change has taken its positions,
+// even if no row was made: the caller must not count it again.
 func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
 	s.notePartition(rel, m)
 	t := s.counted(rel)

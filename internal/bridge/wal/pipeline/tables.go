@@ -67,7 +67,7 @@ func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Serve
 }
 
 // SaveTableRead records that a table was read when the WAL ended at end, which may be ahead of the slot, and waits until the checkpoint
-// has that. The loop's goroutine must not call it.
+// has that. The loop's goroutine must not call it. If the server later lacks that WAL, checkDatabaseHasLedger notices it.
 func (s *Session) SaveTableRead(ctx context.Context, end decoder.LSN) error {
 	saved := make(chan struct{})
 	s.Post(ctx, func(time.Time) error {
@@ -130,7 +130,7 @@ func (s *Session) openTables(ctx context.Context) error {
 }
 
 // takeNotes records what the receiver has seen of the tables, and suspends those of which a change could not be read in full. A checkpoint
-// that covers the change must record that.
+// that covers the change must record that. Only the loop may call it. Notes about a table that is suspended already are dropped.
 func (s *Session) takeNotes() {
 	for _, t := range s.receiver.tables {
 		notes := t.takeNotes()
@@ -247,6 +247,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 }
 
 // compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
+// It runs in the loop. It never clears a table's Problem: only a new session does. A signature that has changed without drift is saved.
 func (s *Session) compareTables(reading changes.Reading) (restart bool) {
 	next := s.ledger.Next(reading, math.MaxUint64, math.MaxUint64)
 	for name, planned := range next.Tables {
@@ -295,8 +296,9 @@ func (s *Session) endRenamed(reading changes.Reading, since decoder.LSN) {
 	}
 }
 
-// followTables compares partitions and labels with a reading. It leaves out a table if the stream has shown more about it since before,
-// because the reading may be older than that.
+// followTables compares partitions and enum labels with a reading, and updates the ledger. before is the ledger with which the reading was
+// made. A table is left out if it is suspended, or if the replication stream has shown more about it since, because the reading may be
+// older than that.
 func (s *Session) followTables(reading changes.Reading, before *changes.Ledger) {
 	for name, was := range s.ledger.Tables {
 		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {

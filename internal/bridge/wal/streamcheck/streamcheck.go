@@ -56,7 +56,8 @@ func (c *Checker) Outdated(st *publish.Stream) bool {
 	return slices.ContainsFunc(c.verifiers, func(v *publish.Verifier) bool { return v.Stream() == st && v.Outdated() })
 }
 
-// Check returns an error if a stream has lost what it acknowledged. If none has, it returns the result of also.
+// Check returns an error if a stream has lost what it acknowledged. If none has, it returns the result of also. Both may run twice: see
+// ConfirmTwice. A success ends Suspected, whichever check has set it.
 func (c *Checker) Check(ctx context.Context, newest Newest, also func(context.Context) error) error {
 	err := c.ConfirmTwice(ctx, func(ctx context.Context) error {
 		if err := c.each(func(v *publish.Verifier) error { return v.Check(ctx, newest[v.Stream()]) }); err != nil {
@@ -104,8 +105,8 @@ func (c *Checker) each(check func(*publish.Verifier) error) error {
 // Suspected reports whether a loss was seen once, and a second check has not decided yet. Until then nothing may be confirmed.
 func (c *Checker) Suspected() bool { return c.suspected.Load() }
 
-// ConfirmTwice repeats a check that reports a loss, and returns the second result. From the first report until a check succeeds,
-// Suspected returns true.
+// ConfirmTwice repeats a check that reports a loss, and returns the second result. Suspected returns true from the first report until a
+// repetition succeeds, or Check does. A check that succeeds at once leaves Suspected as it is.
 func (c *Checker) ConfirmTwice(ctx context.Context, check func(context.Context) error) error {
 	return publish.ConfirmLoss(ctx, c.suspected.Store, func() error { return check(ctx) })
 }

@@ -29,7 +29,8 @@ type batch struct {
 	done chan struct{}
 }
 
-// appendRows appends the rows that no earlier session has stored. They have no position: with one, recovery would skip real changes.
+// appendRows appends the rows that no earlier session has stored. They have no position: with one, recovery would skip real changes. The
+// receiver calls it once for a batch, with Copier.mu held. It empties the window, and wakes the job that waits in publish.
 func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 	j := b.job
 	held, sent := j.window.take()
@@ -76,7 +77,8 @@ func (b *batch) isDone() bool {
 	}
 }
 
-// measure notes how many rows NATS stores within chunkTime. The rows of a chunk begin once those of the one before are stored.
+// measure notes how many rows NATS stores within chunkTime. The rows of a chunk begin once those of the one before are stored. Only the
+// loop calls it. A small chunk leaves the estimate as it is.
 func (c *Copier) measure(rows int, takenAt time.Time) {
 	now := time.Now()
 	took := min(now.Sub(takenAt), now.Sub(c.storedAt))

@@ -131,6 +131,8 @@ func (c *Copier) Step() {
 	clear(c.keys)
 }
 
+// start starts the job for a run. index is the run's place in the result of runs. The job has its own copy of the run, and ends when that
+// is complete, when Step stops it, or with the session.
 func (c *Copier) start(o *source.Outbox, index int, run changes.Run) {
 	ctx, stop := context.WithCancel(context.Background())
 	j := &job{
@@ -144,7 +146,8 @@ func (c *Copier) start(o *source.Outbox, index int, run changes.Run) {
 	})
 }
 
-// queue adds keys to the state, and reports whether that has changed it.
+// queue adds keys to the state, and reports whether that has changed it. Beyond maxQueuedBytes it drops all keys and sets Overflow, for
+// which begin starts a full copy.
 func queue(s *changes.CopyState, keys [][]string) bool {
 	if keys == nil || s.Overflow {
 		return false
@@ -183,7 +186,8 @@ func begin(s *changes.State) bool {
 	return true
 }
 
-// Discarded takes the end marker from a run that has begun. Its other rows are still copied.
+// Discarded marks the table's run as incomplete if it has begun to send. The run still copies its rows, but publishes no end marker: see
+// frame.
 func (c *Copier) Discarded(table string) {
 	if state, _ := c.session.TableState(table); state.Copy.Run.Sending != "" {
 		state.Copy.Run.Incomplete = "a parked row was discarded"

@@ -109,7 +109,9 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 	return frame(ctx, in, w, run, changes.SnapshotEnd)
 }
 
-// send publishes a chunk. It returns false if the chunk has to be read again.
+// send publishes a chunk. It returns false if the chunk has to be read again. An empty chunk counts as sent. If run.Upto is set, the range
+// was announced before. Otherwise send sets it to the chunk's last key, and announces it. It drops the stored chunks from inFlight, and
+// adds this one.
 func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *catalog.Chunk, inFlight *[]changes.Run) (bool, error) {
 	if ok, err := w.hold(chunk); !ok || len(chunk.Rows) == 0 {
 		return ok, err

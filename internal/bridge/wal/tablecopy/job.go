@@ -109,7 +109,8 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 	})
 }
 
-// inLoop calls do in the loop's goroutine, and waits until done is called. If the run was abandoned, Step stops the job instead.
+// inLoop calls do in the loop's goroutine, and waits until done is called. If the run was abandoned, Step stops the job instead. do is not
+// called then, and the error is that of ctx. state is a copy: do has to save a change.
 func (j *job) inLoop(ctx context.Context, do func(state changes.State, done func())) error {
 	done := make(chan struct{})
 	j.session.Post(ctx, func(time.Time) error {
@@ -173,6 +174,8 @@ func (j *job) pause(ctx context.Context) error {
 	return j.wait(ctx, "a committed transaction to become visible; a synchronous standby may be down")
 }
 
+// awaitWriters returns when the transactions that are writing to the table now have ended. Each query after the first asks only for those,
+// so new writers do not prolong the wait.
 func (j *job) awaitWriters(ctx context.Context) error {
 	var open []string
 	for {
@@ -211,7 +214,8 @@ func (j *job) awaitUnparked(ctx context.Context) (bool, error) {
 	}
 }
 
-// recall reads the stream once: a job that tries again knows what it has sent itself.
+// recall sets j.stored to the keys of the run's messages after run.From. It reads the stream once: a job that tries again knows what it has
+// sent itself.
 func (j *job) recall(ctx context.Context, run *changes.Run) error {
 	if j.stored != nil {
 		return nil
@@ -415,7 +419,8 @@ func (j *job) publish(ctx context.Context) (_ bool, err error) {
 	}
 }
 
-// withSQL lends the connection.
+// withSQL lends the connection that all jobs share, to one at a time and for at most sqlTimeout. After an error it closes the connection,
+// and the next call opens a new one.
 func (c *Copier) withSQL(ctx context.Context, use func(context.Context, *pgx.Conn) error) error {
 	c.sqlMu.Lock()
 	defer c.sqlMu.Unlock()

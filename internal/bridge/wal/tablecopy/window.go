@@ -66,7 +66,8 @@ func (w *window) open() {
 	w.content = content{reading: true, before: len(w.streamed)}
 }
 
-// changed takes a change from the stream.
+// changed takes a change from the stream. The receiver calls it, and it copies what it keeps of c. Beyond maxWindowBytes it drops the
+// chunk, so that hold or take returns false.
 func (w *window) changed(xid uint32, c *changes.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,7 +89,9 @@ func (w *window) changed(xid uint32, c *changes.Change) {
 	}
 }
 
-// hold takes the chunk that was read since open. It returns false if the chunk lacks changes that the window does not have either.
+// hold takes the chunk that was read since open, and applies the changes that have come meanwhile. It returns false if the chunk has to be
+// read again: its snapshot lacks a transaction that was streamed before open, the window has overflowed, or the table was rewritten. After
+// errForgotten the window is unusable until reset.
 func (w *window) hold(chunk *catalog.Chunk) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
