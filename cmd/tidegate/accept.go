@@ -58,6 +58,7 @@ func newAcceptCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// acceptPlan applies the plan if it has findings and --yes is given, and then prints it. Findings that are not accepted end with exit code 3.
 func acceptPlan(cmd *cobra.Command, s *settings, a *accept.Acceptance, flags acceptFlags) error {
 	found := len(a.Findings) > 0
 	accepted := found && *flags.yes

@@ -82,7 +82,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
-// distance formats metres with two significant digits, rounded up.
+// distance formats metres, which must be positive, with two significant digits, rounded up. Below 10 m it prints the nearest whole metre.
 func distance(metres float64) string {
 	unit := math.Pow(10, math.Floor(math.Log10(metres))-1)
 	metres = math.Ceil(metres/unit) * unit
@@ -139,6 +139,7 @@ func (f *areaFlags) cover(a *area.Area) (*area.Cover, error) {
 }
 
 // complete takes the subject template and the resolution from the configured outbox, unless flags set them.
+// The same holds for --markers. With --subject and --resolution, it reads no configuration unless an outbox or a table is named.
 func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	subject, resolution := cmd.Flags().Changed("subject"), cmd.Flags().Changed("resolution")
 	if subject && resolution && f.outbox+f.table == "" {

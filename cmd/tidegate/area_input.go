@@ -34,6 +34,7 @@ func readBox(text string) (*area.Area, error) {
 	return area.Box(box[0], box[1], box[2], box[3])
 }
 
+// boxNumbers returns west, south, east and north. It also takes them in brackets, or as ST_Extent prints them. readBox checks their range.
 func boxNumbers(text string) ([]float64, error) {
 	if wktStart.MatchString(text) {
 		return nil, fmt.Errorf("--bbox %.30q: want 4 numbers, got WKT, which --geojson reads from a file or from standard input", text)
@@ -74,7 +75,7 @@ func readArea(name string, stdin io.Reader) (a *area.Area, err error) {
 	return area.GeoJSON(text)
 }
 
-// fromWKT converts WKT, or the EWKT of PostGIS, to GeoJSON.
+// fromWKT converts WKT, or the EWKT of PostGIS, to GeoJSON. text must match wktStart.
 func fromWKT(text string) ([]byte, error) {
 	if srid := wktStart.FindStringSubmatch(text)[1]; srid != "" {
 		if srid != "4326" {

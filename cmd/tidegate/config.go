@@ -79,6 +79,7 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 }
 
 // printProblems prints {"problems": […], "warnings": […]}. If there are problems, it returns the error that carries the exit code.
+// err is that of reading the configuration. If it holds no config.Problems, it is returned, and nothing is printed.
 func printProblems(w io.Writer, warnings []config.Problem, err error) error {
 	problems := config.Problems{}
 	if err != nil && !errors.As(err, &problems) {

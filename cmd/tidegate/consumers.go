@@ -72,6 +72,7 @@ func addInboxURLs(cmd *cobra.Command) *[]string {
 	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database in which a consumer keeps the schema tidegate_inbox; may be repeated")
 }
 
+// checkInboxURLs cleans the URLs in place, and returns a usage error for the first invalid one.
 func checkInboxURLs(urls []string) error {
 	for i := range urls {
 		urls[i] = config.CleanPostgresURL(urls[i])
@@ -93,7 +94,7 @@ func (s *settings) consumerReader(cmd *cobra.Command, urls []string) (*consumers
 	return &consumers.Reader{Source: src, URLs: urls}, err
 }
 
-// consumersExitError returns the error that carries the exit code.
+// consumersExitError returns the error that carries the exit code. A server that could not be read is an error only if no consumer is listed.
 func consumersExitError(r *consumers.Report) error {
 	switch {
 	case r.Level == consumers.Critical:
@@ -146,6 +147,7 @@ func consumerColumns() []string {
 	return []string{"CONSUMER", "KIND", "STREAM", "STATE", "BEHIND", "OLDEST", "EXPIRES IN", "FAILING", "PROBLEM"}
 }
 
+// consumerRow returns a cell for each of consumerColumns. printPosition relies on the name being the first, and the problem the last.
 func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []string {
 	bound := func(words string, applies bool) string { return map[bool]string{true: words}[applies] }
 

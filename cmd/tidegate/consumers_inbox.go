@@ -69,6 +69,7 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	return append(all, c.newForgetCmd())
 }
 
+// parse checks the arguments, and sets c.ids. retry and discard need either ids or --all, and not both.
 func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return usage(cmd.CommandPath()+": needs the name of a consumer", "tidegate consumers lists them")
@@ -81,7 +82,8 @@ func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// run returns a function that reads the chosen events, and calls do if there are any.
+// run returns a function that reads the chosen events, and calls do if there are any. With --json it then prints c.events, as do has left them,
+// even if do has failed. c.reader and c.inbox stay set afterwards, so that showAny can tell how far it came. The inbox is closed by then.
 func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		reader, err := c.settings.consumerReader(cmd, *c.urls)
@@ -157,6 +159,7 @@ func (c *inboxCmd) printWait() {
 	out.Advice(screen.Plain, "", w.Advice())
 }
 
+// show lists c.events, which is not empty. If ids were given, it adds the payloads to them, and prints each in full.
 func (c *inboxCmd) show(ctx context.Context) error {
 	c.printWait()
 	out, first := c.settings.out, fmt.Sprint(c.events[0].ID)
@@ -248,6 +251,9 @@ func (c *inboxCmd) with(outcome string) []inboxes.Event {
 	return slices.DeleteFunc(slices.Clone(c.events), func(e inboxes.Event) bool { return e.Outcome != outcome })
 }
 
+// retry retries c.events, and prints the outcome. It appends the successors that have failed to c.events, for the JSON. The exit code is 3 if an
+// event has failed or is not finished. Unfinished events are no error with --timeout 0, or if they are only successors that the consumer is
+// working off.
 func (c *inboxCmd) retry(ctx context.Context) error {
 	if err := c.refuseRetryOfWaiting(); err != nil {
 		return err

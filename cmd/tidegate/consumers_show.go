@@ -19,7 +19,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// showAny shows the parked events of an inbox, and the position of any other consumer.
+// showAny shows the parked events of an inbox, and the position of any other consumer. An inbox without failed events gets its position too. If no
+// inbox was opened, the name is looked up in NATS. If that fails as well, the first error wins, unless it says that no database has the name.
 func (c *inboxCmd) showAny(cmd *cobra.Command, args []string) error {
 	inboxErr := c.run(c.show)(cmd, args)
 	aboutParked := len(args) > 1 || len(c.events) > 0
@@ -73,6 +74,7 @@ func (c *inboxCmd) showPosition(ctx context.Context, name string, kinds ...strin
 	return events, nil
 }
 
+// noConsumer returns the error for a name that the report does not list. It says that there is none only if NATS could be read.
 func noConsumer(name string, report *consumers.Report) error {
 	if slices.ContainsFunc(report.OnlyInNATS, func(c *consumers.Consumer) bool { return c.Name == name }) {
 		return usage(fmt.Sprintf("consumer %q is reading, but its tables were not found", name), "name its database with --inbox-url")

@@ -16,7 +16,7 @@ func warnDeprecated(errs *screen.Screen, what, instead string) {
 	errs.Warn(what + " is deprecated: " + instead)
 }
 
-// addNoWait adds --no-wait, which overrides --timeout.
+// addNoWait adds --no-wait, which overrides --timeout. It takes cmd.PreRun.
 func (q *parkedRequest) addNoWait(cmd *cobra.Command) {
 	const instead = "use --timeout 0"
 	noWait := cmd.Flags().Bool("no-wait", false, "deprecated: "+instead)

@@ -82,6 +82,7 @@ type explainRun struct {
 
 const searching = "searching the table, the stream and the parked rows"
 
+// row prints what has happened to a row. Of all states, only that of a row that is found nowhere ends with exit code 3.
 func (r explainRun) row(ctx context.Context, ref string) error {
 	end := r.settings.working(searching)
 	x, err := explain.Row(ctx, r.src, ref, r.inboxes...)

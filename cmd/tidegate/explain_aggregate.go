@@ -104,7 +104,7 @@ func eventFacts(e *explain.Event, full bool) (facts screen.Facts) {
 // spaced returns a state as a person writes it.
 func spaced(state string) string { return strings.ReplaceAll(state, "_", " ") }
 
-// nextForHistory returns the command for the first event that is held up or in doubt, or "".
+// nextForHistory returns the command for the first event that is held up, or else for the first that is in doubt, or "".
 func nextForHistory(h *explain.History, inboxes []string) string {
 	for _, e := range h.Events {
 		if e.Parked != nil && e.Parked.State.Unresolved() {

@@ -55,6 +55,7 @@ func addFinds(facts *screen.Facts, x *explain.Explanation) {
 	}
 }
 
+// addMessage adds the message that the row would become now, or why there is none. shown is as in bodyText.
 func addMessage(facts *screen.Facts, x *explain.Explanation, shown int) {
 	switch {
 	case x.IsKey:
@@ -92,6 +93,7 @@ func lateText(c *publish.Message) string {
 	return ""
 }
 
+// bodyText escapes a body, and cuts it to shown characters. 0 keeps all of it.
 func bodyText(body []byte, shown int) string {
 	text := screen.Printable(string(body))
 	if shown == 0 || utf8.RuneCountInString(text) <= shown {

@@ -222,6 +222,7 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 }
 
 // access returns the SQL or the NATS permissions that the configured bridge needs.
+// flags is the --config flag for the commands that the SQL mentions, or "".
 func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 	if f.sql {
 		return grants.SQL(cfg, grants.SQLOptions{Role: f.role, Provider: f.provider, Flags: flags})

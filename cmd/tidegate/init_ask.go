@@ -72,6 +72,7 @@ func (a *prompter) choose(ctx context.Context, table string, q config.Question) 
 }
 
 // readLine returns the next line, or "" at the end of the input. A signal ends the wait.
+// The read then stays pending, so the prompter must not be used after an error.
 func (a *prompter) readLine(ctx context.Context) (string, error) {
 	read := make(chan string, 1)
 	go func() {

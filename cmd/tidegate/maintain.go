@@ -143,6 +143,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 const manyDeadRows = 10_000
 
 // maintainEvery runs m again and again, and serves metrics and health over HTTP, until ctx ends.
+// every is the pause after each run. A run that fails is logged and reported to /readyz; only an error of the HTTP server is returned.
 func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Duration) error {
 	registry := health.NewRegistry()
 	metrics := maintain.NewMetrics(registry)

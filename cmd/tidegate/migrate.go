@@ -47,6 +47,7 @@ func newMigrateCmd(s *settings) *cobra.Command {
 }
 
 // target returns the configuration of the database, and whether it needs PostGIS there.
+// With --url it reads no file: only Postgres.URL is set, and spatial is false.
 func (m *migrateCmd) target(cmd *cobra.Command) (cfg *config.Config, spatial bool, err error) {
 	if cmd.Flags().Changed("url") {
 		m.url = config.CleanPostgresURL(m.url)
@@ -117,6 +118,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 	return cmd
 }
 
+// printApplied prints the result of migrate up. complete is false if a later migration has failed, which the caller reports.
 func (m *migrateCmd) printApplied(cmd *cobra.Command, r *migrations.Result, asJSON, complete bool) error {
 	if asJSON {
 		return printJSON(cmd.OutOrStdout(), map[string]any{"applied": migrationNames(r.Applied), "waiting": migrationNames(r.Waiting), "kept": append([]string{}, r.Kept...)})
@@ -267,7 +269,9 @@ func (m *migrateCmd) newSQLCmd() *cobra.Command {
 	return cmd
 }
 
-// explainMigration adds an exit code and a hint to the error of a migration.
+// explainMigration adds an exit code and a hint to the error of a migration. nil and a cancellation stay as they are. The cases for a missing
+// privilege (42501) go from the most specific to the least. 0A000 and 58P01 are taken for an extension that is not installed, and 55P03 is a lock
+// timeout.
 func explainMigration(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return err

@@ -88,7 +88,7 @@ func testNotify(ctx context.Context, out *screen.Screen, a *alert.Alerter) error
 	return nil
 }
 
-// asker returns a function that reads the status of the configured bridge. If another bridge answers, it returns nil.
+// asker returns a function that reads the status of the configured bridge. That returns nil if none answers, or another source's.
 func asker(listen string, cfg *config.Config) func(context.Context) *slotmonitor.Bridge {
 	return func(ctx context.Context) *slotmonitor.Bridge {
 		st, err := status.Ask(ctx, cfg, listen)
@@ -99,6 +99,8 @@ func asker(listen string, cfg *config.Config) func(context.Context) *slotmonitor
 	}
 }
 
+// monitorOnce prints the slots once. The exit code is 3 if any slot of the server is critical or lost. Those on standbys do not affect it. With
+// asJSON, out discards the text.
 func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, asJSON bool) error {
 	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenReads)
 	if err != nil {

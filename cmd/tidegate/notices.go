@@ -28,6 +28,8 @@ func (n notices) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (n notices) WithGroup(string) slog.Handler { return n }
 
+// Handle shows a wait as progress, and prints a warning or an error unless the command's result says the same. It drops all other records. A text
+// is printed once, so an attribute that changes with each attempt must be left out of it.
 func (n notices) Handle(ctx context.Context, r slog.Record) error {
 	switch kind := notice.Of(ctx); {
 	case kind == notice.Wait:

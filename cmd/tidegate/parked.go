@@ -48,6 +48,7 @@ type parked struct {
 }
 
 // withParked reads the parked rows of the configured source and calls do.
+// The connection is closed when do returns. PostgreSQL is not needed.
 func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *parked) error) error {
 	cfg, _, err := s.load(cmd)
 	if err != nil {
@@ -177,7 +178,8 @@ func printParkedJSON(w io.Writer, all []*parking.Row, limit int) error {
 	return printJSON(w, map[string]any{"rows": render.Rows(shown), "more": more})
 }
 
-// listParked prints the result of parked list. In a pipe, that is only the table.
+// listParked prints the result of parked list. In a pipe, that is only the table, if there are rows. Unless filtered is set, all holds exactly the
+// parked and the waiting rows.
 func listParked(out *screen.Screen, all []*parking.Row, limit int, filtered bool) {
 	waiting := len((&parkedFilter{}).choose(all, string(parking.Waiting)))
 	switch {

@@ -75,6 +75,7 @@ func newParkedForgetCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// addTo gives cmd the shared flags, Args and RunE, and returns it. An empty filter is refused where it would widen a discard or a forget.
 func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	q.settings = s
 	q.filter.addFlags(cmd)
@@ -112,7 +113,7 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// preview prints the rows that --yes would discard or forget.
+// preview prints the rows that --yes would discard or forget. It always returns a usage error, because nothing was done.
 func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
 	listed, pronoun := units.Rows(len(chosen)), units.Agree(len(chosen), "it", "them")
 	effect := "it discards " + listed + ". A discarded row is never published, and the rows that wait behind it are"
@@ -131,6 +132,7 @@ func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error
 }
 
 // choose returns the named rows, or those in q.state that the flags select. Rows waiting behind parked ones need no request.
+// A named row may be in any state, which resolve checks. No row at all is a usage error.
 func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, err error) {
 	if len(args) == 0 {
 		rows = q.filter.choose(p.rows, string(q.state))
@@ -166,7 +168,7 @@ func (q *parkedRequest) resolve(ctx context.Context, p *parked, rows []*parking.
 	return parking.Resolve(ctx, p.conn, p.source, q.action, rows, q.timeout)
 }
 
-// whyNot returns why the state of a row rules the action out, or "".
+// whyNot returns why the state of a row rules the action out, or "". A row that already has the state that was asked for is not ruled out.
 func (q *parkedRequest) whyNot(r *parking.Row) string {
 	switch {
 	case q.action == parking.Forget && r.State != parking.Discarded:
@@ -178,6 +180,7 @@ func (q *parkedRequest) whyNot(r *parking.Row) string {
 }
 
 // send writes requests for the rows, waits for the answers and prints them.
+// The exit code is 3 if a row is refused, or if no bridge answers in time. With a timeout of 0, no answer is expected.
 func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
 	outcome, err := q.resolve(ctx, p, rows)
 	if err != nil {

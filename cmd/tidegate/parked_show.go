@@ -92,6 +92,7 @@ func printRow(out *screen.Screen, r *parking.Row, blocker uint64, shown int) {
 	out.Next(whatToDo(r, blocker))
 }
 
+// whatToDo returns the next step for a row that was loaded with its content. blocker is the number of the parked row that it waits behind, or 0.
 func whatToDo(r *parking.Row, blocker uint64) string {
 	switch {
 	case !r.State.Unresolved():

@@ -66,6 +66,8 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// runRecovery prints the plan, and with yes carries it out. The callbacks that use r run only during Apply, when r is set. Apply may replace
+// r.Plan.
 func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery.Options, yes bool) (err error) {
 	var r *recovery.Recovery
 	o.Progress = s.showProgress
@@ -119,7 +121,8 @@ type incompleteError string
 
 func (e incompleteError) Error() string { return "recover: " + string(e) }
 
-// recoveryExitError returns the error that carries the exit code.
+// recoveryExitError returns the error that carries the exit code. It is nil if no incident is left. done is zero if the plan was only printed. Of
+// several reasons it names the first; deleted rows come last, unless the plan has no step.
 func recoveryExitError(p *incident.Plan, done *recovery.Result) error {
 	found := func(why, hint string) error {
 		return &exitcode.Error{Code: exitcode.Found, Err: incompleteError(why), Hint: hint}

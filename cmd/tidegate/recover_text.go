@@ -147,7 +147,8 @@ func printSteps(out *screen.Screen, heading string, steps []incident.Step) {
 	}
 }
 
-// printStep prints a step that is done. done is the result so far.
+// printStep prints a step that is done. done is the result so far. A Repair prints nothing, because the Verify that always follows it reports the
+// published rows.
 func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, done *recovery.Result) {
 	switch step.Action {
 	case incident.FixPublication:

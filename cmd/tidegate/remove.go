@@ -128,7 +128,8 @@ func nextOfRemoval(p *remove.Plan) string {
 	return "repeat this command with --yes " + p.Source
 }
 
-// removalExitError returns the error that carries the exit code.
+// removalExitError returns the error that carries the exit code. acted means that the plan was applied, so yes without it means that risks were
+// not accepted. Printing a plan is never an error.
 func removalExitError(p *remove.Plan, yes, acted bool) error {
 	switch {
 	case yes && !acted:
@@ -145,6 +146,7 @@ func removalExitError(p *remove.Plan, yes, acted bool) error {
 	return nil
 }
 
+// printRemoval prints the plan or, if acted is set, what is left of it. The steps that are done were printed as they ended.
 func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 	open := slices.DeleteFunc(slices.Clone(p.Steps), func(s remove.Step) bool { return s.Done })
 	risky := !acted && len(p.Risks) > 0

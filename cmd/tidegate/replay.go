@@ -74,6 +74,9 @@ func newReplayCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// replay chooses what the command does. A dry run only compares or counts. If the slot needs a replay, or an earlier one still owes the comparison
+// of the older rows, it calls replace. Otherwise it redelivers, or repairs as verify --repair does. The cases of a dry run must precede that of
+// replace, which ignores --dry-run.
 func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier) error {
 	window, err := f.chosen(time.Now(), v.Source.Outboxes)
 	if err != nil {
@@ -132,6 +135,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 const deletedAreLost = "Events whose rows were already deleted cannot be restored or counted, if there are any."
 
 // replace creates a new slot if that is needed, and publishes the rows that the streams lack.
+// Without needed, it only finishes an earlier replay. With --follow it runs as the bridge until ctx ends, and prints no result.
 func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier, window missing.Window, needed bool) (err error) {
 	out := f.settings.out
 	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow}
@@ -214,6 +218,7 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 }
 
 // deliverAgain publishes the selected rows once more, even if the streams have them.
+// A dry run only counts them. Parked, waiting and discarded rows are left out.
 func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	out := f.settings.out
 	if f.dryRun {

@@ -51,7 +51,7 @@ func printHint(errs *screen.Screen, hint string) {
 	}
 }
 
-// incidentOf returns what an error means for the user's events, if it is that of an incident.
+// incidentOf returns what an error means for the user's events, or "" if it is not that of an incident.
 func incidentOf(err error) string {
 	if _, is := errors.AsType[*verify.UnusedStreamError](err); is {
 		return ""

@@ -23,7 +23,8 @@ type settings struct {
 	progress  *screen.Progress
 }
 
-// begin prepares the context and the output of a command.
+// begin prepares the context and the output of a command. It runs after Args and before RunE. With --json, s.out discards everything, so a command
+// may print its text in any case.
 func (s *settings) begin(cmd *cobra.Command) {
 	cmd.SetContext(limitWaits(cmd))
 
@@ -45,7 +46,7 @@ func (s *settings) working(doing string) (stop func()) {
 
 func (s *settings) showProgress(p missing.Progress) { s.progress.Set(p.Doing, p.Done, p.Of) }
 
-// logger returns the log of a command. One that prints a result has none, unless a flag or the level debug asks for it.
+// logger returns the log of a command. One that prints its result as text gets notices instead, unless a flag or the level debug asks for a log.
 func (s *settings) logger(cmd *cobra.Command, c config.Log) *slog.Logger {
 	askedFor := c.Level == "debug" || cmd.Flags().Changed("log-level") || cmd.Flags().Changed("log-format")
 	if s.json || keepsRunning(cmd) || askedFor {

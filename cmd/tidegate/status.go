@@ -93,7 +93,8 @@ func watchStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen str
 	}
 }
 
-// showStatus reads the status, calls before, and prints it.
+// showStatus reads the status, calls before, and prints the status. The exit code is 5 if neither the bridge nor PostgreSQL answers, and otherwise
+// 3 if the level is critical or lost.
 func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen string, before func()) error {
 	var (
 		whole       any

@@ -29,7 +29,8 @@ func toneOf(level slotmonitor.Level) screen.Tone {
 // advisedCommand matches the commands in a step that must read the same configuration as tidegate status.
 var advisedCommand = regexp.MustCompile(`tidegate (run|doctor|recover|parked|verify)\b( --(yes|all|repair|dismiss)\b)*`)
 
-// printStatus prints the findings, the most urgent first, then the facts, and the next step for the first finding.
+// printStatus prints the findings, the most urgent first, then the facts, and the step of the first finding that has one. Findings of level ok are
+// left out, except a drift, which is shown as a warning. flags is the result of givenConfig, and is added to the advised commands.
 func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, tablesSaved bool) {
 	f, findings := &st.Facts, status.ByUrgency(&st.Facts)
 	findings = slices.DeleteFunc(findings, func(found status.Finding) bool { return found.Level == slotmonitor.OK && found.Kind != status.Drift })

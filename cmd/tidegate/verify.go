@@ -31,7 +31,7 @@ type verifyFlags struct {
 	list, json *bool
 	polls      bool     // the messages have no position, so their order is not checked
 	leftOut    []string // outboxes whose rows are deleted, and tables
-	tables     []string
+	tables     []string // the published tables among leftOut
 	zones      []string // sentences that name the zones in which --since and --until are compared
 	gap        func() *records.OpenGap
 }
@@ -133,12 +133,14 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	return f.settings.conclude(f.exitError(r))
 }
 
-// compared returns the result of a comparison without a repair.
+// compared returns the result of a comparison without a repair. Before and After are one pointer, by which printText knows that nothing was
+// repaired.
 func compared(found *missing.Found, err error) (*verify.Repaired, error) {
 	return &verify.Repaired{Before: found, After: found}, err
 }
 
 // show runs a comparison and prints its findings. It closes the result, whose counts remain readable.
+// Findings are no error here. describe must have been called.
 func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(verify.Options) (*verify.Repaired, error)) (r *verify.Repaired, err error) {
 	end := f.settings.working("comparing the outboxes with their streams")
 	kept := &findings{all: *f.list, count: map[missing.Kind]int{}}
@@ -166,6 +168,7 @@ func (f *verifyFlags) showPublished(p verify.Published) {
 }
 
 // exitError returns the error that carries the exit code. Findings that the repair has resolved do not count.
+// Refused rows come first, then the faults of the comparison. Doubtful rows and those of unknown age count only if no gap was closed.
 func (f *verifyFlags) exitError(r *verify.Repaired) error {
 	if err := refusedRowsError(r.Published); err != nil {
 		return err
@@ -254,6 +257,7 @@ func (k *findings) keep(f *missing.Finding) {
 	}
 }
 
+// addMissing adds the missing rows, without --list at most shownFindings of each table, and sorts all findings. found must still be open.
 func (k *findings) addMissing(found *missing.Found) error {
 	for i := range found.Tables {
 		t := &found.Tables[i]
@@ -275,6 +279,7 @@ func (k *findings) addMissing(found *missing.Found) error {
 	return nil
 }
 
+// printJSON prints the result. tables and findings are from before a repair; after, clean and not_compared from after it.
 func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings, took time.Duration) error {
 	found := r.Before
 	out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}

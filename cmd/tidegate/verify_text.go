@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
+// printText prints the result. The verdict is about the state after a repair; counts and findings are from before it.
 func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	out, repaired := f.settings.out, r.After != r.Before
 	if repaired {

@@ -44,7 +44,8 @@ func emptyWindowFlags(cmd *cobra.Command, w missing.Window) []string {
 	return empty
 }
 
-// chosen returns the selected window. Durations count back from now.
+// chosen returns the selected window. Durations count back from now. An id that begins with an outbox's name and a colon selects that outbox. If
+// the two ids name different ones, that of the later outbox keeps its prefix.
 func (f *windowFlags) chosen(now time.Time, outboxes []*source.Outbox) (w missing.Window, err error) {
 	w = f.window
 	for _, o := range outboxes {
@@ -66,6 +67,7 @@ func (f *windowFlags) chosen(now time.Time, outboxes []*source.Outbox) (w missin
 	return w, nil
 }
 
+// moment reads the value of a flag as a time with its zone, or as a duration before now. For "" it returns the zero time, which sets no limit.
 func moment(flag, text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil

@@ -49,6 +49,7 @@ func (p *Plan) isCheck(s *State, c Cost) bool {
 }
 
 // concerns reports whether an incident can have cost events of a stream that no recovery finds.
+// It reads p.Happened. True is the cautious answer: it only adds a cost to the report.
 func (p *Plan) concerns(s *State, stream string) bool {
 	return slices.ContainsFunc(p.Happened, func(i Incident) bool {
 		if i.Kind == StreamLost {
@@ -58,7 +59,7 @@ func (p *Plan) concerns(s *State, stream string) bool {
 	})
 }
 
-// count adds what cannot be restored, and what may arrive twice.
+// count adds what cannot be restored, and what may arrive twice. p.Happened must be set.
 func (p *Plan) count(s *State) {
 	for i := range s.Outboxes {
 		o := &s.Outboxes[i]
@@ -157,7 +158,8 @@ func riskOfOlder(s *State, o *Outbox) string {
 	return risk
 }
 
-// countTwice adds the rows of an outbox that consumers may receive a second time.
+// countTwice adds the rows of an outbox that consumers may receive a second time. The rows that the recovery publishes get at most one entry from
+// the switch, for the first reason that applies. The later entries may cover the same rows, so the numbers cannot be added up.
 func (p *Plan) countTwice(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	twice := func(kind string, rows int64, why string) {
@@ -227,8 +229,8 @@ func (o *Outbox) underID() string {
 	return "under the same message id"
 }
 
-// sentAgain adds the rows that the slot or a replay sends a second time, and that the stream cannot show to be stored. counted means that those of a
-// lost stream are among the missing rows.
+// sentAgain adds the rows that the slot or a replay sends a second time, and that the stream cannot show to be stored. counted is true for an
+// outbox that keeps its rows: what its stream has lost is among its missing rows, which countTwice reports.
 func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 	resumesAtSlot := s.Slot == Free && len(s.Divergences) > 0
 	mayHaveLost := st.lostMessages() || s.diverges(CheckpointLost) || s.diverges(SlotAhead)

@@ -50,7 +50,8 @@ type Step struct {
 	Done string `json:"-"`
 }
 
-// Make returns the plan for a state.
+// Make returns the plan for a state, which it does not change. The plan of an unused source has no incidents and no steps. Any other has steps
+// until the outboxes are compared, even without an incident.
 func Make(s *State) *Plan {
 	p := &Plan{Happened: happened(s), Steps: []Step{}, Lost: []Cost{}, Twice: []Cost{}}
 	if s.Unused {
@@ -85,6 +86,7 @@ func (p *Plan) Has(a Action) bool {
 }
 
 // happened returns the incidents that a state shows. Missing rows are an incident of their own only if no other explains them.
+// It leaves out deleted rows and unpublished tables: Make adds those last, because they call for no replay or repair.
 func happened(s *State) []Incident {
 	all := []Incident{}
 	switch s.Slot {
@@ -129,6 +131,7 @@ func happened(s *State) []Incident {
 	return all
 }
 
+// add appends a step. The result is valid only until the next call.
 func (p *Plan) add(a Action, format string, args ...any) *Step {
 	p.Steps = append(p.Steps, Step{Action: a, What: fmt.Sprintf(format, args...)})
 	return &p.Steps[len(p.Steps)-1]
@@ -175,7 +178,7 @@ func (p *Plan) prepare(s *State) {
 	}
 }
 
-// restore adds the steps that publish rows.
+// restore adds the steps that publish rows: Replay or Repair, and then Verify. An unfinished first start gets Start instead.
 func (p *Plan) restore(s *State) {
 	switch {
 	case s.Phase == FirstStart: // it has confirmed nothing, so it starts over

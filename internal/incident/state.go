@@ -156,7 +156,8 @@ type Outbox struct {
 }
 
 // CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy
-// slot still holds would seem to be missing.
+// slot still holds would seem to be missing. So with a free slot, only a known incident leads to a comparison. With a held slot it waits for the
+// bridge, which has to be stopped if there is something to accept.
 func (s *State) CanCount() bool {
 	notBegun := s.Unused || s.Phase == FirstStart
 	waitsForPerson := s.Rival != "" || len(s.Grants) > 0
@@ -171,8 +172,8 @@ func (s *State) CanCount() bool {
 	return true
 }
 
-// GapFirst reports whether the gap of a lost slot may be published before the older rows are compared. If a slot is lost and it may not,
-// whyNot is a clause that can follow "because".
+// GapFirst reports whether the gap of a lost slot may be published before the older rows are compared. If not, whyNot is a clause that can follow
+// "because". It is "" if the question does not arise: no new slot is needed, or no outbox keeps its rows.
 func (s *State) GapFirst() (may bool, whyNot string) {
 	switch {
 	case !s.needsSlot() || !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept }):
@@ -206,6 +207,7 @@ func (s *State) diverges(k Kind) bool {
 	return slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Kind == k })
 }
 
+// stream returns the zero Stream for an unknown name.
 func (s *State) stream(name string) Stream {
 	if i := slices.IndexFunc(s.Streams, func(st Stream) bool { return st.Name == name }); i >= 0 {
 		return s.Streams[i]

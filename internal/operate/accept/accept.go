@@ -53,8 +53,9 @@ func (a *Acceptance) Close() {
 	}
 }
 
-// Check is Read for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
-// Without a usable slot, it returns one unless there is something to accept before a replay. Errors are *exitcode.Error.
+// Check is Read for tidegate accept. It returns an error if a bridge holds the slot, if another slot's bridge may still write the checkpoint, or
+// if the publication still leaves rows out. Without a usable slot, it returns one unless the checkpoint is of this database, and there is
+// something to accept before a replay. Errors are *exitcode.Error.
 func Check(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	a, err := Read(ctx, cfg, log)
 	if err != nil {
@@ -68,6 +69,7 @@ func Check(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptan
 }
 
 // Read finds what disagrees, and plans the new checkpoint. It writes nothing. Errors are *exitcode.Error.
+// What Check refuses is no error here, but shows in the State. While a process holds the slot, the Plan is nil, and nothing may be applied.
 func Read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	src, err := source.New(cfg, log)
 	if err != nil {
@@ -83,6 +85,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptanc
 	return a, nil
 }
 
+// read fills in the Acceptance. The source comes first, because readStreams uses its connection to NATS and a.whole.
 func (a *Acceptance) read(ctx context.Context) error {
 	readSource := a.readWithSlot
 	if a.source.Polls() {

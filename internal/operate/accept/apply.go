@@ -31,6 +31,7 @@ func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
 	return errorpolicy.ToExit(a.apply(ctx, a.whole))
 }
 
+// apply records a gap, which may be nil, and then writes what lets a bridge start. With a slot and no findings, it does neither.
 func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	if err := a.forgetDismissal(ctx); err != nil {
 		return err

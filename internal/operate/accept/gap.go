@@ -15,8 +15,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none.
-// Without a slot, the checkpoint's horizon shows them to the replay.
+// gapAfter returns the rows that the slot has not delivered since a checkpoint. drifted means that the publication was altered. It returns nil if
+// there are none, or if cp is nil. The rows after a lost slot are left to findWholeGap and to the replay.
 func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missing.Gap {
 	if cp == nil {
 		return nil
@@ -52,7 +52,8 @@ func (a *Acceptance) Gap() string {
 // WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.
 func (a *Acceptance) WholeGap() *missing.Gap { return a.whole }
 
-// findWholeGap adds to the gap what a lost slot has not delivered, and what the streams have lost. cp may be nil.
+// findWholeGap sets a.whole to a.gap plus what a lost slot has not delivered, and what the streams have lost. cp may be nil, and then a.gap is nil
+// too.
 func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
 	a.whole = a.gap
 
@@ -124,6 +125,7 @@ func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
 }
 
 // findDoubted returns the outboxes whose unpublished rows a gap may miss, because it can only estimate them. cp may be nil.
+// Naming too many is safe: it only makes tidegate maintain keep their rows. See recordDoubts.
 func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []*source.Outbox {
 	if cp == nil || srv.Horizon(cp).XID == 0 {
 		return a.source.Kept()

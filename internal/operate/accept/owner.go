@@ -19,6 +19,7 @@ import (
 // The functions in this file keep a recovery from taking the source's name away from another database.
 
 // findOwner returns an error if the source is being published from another server or had other message ids, and otherwise the last contest.
+// It also sets a.server.
 func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
 	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
@@ -53,7 +54,8 @@ func (a *Acceptance) addCopy(contest owner.Contest) {
 	a.diverges(incident.OtherDatabase.Incident(what + "; if this is another environment, do not go on, and " + owner.Separate))
 }
 
-// checkName looks for signs that source.name is wrong. Without a checkpoint, such a sign is an error. With one, it is a reason to wait.
+// checkName looks for signs that source.name is wrong. Without a checkpoint, such a sign is an error. With one, it returns nil and records the
+// sign, so that tidegate accept refuses and a recovery waits.
 func (a *Acceptance) checkName(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
 	if cp == nil {
 		return earlier.In(a.source, a.conn).CheckName(ctx, srv.Identity)
@@ -70,6 +72,7 @@ func (a *Acceptance) checkName(ctx context.Context, cp *publish.Checkpoint, srv 
 const lately = time.Minute
 
 // checkAbandoned returns an error if the checkpoint belongs to another slot or database whose bridge may be running.
+// That is an *exitcode.Error, which checkName unwraps. cp must not be nil.
 func (a *Acceptance) checkAbandoned(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
 	if history.Relate(cp, srv).OfSlot() {
 		return nil

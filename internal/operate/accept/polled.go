@@ -41,7 +41,8 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	return a.findPolledGap(ctx)
 }
 
-// findPolledGap finds the rows that the streams have lost.
+// findPolledGap adds to a.whole the rows that the streams have lost. A loss that a.lostRecords does not list also becomes a divergence, but no
+// finding, so only a recovery acts on it.
 func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	noRecords, err := a.store().NeverPolled(ctx)
 	if err != nil {

@@ -16,7 +16,9 @@ import (
 )
 
 // checkDrift returns a finding if the publication was altered since the checkpoint, and the catalog's state for the next checkpoint.
-// A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
+// A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it. The catalog is then nil, and tidegate
+// accept refuses; a recovery runs the statement and reads again. If no statement fixes it, checkDrift returns the error. cp is nil unless the
+// checkpoint is of this database.
 func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	found, catalog, err := a.drift.CheckSince(ctx, cp)
 	unfit, stillUnfit := errors.AsType[*slot.DriftError](err)

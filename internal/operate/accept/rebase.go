@@ -49,7 +49,8 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	return a.plan(ctx, cp, srv, contest)
 }
 
-// readCheckpoint returns the source's checkpoint, or nil if it has none.
+// readCheckpoint returns the source's checkpoint, or nil if it has none. It also refuses a source that NATS records with another source.kind, and
+// calls describeTables, which must precede any use of the source's subjects.
 func (a *Acceptance) readCheckpoint(ctx context.Context) (*publish.Checkpoint, error) {
 	cp, err := a.conn.ReadCheckpoint(ctx, a.sourceName())
 	if err != nil {

@@ -49,7 +49,7 @@ func (a *Acceptance) readSlotAfterWait(ctx context.Context) (*slot.Server, error
 	}
 }
 
-// readSlot returns the server's state. A slot that is lost or missing is no error, but sets NoSlot.
+// readSlot returns the server's state. A slot that is lost or missing is no error. Each call overwrites a.NoSlot.
 func (a *Acceptance) readSlot(ctx context.Context) (*slot.Server, error) {
 	sql, srv, err := a.source.Inspect(ctx)
 	if sql != nil {

@@ -27,6 +27,7 @@ func (a *Acceptance) diverges(i incident.Incident) {
 	a.State.Divergences = append(a.State.Divergences, i)
 }
 
+// setSlot puts the state of the slot into the State. readSlot must have set a.NoSlot. A held slot makes tidegate accept refuse.
 func (a *Acceptance) setSlot(srv *slot.Server) {
 	s := &a.State
 	s.SlotName = a.source.Slot.Slot
@@ -48,6 +49,7 @@ func (a *Acceptance) setSlot(srv *slot.Server) {
 }
 
 // setCheckpoint notes the phase of the source, and whether a process that holds the slot is something else than its streaming bridge.
+// It keeps cp, which may be nil, for openUnchanged. setSlot must have run.
 func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
 	s := &a.State
 	a.oldCheckpoint = cp

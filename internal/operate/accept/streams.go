@@ -17,6 +17,7 @@ import (
 )
 
 // checkStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing. open holds those that exist.
+// found has an entry for each. A missing stream or a loss is noted there, and is no error. cp may be nil.
 func (a *Acceptance) checkStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
 	for _, name := range append(a.usedStreams(), publish.ParkedStream) {
 		f := history.Stream{Name: name}
@@ -55,6 +56,7 @@ func (a *Acceptance) usedStreams() (names []string) {
 
 // checkHeld looks for a loss in the streams while a bridge holds the slot. A held slot does not prove that the bridge works, because
 // each start holds it until it has found the loss. The checkpoint was read before the streams, so a working bridge causes no false alarm.
+// A loss becomes a divergence, and is no error. If cp is nil or of another slot, setCheckpoint has set Rival, and nothing is checked.
 func (a *Acceptance) checkHeld(ctx context.Context, cp *publish.Checkpoint) error {
 	if a.State.Rival != "" {
 		return nil

@@ -20,6 +20,7 @@ import (
 )
 
 // rebaseTables carries the tables over to the new checkpoint. After a loss, all are copied. cp is nil if no checkpoint is of this database.
+// Any finding so far counts as a loss. a.Plan must be set.
 func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (err error) {
 	var ledger changes.Ledger
 	if cp != nil {

@@ -15,6 +15,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 
 // allow passes on the requests of the operator's own page. A web page on another site cannot read answers or cause actions: it has no
 // cookie, and its requests have another Origin, or another Host if its name resolves to this machine (DNS rebinding).
+// A GET with the token in its URL is not passed on: it gets the cookie, and is redirected to a URL without the token.
 func (s *Server) allow(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()

@@ -139,7 +139,7 @@ func (s *Server) event(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// properties returns names and values as text, because a browser would round long numbers. Long values are cut.
+// properties returns names and values as text, because a browser would round long numbers. Values are cut after 500 characters.
 func properties(values map[string]json.RawMessage) (all [][2]string) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		text := string(values[name])
@@ -266,7 +266,8 @@ func (s *Server) parkedRow(r *http.Request) (any, error) {
 // answerTimeout is how long to wait for the bridge to retry or discard rows.
 const answerTimeout = 10 * time.Second
 
-// resolve asks the bridge to retry or to discard parked rows.
+// resolve asks the bridge to retry or to discard parked rows. An id that is not in the bucket is listed as refused, unless no id is: that is an
+// error. If no bridge answers in time, done is 0, and the request stays stored for the next one.
 func (s *Server) resolve(r *http.Request) (any, error) {
 	if s.ReadOnly {
 		return nil, refuse(http.StatusForbidden, "the console is read-only: it was started with --read-only")
@@ -313,7 +314,7 @@ func (s *Server) checks(r *http.Request) (any, error) {
 	return map[string]any{"findings": findings}, err
 }
 
-// area returns the subject filters that follow an area.
+// area returns the subject filters that follow an area. Without the name of an outbox, it takes the first of kind feature.
 func (s *Server) area(r *http.Request) (any, error) {
 	var q struct {
 		Geometry json.RawMessage

@@ -29,6 +29,7 @@ type consumerJSON struct {
 }
 
 // consumers returns how far the consumers are. Reading takes at most a tenth of the time, however many pages ask.
+// Without NATS it answers with a report of level unknown, which is not cached. All requests share the cached report, so it must not be changed.
 func (s *Server) consumers(r *http.Request) (any, error) {
 	conn, err := s.nats.answering(r.Context())
 	if err != nil {

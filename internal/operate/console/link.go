@@ -25,7 +25,8 @@ const (
 	dialAgain   = time.Second
 )
 
-// get returns the connection. If the server has closed it, get connects again, so that its error names the cause.
+// get returns the shared connection, which the caller must not close. If it is not connected, get closes it, even while other requests use it, and
+// connects again, so that its error names the cause. A failure is repeated for dialAgain without a new attempt.
 func (l *link) get(ctx context.Context) (*publish.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

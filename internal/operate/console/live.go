@@ -19,7 +19,7 @@ type pages struct {
 	mu     sync.Mutex
 	open   map[chan []byte]bool
 	stop   context.CancelFunc // ends the readers; nil while no page is open
-	status []byte             // the last message of each kind, for a page that is opened later
+	status []byte             // the last status message; it and recent are for a page that is opened later
 	recent []*Event
 	closed bool
 
@@ -30,6 +30,7 @@ type pages struct {
 const waiting = 32
 
 // join adds a page. The first one starts the readers. It returns nil if the server is ending, or maxPages are open.
+// start runs under p.mu. The caller must call leave, also after send has closed the channel.
 func (p *pages) join(start func() context.CancelFunc) chan []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -82,6 +83,7 @@ func (p *pages) close() {
 }
 
 // send passes a message to all pages, and calls remember, unless the reader that sends it has been stopped.
+// remember runs under p.mu. send never blocks: it removes a page whose channel is full, and closes that channel.
 func (p *pages) send(ctx context.Context, m []byte, remember func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,6 +124,7 @@ type helloOutbox struct {
 	Kind  string `json:"kind"`
 }
 
+// hello returns the first message of a page. A table that may have a geometry has the kind feature, unless the checkpoint shows that it has none.
 func (s *Server) hello(ctx context.Context) hello {
 	c := s.config
 	h := hello{Version: s.Version, Source: c.Source.Name, Polls: c.Polls(), ReadOnly: s.ReadOnly, Payloads: !s.NoPayloads}

@@ -28,6 +28,7 @@ func (t *trickle) add(at time.Time) {
 }
 
 // steady returns the average of the last minute if events are rare, and otherwise the rate of the moment. Both are per second.
+// rate is that of the moment, and NaN if it is unknown. Older events are dropped.
 func (t *trickle) steady(now time.Time, rate float64) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

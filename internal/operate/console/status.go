@@ -159,6 +159,7 @@ func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []table
 	return st.Facts, tables, verified
 }
 
+// readNATS returns the state of NATS and the streams, without a level. It puts errors into f.NATSErr and f.StreamErrs.
 func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 	out := natsJSON{Streams: []streamJSON{}}
 	conn, err := s.nats.answering(ctx)
@@ -183,6 +184,8 @@ func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 	return out
 }
 
+// postgresPart returns the state of PostgreSQL, without a level. It keeps the server's version in t, and connects to read it only at first and
+// after an outage.
 func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) partJSON {
 	if f.PostgresErr != nil {
 		t.postgres = ""
@@ -210,6 +213,7 @@ func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) par
 	return partJSON{Up: true, Text: text}
 }
 
+// bridgePart returns the state of the bridge, without a level. It points into f.Bridge. What the bridge does not know stays nil.
 func bridgePart(f *status.Facts, address string) bridgeJSON {
 	b := f.Bridge
 	if b == nil {

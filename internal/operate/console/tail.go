@@ -70,7 +70,8 @@ const (
 	readTimeout = 5 * time.Second
 )
 
-// next returns what was stored since the last call, nil if there is nothing to report.
+// next returns what was stored since the last call, nil if there is nothing to report. The first call returns the newest events. A stream that
+// cannot be read keeps its position for the next call. A changed rate is reported even without events. Only one goroutine may call next.
 func (t *tail) next(ctx context.Context) *batch {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -91,7 +92,7 @@ func (t *tail) next(ctx context.Context) *batch {
 		}
 		last, known := t.seen[st.Name]
 		from := last
-		if !known || state.LastSeq < last { // the stream was created again
+		if !known || state.LastSeq < last { // the first look, or the stream was created again
 			from = state.LastSeq - min(state.LastSeq, firstEvents)
 		} else {
 			stored += state.LastSeq - last
@@ -140,7 +141,9 @@ func streamState(ctx context.Context, conn *publish.Conn, name string) (*jetstre
 	return &stream.CachedInfo().State, nil
 }
 
-// read returns at most limit of the source's events in (after, last], and how many messages it has not read.
+// read returns at most limit of the source's events in (after, last], and how many messages it has not read. It prefers the newest, stops after
+// about maxBytes, and returns them in the stream's order. Deleted messages and those of other publishers use up the limit, but do not count as
+// skipped.
 func (t *tail) read(ctx context.Context, conn *publish.Conn, stream string, after, last uint64, limit int) (events []*Event, skipped uint64, err error) {
 	if last <= after {
 		return nil, 0, nil
@@ -209,6 +212,7 @@ func hasFeatures(o *source.Outbox) bool {
 // box is west, south, east and north. West is greater than east across the antimeridian.
 type box []float64
 
+// middle returns the centre of a box, or nil unless it has four numbers.
 func (b box) middle() *point {
 	if len(b) != 4 {
 		return nil
@@ -233,7 +237,7 @@ type count struct {
 // rateWindow is the time over which the rate is measured.
 const rateWindow = 5 * time.Second
 
-// measure returns the number of messages that were stored per second.
+// measure records that stored messages were added since the last call, and returns the messages per second over rateWindow.
 func (t *tail) measure(now time.Time, stored uint64) float64 {
 	if n := len(t.counts); n > 0 {
 		stored += t.counts[n-1].stored

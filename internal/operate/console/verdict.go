@@ -64,7 +64,7 @@ func levelOf(found *status.Finding) level {
 // findingsOf returns the findings that are not ok on the page, the worst first.
 func findingsOf(f *status.Facts) []status.Finding {
 	all := slices.DeleteFunc(status.ByUrgency(f), func(found status.Finding) bool { return levelOf(&found) == isOK })
-	slices.SortStableFunc(all, func(a, b status.Finding) int { return cmp.Compare(levelOf(&a), levelOf(&b)) }) // bad is before warn
+	slices.SortStableFunc(all, func(a, b status.Finding) int { return cmp.Compare(levelOf(&a), levelOf(&b)) }) // as text, "bad" sorts before "warn"
 	return all
 }
 

@@ -38,6 +38,7 @@ type ownState struct {
 }
 
 // watch passes the state of this instance to its alerter, until ctx ends.
+// It checks each second until the alerter is first ok, and from then on at checkEvery.
 func (r *run) watch(ctx context.Context, pool *pgxpool.Pool) {
 	self := &consumers.Self{HasFilter: len(r.Inbox.Subjects) > 0}
 	var s ownState

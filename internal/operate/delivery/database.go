@@ -73,6 +73,7 @@ const tablesSQL = `SELECT current_user, count(*) FILTER (WHERE relname <> 'shari
 	FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'active', 'processed', 'parked', 'sharing')`
 
 // prepareTables makes sure that the tables exist. A role that may only use them can pass --create-tables too.
+// The table sharing is required only with partitions, and the column that shows waits never. --create-tables adds both if the role may.
 func (r *run) prepareTables(ctx context.Context, pool *pgxpool.Pool) error {
 	var role string
 	var needed int
@@ -114,7 +115,8 @@ func sqlState(err error) string {
 	return ""
 }
 
-// explain gives an error of the inbox its exit code and its advice.
+// explain gives an error of the inbox its exit code and its advice. An error that comes neither from PostgreSQL nor from a closed connection to
+// NATS counts as one of the flags.
 func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error {
 	switch {
 	case err == nil:

@@ -105,6 +105,7 @@ type run struct {
 	monitoring *monitoring
 }
 
+// deliver waits for both servers, and then runs the inbox until ctx ends or it fails. If a refusal of NATS has ended it, that is the error.
 func (r *run) deliver(ctx context.Context) error {
 	pool, err := r.newPool(ctx)
 	if err != nil {
@@ -145,6 +146,7 @@ func (r *run) deliver(ctx context.Context) error {
 }
 
 // await repeats a step of the start for as long as its server is down.
+// It ends when the step succeeds, when errorpolicy.Fatal rules a retry out, or with ctx.
 func (r *run) await(ctx context.Context, step func() error) error {
 	const pause = 2 * time.Second
 	for logged := ""; ; {
@@ -168,6 +170,7 @@ func (r *run) await(ctx context.Context, step func() error) error {
 }
 
 // onRefusal returns the hook that ends the run if NATS refuses a request without which no event can be read.
+// A missing permission does so only before the process was first ready. Any other refusal always does.
 func (r *run) onRefusal(end context.CancelCauseFunc) func(error) {
 	return func(err error) {
 		refused, ok := errors.AsType[*publish.RefusedError](err)

@@ -54,7 +54,7 @@ func (m *monitoring) serve(ctx context.Context, log *slog.Logger) (stop func(), 
 	}), nil
 }
 
-// follow shows the state of a delivery until stop is called.
+// follow shows the state of a delivery until stop is called. It may be called only once, because the metrics stay registered.
 func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func()) {
 	p := d.Consumer.Progress()
 	name := strings.ToValidUTF8(p.Name, "\uFFFD")
@@ -81,6 +81,7 @@ func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func
 	})
 }
 
+// inBackground runs work in a goroutine. stop cancels its context, and waits for it.
 func inBackground(ctx context.Context, work func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

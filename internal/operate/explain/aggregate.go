@@ -78,7 +78,8 @@ type tracing struct {
 
 // Aggregate lists the events of the aggregate type/id from the tables, the streams and the parked rows. It writes nothing, and works
 // whether or not a bridge is running. Errors are *exitcode.Error. An aggregate without events is not an error, and neither is an outbox
-// that cannot be read. inboxes are the URLs of consumers' databases.
+// that cannot be read. inboxes are the URLs of consumers' databases. If the name has several slashes, it is divided at each in turn, until that
+// finds events.
 func Aggregate(ctx context.Context, src *source.Source, name string, bounds Bounds, inboxes ...string) (*History, error) {
 	if _, id, _ := strings.Cut(name, "/"); id == "" {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("explain aggregate %q: not of the form type/id", name), Hint: "write it as order/1001"}
@@ -117,6 +118,7 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 }
 
 // trace reads the tables, the slot, the parked rows and the streams. Events move in that order, so none slips through.
+// A table, bucket or stream that cannot be searched is listed in NotSearched, and is no error.
 func (t *tracing) trace(ctx context.Context) error {
 	var all []*outboxEvents
 	var others []string

@@ -37,6 +37,7 @@ func (f *outboxEvents) addWithoutRow(source, key, eventType string) *Event {
 }
 
 // find returns the event that has a key or, failing that, the row that has had it. Ids can be reused, so the id alone does not tell.
+// had reports whether a row had that key earlier. The result is nil if no event fits.
 func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
 	same := f.byID[event.KeyID(key)]
 	for _, e := range same {
@@ -52,7 +53,8 @@ func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
 	return nil
 }
 
-// addMessages gives each event its messages, with those of replays.
+// addMessages gives each event its messages, with those of replays. A message that fits no event becomes one of its own. So does one that is
+// marked as reusing an id, if the event has a message already. The extra message for the place that a feature has left is skipped.
 func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 	for _, m := range messages {
 		id, ok := m.ID(source)
@@ -69,7 +71,8 @@ func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 	}
 }
 
-// addParked gives each event its parked row. Such a row may exist nowhere else.
+// addParked gives each event its parked row. Such a row may exist nowhere else. It then becomes an event of its own, if it is of the aggregate
+// typ/id. rows are those of the whole source. Of several for one event, an unresolved one wins.
 func (f *outboxEvents) addParked(rows []*parking.Row, typ, id string) {
 	table := f.outbox.Table.Name
 	aggregate := parking.AggregateOf(event.AggregateKey(nil, table, []byte(typ), []byte(id)))
@@ -93,7 +96,8 @@ func (f *outboxEvents) addParked(rows []*parking.Row, typ, id string) {
 }
 
 // inOrder returns the events in the order of the stream. One that is still to be published comes last, and any other without a message
-// follows the row before it.
+// follows the row before it. An event with neither row nor message comes from addParked, so it has Parked, and is placed by the time of its
+// parking. The states must be set.
 func (f *outboxEvents) inOrder() []*Event {
 	type place struct{ seq, queue uint64 }
 	places := map[*Event]place{}

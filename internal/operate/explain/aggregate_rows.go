@@ -16,6 +16,7 @@ import (
 )
 
 // readRows returns the aggregate's rows in an outbox, or nil if all its aggregates are of another type.
+// If the table cannot be read, or is a published table, it notes that and still returns a result, to which messages and parked rows can be added.
 func (t *tracing) readRows(ctx context.Context, o *source.Outbox) *outboxEvents {
 	found := &outboxEvents{outbox: o, byID: map[string][]*Event{}}
 	if o.Changes != nil {
@@ -52,7 +53,9 @@ func (t *tracing) readRows(ctx context.Context, o *source.Outbox) *outboxEvents 
 	return found
 }
 
-// readTable adds those rows that meet a condition and belong to the aggregate. exact is as in outboxsql.Table.OfAggregate.
+// readTable adds those of the last rows that meet a condition and belong to the aggregate. exact means that the condition selects no other
+// aggregate, except one that SQL takes for equal and that is spelled differently. It then reads one row more than is listed, so that list sees
+// whether there are more.
 func (t *tracing) readTable(ctx context.Context, tx pgx.Tx, table *outboxsql.Table, found *outboxEvents, condition string, exact bool) error {
 	limit := t.bounds.Rows
 	if exact && t.bounds.Events > 0 {

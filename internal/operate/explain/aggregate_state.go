@@ -29,13 +29,14 @@ func (t *tracing) readProgress(ctx context.Context) (p progress, err error) {
 	return p, nil
 }
 
-// running reports whether a bridge reads the slot.
+// running reports whether a bridge reads the slot. It must not be called with polling, where server is nil.
 func (p progress) running() bool { return p.server.Slot != nil && p.server.Slot.ActivePID != 0 }
 
 // judgedRows is how many rows without a message are compared with the records, which takes several requests each.
 const judgedRows = 20
 
-// conclude sets the state of each event. A row counts as gone only if the whole stream was searched.
+// conclude sets the state of each event. A row counts as gone only if the whole stream was searched. The last events come first, so that
+// judgedRows is spent on them. An event without a row has a message or is parked, so e.row is never nil where it is used.
 func (t *tracing) conclude(ctx context.Context, found *outboxEvents, p *pass, at progress) error {
 	judged := 0
 	for _, e := range slices.Backward(found.events) {

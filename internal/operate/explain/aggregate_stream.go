@@ -19,7 +19,9 @@ type pass struct {
 	whole bool
 }
 
-// search returns the pass over an outbox's stream. Outboxes with the same stream and subjects share one, which passes holds.
+// search returns the pass over an outbox's stream. Outboxes with the same stream and subjects share one, which passes holds. Its key is stream and
+// subject; a pass over a whole stream is stored under ">", and serves every subject. A missing stream counts as wholly searched. After any other
+// error, the pass has what was read until then, and is not whole.
 func (t *tracing) search(ctx context.Context, o *source.Outbox, passes map[[2]string]*pass) *pass {
 	subject, own := t.subjectOf(o)
 	for _, key := range [][2]string{{o.StreamName, ">"}, {o.StreamName, subject}} {
@@ -83,7 +85,9 @@ func (t *tracing) read(ctx context.Context, p *pass, name, subject string, own b
 	return err
 }
 
-// readNewest reads a stream backwards, in spans that grow while they have few messages. It returns the lowest sequence that it has covered.
+// readNewest reads a stream backwards, in spans that grow while they have few messages. It returns the lowest sequence that it has covered. It
+// ends at the stream's start, or once it has read Bounds.Messages, which must not be 0. A span with more messages than that is read again in a
+// shorter form; one of that length always fits.
 func (t *tracing) readNewest(ctx context.Context, p *pass, stream *publish.Stream) (from uint64, err error) {
 	first, most := max(p.state.First, 1), t.bounds.Messages
 	from = p.state.Last + 1
@@ -104,7 +108,8 @@ func (t *tracing) readNewest(ctx context.Context, p *pass, stream *publish.Strea
 	return from, nil
 }
 
-// readSpan puts the aggregate's messages of some sequences before those of the pass. If it comes upon more than most messages, it adds none.
+// readSpan puts the aggregate's messages of the sequences from to last, both included, before those of the pass. read counts the messages of all
+// aggregates. If it exceeds most, readSpan stops and adds none.
 func (t *tracing) readSpan(ctx context.Context, p *pass, stream *publish.Stream, from, last, most uint64) (read uint64, err error) {
 	var found []*publish.Message
 	for m, err := range stream.Read(ctx, from-1, last) {
@@ -123,6 +128,7 @@ func (t *tracing) readSpan(ctx context.Context, p *pass, stream *publish.Stream,
 }
 
 // report records which sequences and subjects of a stream were read, and which were not. own is as in subjectOf.
+// It also sets p.whole, without which no row counts as gone. Messages that the stream has removed do not affect that.
 func (t *tracing) report(p *pass, name, subject string, from uint64, own bool) {
 	var left []string
 	under := "all subjects"

@@ -24,7 +24,9 @@ func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
 	return src.Outboxes, ref
 }
 
-// choose explains the row of the outbox that has the id in its table or, if none has, in its stream or among its parked rows.
+// choose explains the row of the outbox that has the id in its table or, if none has, in its stream or among its parked rows. all is not empty,
+// and holds either outboxes or published tables. It is a usage error if several have the id. If none has, the result is that of the first, with
+// StateNowhere. An outbox that cannot be read is a note if another has the row, and otherwise the error.
 func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 	if all[0].out.ID == "" {
 		return nil, nameTable(all, "the id is empty")

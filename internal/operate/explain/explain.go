@@ -158,7 +158,8 @@ func newExplaining(src *source.Source, sql *pgx.Conn, o *source.Outbox) *explain
 	return &explaining{Source: src, sql: sql, outbox: o, seen: map[string]uint64{}, out: &Explanation{Table: o.Table.Name, Stream: o.StreamName}}
 }
 
-// read reads the row and builds its message, as for publishing.
+// read reads the row and builds its message, as for publishing. If the table lacks the row, or has only another that reuses its id, InTable stays
+// false, and that is no error.
 func (x *explaining) read(ctx context.Context) error {
 	if err := x.openStream(ctx); err != nil {
 		return err
@@ -205,6 +206,7 @@ func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
 	return x.buildMessage(ctx, r)
 }
 
+// buildMessage sets Message, Left and Refused. A row that cannot be published is no error, and may have both a Message and Refused.
 func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
 	builder := inflight.Builder{LookUp: x.lookUp, MaxPayload: x.maxPayload()}
 	if err := builder.Build(ctx, []*inflight.Row{r}); err != nil {

@@ -68,6 +68,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 }
 
 // readKey looks for the row in its table, and spells its key as messages do. geometry is the column that the checkpoint records, or "".
+// A table that cannot be published gets a note, and a malformed key is a usage error. A missing row leaves InTable false.
 func (x *explaining) readKey(ctx context.Context, geometry string) error {
 	t := *x.outbox.Changes // a copy, because the console explains several rows at once
 	t.Geometry = cmp.Or(t.Geometry, geometry)
@@ -99,6 +100,7 @@ func (x *explaining) readKey(ctx context.Context, geometry string) error {
 }
 
 // findChanges lists the last messages about the key, and returns the newest. The TRUNCATE that has removed the row is one of them.
+// The list is x.out.Copies, the oldest first. newest is nil if there is none. A missing stream is a *publish.LostError.
 func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, err error) {
 	stream, err := x.conn.OpenStream(ctx, x.out.Stream, x.outbox.Filters())
 	if err != nil {
@@ -128,7 +130,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 	return newest, nil
 }
 
-// findParkedChange looks for a parked change of the key.
+// findParkedChange sets Parked to the earliest unresolved change of the key, if there is one. Each discarded change gets a note.
 func (x *explaining) findParkedChange(ctx context.Context) error {
 	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
 	if err != nil {

@@ -95,7 +95,9 @@ const (
 	confirmTimeout  = 3 * time.Second // a little longer than a checkpoint and a status update take
 )
 
-// find looks for the row among the parked rows, and then in the stream.
+// find looks for the row among the parked rows, and then in the stream. A released row moves that way, so it cannot slip through. known means that
+// the state is set: the row is stored, parked, excluded, or was done before the takeover. locate calls it repeatedly, so each call replaces the
+// notes.
 func (x *explaining) find(ctx context.Context) (known bool, err error) {
 	x.out.Notes = nil
 	if err := x.findParked(ctx); err != nil {
@@ -160,6 +162,7 @@ func (x *explaining) findCopies(ctx context.Context) error {
 }
 
 // search looks for the row's messages under a subject, which may have wildcards.
+// It replaces x.out.Copies and x.state, and skips the sequences up to x.seen[subject]. A missing stream is a *publish.LostError.
 func (x *explaining) search(ctx context.Context, subject string) error {
 	x.out.Copies, x.state = nil, publish.State{}
 	stream, err := x.conn.OpenStream(ctx, x.out.Stream, []string{subject})
@@ -208,7 +211,7 @@ func (x *explaining) blocksAggregate(r *parking.Row) bool {
 }
 
 // isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
-// have had too.
+// have had too. A redelivery, or the message for the place that a feature has left, counts only if the user has named its message id.
 func (x *explaining) isCopy(m *publish.Message) bool {
 	if x.msgID != "" && m.MsgID() == x.msgID {
 		return true
@@ -227,7 +230,8 @@ func (x *explaining) isOtherKey(key string) bool {
 	return x.key != "" && !x.out.InTable && key != x.key
 }
 
-// findParked looks for the row in the bucket of parked rows.
+// findParked looks for the row in the bucket of parked rows. It sets x.out.Parked, which may be nil, and x.blocked, which shortens the search of
+// the stream. An unreadable bucket or an ambiguous id is a note, and no error.
 func (x *explaining) findParked(ctx context.Context) error {
 	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
 	if err != nil {
@@ -256,7 +260,9 @@ func (x *explaining) findParked(ctx context.Context) error {
 	return err
 }
 
-// conclude sets the state of a row that is neither in the stream nor among the parked rows.
+// conclude sets the state of a row that is neither in the stream nor among the parked rows. confirmed means that the slot is confirmed past the
+// row's commit. srv may be nil only if the row is not in its table, as in the calls of concludePolled and explainKey. So that case must stay the
+// first.
 func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 	begins := ""
 	if x.state.First > 1 {

@@ -32,6 +32,7 @@ func (x *explaining) isOtherRow(ctx context.Context, row outboxsql.Row) bool {
 }
 
 // explainChange explains the key that a message of a published table is about. Only the message itself names that key.
+// If the stream lacks the message, the state is StateNowhere. A marker has no key, and is only reported as published.
 func (x *explaining) explainChange(ctx context.Context) error {
 	err := x.search(ctx, ">")
 	if _, lost := errors.AsType[*publish.LostError](err); err != nil && !lost {

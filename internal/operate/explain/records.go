@@ -12,7 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// correctFromRecords corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
+// correctFromRecords corrects the state of a row without a message, if the records show that it was not sent, or leave that open. The state
+// becomes StateWaiting in the first case, and StateUnknown in the second. It stays if no such rule of package rowstate applies, or if the table
+// does not fit the configuration.
 func (x *explaining) correctFromRecords(ctx context.Context) error {
 	keepsRows := x.outbox.Replayable() == nil
 	if !x.out.InTable || x.out.State == StateExcluded || !keepsRows {

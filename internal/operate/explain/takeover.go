@@ -7,7 +7,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.
+// findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over. known means that it has set the
+// state: StateDoneBefore, or StateExcluded if no bridge has polled yet. After an error the state means nothing. x.state must be read first.
 func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error) {
 	mayBePolledLater := x.Source.Polls() && !x.marked // polling publishes a row in a third state once it is pending again
 	if !x.out.InTable || x.pending || mayBePolledLater {

@@ -35,6 +35,7 @@ func Choose(failed, waiting []Event, names []string, strict bool) ([]Event, erro
 	return events, nil
 }
 
+// chooseOne returns the number of the one event that a name stands for. Its error is worded to follow "consumer NAME has".
 func chooseOne(failed, waiting []Event, name string, strict bool) (int64, error) {
 	// This ignores strict. Otherwise one number could show a failed event, and discard a waiting one.
 	fitsFailed := len(named(failed, name, false)) > 0
@@ -54,6 +55,7 @@ func chooseOne(failed, waiting []Event, name string, strict bool) (int64, error)
 	return 0, fmt.Errorf("no failed event %q, and no such event is the next of its aggregate", name)
 }
 
+// named returns the numbers of the events that a name fits, by the rules of Choose.
 func named(all []Event, name string, strict bool) (ids []int64) {
 	if number, err := strconv.ParseInt(name, 10, 64); err == nil {
 		if slices.Contains(idsOf(all), number) {

@@ -15,7 +15,8 @@ const forgetSQL = `WITH reader AS (DELETE FROM tidegate_inbox.reader WHERE consu
 	SELECT EXISTS (TABLE reader), (SELECT count(*) FROM parked)`
 
 // Forget deletes the position and the parked events of a stopped inbox, and returns the number of these events. It keeps the processed ids,
-// so an instance that starts after all applies nothing twice.
+// so an instance that starts after all applies nothing twice. If an instance has started since Open, it deletes nothing, sets Running, and returns
+// the error of RequireStopped.
 func (in *Inbox) Forget(ctx context.Context) (discarded int64, err error) {
 	var stopped bool
 	if err := in.pool.QueryRow(ctx, forgetSQL, in.Name).Scan(&stopped, &discarded); err != nil {
@@ -26,7 +27,7 @@ func (in *Inbox) Forget(ctx context.Context) (discarded int64, err error) {
 }
 
 // SeenByBridge reports whether the source's role is known to find the inbox in the source's database, which is the only place where
-// a bridge looks.
+// a bridge looks. Call it before Forget, which removes what it looks for. An error counts as false, which only causes a note about alerts.
 func (in *Inbox) SeenByBridge(ctx context.Context) bool {
 	seen, err := Open(ctx, &consumers.Reader{Source: in.reader.Source}, in.Name)
 	if err != nil {
@@ -36,7 +37,7 @@ func (in *Inbox) SeenByBridge(ctx context.Context) bool {
 	return seen.Stream == in.Stream
 }
 
-// RequireStopped returns an error if an instance is active.
+// RequireStopped returns an error if an instance was active when Running was last read.
 func (in *Inbox) RequireStopped() error {
 	if !in.Running {
 		return nil

@@ -36,7 +36,9 @@ type Inbox struct {
 	pool     *pgxpool.Pool
 }
 
-// Open finds a consumer by its name. A database of the reader's URLs takes precedence over that of the source.
+// Open finds a consumer by its name. A database of the reader's URLs takes precedence over that of the source. The source's comes last, and is not
+// searched if a database could not be read, because the consumer may be in that one. It is an error if two have the name. The caller closes the
+// result, unless there is an error.
 func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error) {
 	databases, unseen := r.Connect(ctx)
 	defer consumers.Close(ctx, databases)
@@ -74,6 +76,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 	}
 }
 
+// connect gives the inbox a pool of its own for db, whose connection Open closes.
 func (in *Inbox) connect(ctx context.Context, db *consumers.Database) error {
 	settings, err := pgxpool.ParseConfig("")
 	if err != nil {
@@ -128,6 +131,7 @@ func (in *Inbox) ReadBody(ctx context.Context, e *Event) error {
 
 // Discard deletes events. One that the consumer has applied meanwhile is Finished. If the request of an event is under way, Discard
 // calls waiting, and waits for its outcome or for the end of its instance.
+// It sets Outcome and MayBeApplied in events. After an error, the earlier events stay deleted.
 func (in *Inbox) Discard(ctx context.Context, events []Event, waiting func(*Event)) error {
 	const sendingSQL = `SELECT EXISTS (SELECT FROM tidegate_inbox.parked
 		WHERE consumer = $1 AND aggregate = $2 AND id = $3 AND retry_at = ` + receiver.SendingSQL + `)`
@@ -160,6 +164,7 @@ func idsOf(events []Event) (ids []int64) {
 	return ids
 }
 
+// explain gives an error its exit code; nil stays nil. For a missing privilege, action completes "role R may not … consumer C".
 func (in *Inbox) explain(err error, action string) error {
 	if pg, is := errors.AsType[*pgconn.PgError](err); !is || pg.Code != "42501" {
 		return errorpolicy.ToExit(err)

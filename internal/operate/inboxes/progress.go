@@ -21,7 +21,8 @@ func newProgress(timeout Timeout, now time.Time, retried int) *progress {
 	return &progress{Timeout: timeout, began: now, open: retried}
 }
 
-// record takes the current counts.
+// record takes the current counts. If one has fallen, that is progress: with Extend, the time starts again, provided that a retried event was open
+// at the last call. untried can also rise, because a finished event adds its successors.
 func (p *progress) record(now time.Time, open, untried int) {
 	lastRetriedOnly := open == 0 && untried >= p.untried // That says nothing about the successors.
 	if open < p.open || untried < p.untried {

@@ -19,7 +19,8 @@ type Successors struct {
 }
 
 // Retry makes events due, and sets their outcomes. If the consumer runs, it waits until they and their successors have been tried, or
-// the time is over. In the latter case it updates Running and Wait.
+// the time is over. In the latter case it updates Running and Wait. A timeout is no error: the open events stay Requested. With a Duration of 0 it
+// looks only once.
 func (in *Inbox) Retry(ctx context.Context, events []Event, timeout Timeout) (Successors, error) {
 	const newestSQL = "SELECT coalesce(max(id), 0) FROM tidegate_inbox.parked WHERE consumer = $1"
 	var newest int64 // a busy aggregate keeps getting later ones
@@ -79,7 +80,8 @@ func (in *Inbox) countLeft(ctx context.Context, newest int64) (left map[string]i
 	return left, in.explain(err, "read the parked events of")
 }
 
-// updateOutcomes sets the outcomes of the retried events, and returns how many are still Requested.
+// updateOutcomes sets the outcomes of the retried events, and returns how many are still Requested. failed lists the events that are parked with
+// an error now. An event stays Failed in later calls while it is listed, although it has taken over the new number of attempts.
 func updateOutcomes(events, failed []Event) (open int) {
 	parked := map[int64]Event{}
 	for _, e := range failed {
@@ -100,6 +102,8 @@ func updateOutcomes(events, failed []Event) (open int) {
 	return open
 }
 
+// successors returns what has become of the events behind the Finished ones of retried. failed lists the events that are parked with an error now,
+// and left is the result of countLeft. Events behind a failed successor are not Untried, because the consumer will not reach them.
 func successors(retried, failed []Event, left map[string]int) (later Successors) {
 	released := func(aggregate string) bool {
 		return slices.ContainsFunc(retried, func(e Event) bool { return e.Outcome == Finished && holdsUp(e.Aggregate, aggregate) })

@@ -12,7 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
-// requireSent returns an error if a partition was attached, and has rows that the slot may not have sent.
+// requireSent returns an error if a partition was attached, and has rows that the slot may not have sent. After any error, the caller keeps the
+// whole partition. An operator gives those rows up by putting the attachment's token into the partition's comment, which sets Released.
+// findKeepReasons must have set t.attached and t.boundary; with polling there are none.
 func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) error {
 	i := slices.IndexFunc(t.attached, func(a outboxsql.Attachment) bool { return a.Name == name })
 	if i < 0 {

@@ -51,6 +51,7 @@ type Result struct {
 }
 
 // Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
+// The results are valid together with an error, and lack the outboxes that could not be opened. Run may be called again.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	defer func() { err = errorpolicy.ToExit(m.adviseRole(err)) }()
 	if len(m.Source.Outboxes) == 0 {
@@ -87,7 +88,8 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	return results, errors.Join(failed...)
 }
 
-// clean deletes what is published and old enough.
+// clean deletes what is published and old enough. A partition with a range of created_at is dropped as a whole, or not at all. Any other loses
+// single rows. Without a proof nothing is deleted; an error of one outbox or partition does not stop the others.
 func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 	var due []*outbox
 	for _, t := range tables {
@@ -150,7 +152,7 @@ type outbox struct {
 
 	boundary outboxsql.Boundary
 	attached []outboxsql.Attachment
-	reasons  rowstate.Rules // why a row may have to stay
+	reasons  rowstate.Rules // why a row may have to stay; nil until prove has found them, and no row is deleted then
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.
@@ -160,7 +162,8 @@ type partition struct {
 	Options  string     // storage parameters
 }
 
-// open reads the columns and partitions of an outbox.
+// open reads the columns and partitions of an outbox. It sets Kept if no row may be deleted. Such an outbox needs no created_at, and still gets
+// new partitions.
 func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error) {
 	sql, err := outboxsql.Open(ctx, m.read, o.Spec())
 	if errors.Is(err, outboxsql.ErrMissing) {

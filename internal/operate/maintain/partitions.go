@@ -50,7 +50,8 @@ func (m *Maintainer) partitionsOf(ctx context.Context, t *outbox) ([]partition, 
 }
 
 // createAhead creates future partitions, each as long as the last one. Rows without a partition go to the default partition. A
-// range that already has rows there gets no partition.
+// range that already has rows there gets no partition. It sets t.Ahead, and does nothing for an outbox that is not partitioned by time. If
+// pg_partman manages the outbox, or that cannot be checked, it creates none, and sets t.needed. A dry run lists in t.Created what it would try.
 func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 	var last partition
 	ahead := 0
@@ -120,7 +121,7 @@ func partitionName(table string, from time.Time, length time.Duration) string {
 }
 
 // attach creates a table and makes it a partition. CREATE TABLE … PARTITION OF would lock the outbox against all its writers. This blocks
-// writers only to the default partition, at most for limit.
+// writers only to the default partition, at most for limit. A dry run only checks the privilege.
 func (m *Maintainer) attach(ctx context.Context, t *outbox, name, options string, from, to time.Time, limit time.Duration) error {
 	if m.DryRun {
 		return m.checkMayPartition(ctx, t)
@@ -146,6 +147,7 @@ const droppedAtOnce = 10
 const lockedFor = 2 * time.Second
 
 // drop drops partitions whose rows are all old enough, except those with a row that is not published.
+// names must not be empty. Only a dry run uses p: a real one makes a new proof under its lock.
 func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
 	m.showProgress("dropping partitions of "+t.Table, 0)
 	if m.DryRun {
@@ -211,6 +213,7 @@ const (
 )
 
 // inOwnerTx changes partitions in a transaction, as the owner of the outbox. It tries again if it does not get a lock at once.
+// So do may run several times, each in a new transaction.
 func (m *Maintainer) inOwnerTx(ctx context.Context, t *outbox, do func(pgx.Tx) error) error {
 	var owner, user string
 	const query = "SELECT quote_ident(pg_get_userbyid(relowner)), quote_ident(session_user) FROM pg_class WHERE oid = $1::text::regclass"

@@ -39,6 +39,7 @@ type proof struct {
 
 // prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
 // longer than m.Timeout. It sets outbox.reasons for each of tables, which may be nil.
+// If that fails for an outbox, its reasons stay nil, and the error goes into proof.failed.
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Source.Polls() {
 		for _, t := range tables {
@@ -108,7 +109,8 @@ func (m *Maintainer) inspectSlot(ctx context.Context) (*slot.Server, error) {
 // confirmedEvery is how often the slot is read while its confirmed LSN is awaited.
 const confirmedEvery = 100 * time.Millisecond
 
-// awaitConfirmed returns when the slot is confirmed up to an LSN.
+// awaitConfirmed returns when the slot is confirmed up to an LSN. It fails after m.Timeout, or if the slot is missing or unusable. It may write
+// one message into the WAL, even in a dry run.
 func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slot.Server, error) {
 	for began, asked := time.Now(), false; ; {
 		srv, err := m.inspectSlot(ctx)
@@ -141,7 +143,8 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 }
 
 // readCheckpoint checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
-// rows before it may not be published yet.
+// rows before it may not be published yet. It also refuses while rows may be needed for a repair or a comparison: after an accepted loss, with an
+// open gap, or if retention.keep is too short for a stream. Every error keeps the rows of all outboxes. Without one, the checkpoint is not nil.
 func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (*publish.Checkpoint, error) {
 	name := m.Source.Config.Source.Name
 	cp, err := conn.ReadCheckpoint(ctx, name)
@@ -196,7 +199,8 @@ func (m *Maintainer) unproven(why, hint string) error {
 	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", m.Source.Config.Source.Name, why), Hint: hint}
 }
 
-// readParked returns the ids of unresolved parked rows, by table.
+// readParked returns the ids of unresolved parked rows, by table. These rows stay in their tables. If one has an id that is too long to be
+// matched, it returns an error, so that all rows stay.
 func (m *Maintainer) readParked(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (map[string][]string, error) {
 	rows, err := parkedRows(ctx, conn, m.Source.Config.Source.Name, cp)
 	if err != nil {

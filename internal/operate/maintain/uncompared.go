@@ -28,6 +28,7 @@ type uncompared struct {
 
 // readUncompared looks in the stream for the old rows that the bridge has not verified yet.
 // keptAnyway is the condition for the rows that stay for other reasons.
+// The zero result keeps no further row. It is also returned if verification could not call any row missing.
 func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, keptAnyway string) (uncompared, error) {
 	record, err := records.Of(m.Source, conn).ReadVerified(ctx, t.Table)
 	if err != nil {
@@ -68,7 +69,8 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 	return uncompared{missing: keys.IDs(rowstate.Missing)}, err
 }
 
-// provenFrom reads what selfcheck.ProvenFrom needs, and returns its result for the record's cuts.
+// provenFrom returns the transaction id from which on verification calls a row without a message missing. It returns selfcheck.NoProof if there is
+// none, if the bridge does not verify the outbox, or if the record is of another stream or column type.
 func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, record records.Verified) (uint64, error) {
 	verifies := m.Source.Config.Slot.VerifyInterval > 0 && record.Obstacle == ""
 	fits := record.Scope.Stream == t.source.StreamName && t.sql.TypeOf(record.Scope.Column) == record.Scope.Type

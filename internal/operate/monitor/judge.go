@@ -49,7 +49,8 @@ func NewJudge(cfg *config.Config, limits slotmonitor.Limits) *Judge {
 	return &Judge{config: cfg, limits: limits}
 }
 
-// Findings returns what is wrong. judged is false while the first start of a bridge is still awaited.
+// Findings returns what is wrong. judged is false while the first start of a bridge is still awaited. The caller must then not report the empty
+// result as healthy. Each call advances the Judge's timers, so call it once for each check, from one goroutine.
 func (j *Judge) Findings(c Check) (all []alert.Finding, judged bool) {
 	j.held, j.holding = j.holding, map[string]time.Time{}
 	all = j.restartLoop(c.Answer)
@@ -78,6 +79,7 @@ func (j *Judge) Findings(c Check) (all []alert.Finding, judged bool) {
 }
 
 // preferActive replaces the answer of a healthy standby by a recent one of the active bridge. One address may lead to both in turn.
+// It remembers each answer that is not a standby's. nil stays nil.
 func (j *Judge) preferActive(answer *relay.Status) *relay.Status {
 	const recent = time.Minute
 	switch {
@@ -90,7 +92,8 @@ func (j *Judge) preferActive(answer *relay.Status) *relay.Status {
 	return answer
 }
 
-// facts returns a check as package status needs it.
+// facts returns a check as package status needs it. It also updates what the Judge has seen of bridge, slot and oldest row. The monitor reads no
+// NATS, so a slot that it has once seen stands in for the checkpoint.
 func (j *Judge) facts(c Check) *status.Facts {
 	f := &status.Facts{Config: j.config, PostgresErr: c.Err, Backlog: c.Backlog}
 	if len(c.Slots) > 0 && c.Slots[0].Own {
@@ -111,6 +114,7 @@ func (j *Judge) facts(c Check) *status.Facts {
 }
 
 // counts reports whether a finding belongs into an alert. The bridge's address is optional, so silence there needs more evidence.
+// That is an earlier answer, a slot that exists and is not read, or with polling rows that stand still.
 func (j *Judge) counts(found *status.Finding, f *status.Facts) bool {
 	switch {
 	case found.Kind == status.BridgeUnreachable:
@@ -132,6 +136,7 @@ func isGone(r *slotmonitor.Report) bool {
 	return r.Level == slotmonitor.Lost || (!r.Exists && r.Level.Bad())
 }
 
+// asAlert converts a finding. Its Key must stay the same from check to check while the problem lasts.
 func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 	a := alert.Finding{Key: found.Title, Level: levelOf(j.isCritical(found, f)), Title: found.Title, Next: found.Next(), Since: found.Since}
 
@@ -161,6 +166,7 @@ func (j *Judge) asAlert(found *status.Finding, f *status.Facts) alert.Finding {
 }
 
 // isCritical reports whether Prometheus pages for a finding, or will soon.
+// It advances the timers of lasts. Findings of the kinds Parked and Starting imply f.Bridge, and SlotRetains implies f.Slot.
 func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 	switch found.Kind {
 	case status.Parked:
@@ -193,6 +199,7 @@ func (j *Judge) lateHeartbeat(f *status.Facts, others []alert.Finding) []alert.F
 }
 
 // lasts reports whether a condition has held in every check for a time.
+// It also runs the timer of that name. A check that calls neither lasts nor keep for it resets it, also if only || or && has skipped the call.
 func (j *Judge) lasts(name string, holds bool, span time.Duration) bool {
 	if !holds {
 		return false

@@ -27,6 +27,7 @@ func newLastSeen(registry *prometheus.Registry, o slotmonitor.Options) *lastSeen
 	return &lastSeen{metrics: slotmonitor.NewMetrics(registry, len(o.Outboxes) > 0), health: health.NewHealth(3 * o.Interval), hasSlot: o.Slot != ""}
 }
 
+// set takes the result of a look at PostgreSQL. Readiness depends only on err, and not on the levels of the slots.
 func (l *lastSeen) set(reports []slotmonitor.Report, err error) {
 	if l.hasSlot {
 		l.metrics.Show(reports, err)

@@ -60,6 +60,7 @@ func Serve(ctx context.Context, cfg *config.Config, o slotmonitor.Options, liste
 const lingerFor = 15 * time.Minute
 
 // watchUntilRefused returns nil when ctx ends. If the login stays refused, it tells the chat, and returns that error.
+// With a chat and a login that has never worked, it first keeps trying for lingerFor.
 func (w *watcher) watchUntilRefused(ctx context.Context) error {
 	for began := time.Now(); ; {
 		refusal := w.config.Supervise(ctx, w.watch)

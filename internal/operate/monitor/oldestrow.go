@@ -14,6 +14,7 @@ type oldestRow struct {
 }
 
 // asWatched returns a backlog whose age is at most the time for which it has been seen to stand still. b may be nil.
+// It does not change b, but records it in o: the time starts again when another row is the oldest, or the count falls.
 func (o *oldestRow) asWatched(b *slotmonitor.Backlog) *slotmonitor.Backlog {
 	if b == nil || !b.Age.Known() {
 		return b

@@ -22,6 +22,7 @@ type progress struct {
 	watching bool
 }
 
+// observe updates seenAt and watching, once for each check. An unknown backlog counts as progress. It calls asWatched only to update p.oldest.
 func (p *progress) observe(c Check, f *status.Facts) {
 	backlog := c.Backlog
 	if f.Slot != nil {
@@ -44,7 +45,8 @@ func (p *progress) observe(c Check, f *status.Facts) {
 // lacksFor returns for how long rows have stood still.
 func (p *progress) lacksFor() time.Duration { return time.Since(p.seenAt) }
 
-// standsStill reports whether rows have stood still for too long.
+// standsStill reports whether rows have stood still for too long. With polling, parked rows stay in the backlog. So it is false while an active
+// bridge reports any.
 func (j *Judge) standsStill(f *status.Facts) bool {
 	if f.Bridge == nil || isStandby(f.Bridge) {
 		return j.progress.lacksFor() >= unseenStandstillAfter

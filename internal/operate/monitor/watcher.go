@@ -79,6 +79,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	return nil
 }
 
+// ask returns the status of the bridge, or nil if none of this source answers.
 func (w *watcher) ask(ctx context.Context) *relay.Status {
 	answer, err := status.Ask(ctx, w.config, w.config.HTTP.Listen)
 	if err != nil && !w.judge.bridgeHasAnswered && !w.saidUnwatched {

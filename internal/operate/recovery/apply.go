@@ -23,6 +23,7 @@ import (
 
 // Result is what a recovery has done.
 type Result struct {
+	// Done means that every step was carried out, and no table waits for a person. Rows may still be missing: see Verified.
 	Done      bool              `json:"done"`
 	Published int64             `json:"published"`         // rows, from their tables
 	Refused   map[string]string `json:"refused,omitempty"` // why rows cannot be published, by "schema.table:id"
@@ -34,6 +35,9 @@ type Result struct {
 
 // Apply carries out the plan, unless it is blocked. Each step leaves a state from which a new plan goes on, so it may be interrupted at
 // any moment. Errors are *exitcode.Error.
+//
+// It replaces the plan and goes on if the fix of the publication has shown more, if the slot turns out to be stuck, or if a bridge has started
+// meanwhile. A blocked plan is no error: done.Done is then false.
 func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 	for !r.Blocked() {
 		again, err := r.carryOut(ctx, &done)
@@ -57,6 +61,7 @@ func isStuck(err error) bool {
 }
 
 // carryOut carries out the steps. again means that the rest needs a new plan.
+// OnDone is also called for a step that this process leaves to a person or to tidegate run.
 func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err error) {
 	for _, step := range r.Steps {
 		r.o.Progress(missing.Progress{Doing: "next step: " + step.What})
@@ -126,8 +131,8 @@ func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error 
 	return do(sql)
 }
 
-// fixPublication runs the statement, and reads the state again, because the new checkpoint records the publication. again means that another
-// fault has become visible.
+// fixPublication runs the statement, and replaces r.accepted, because the new checkpoint records the publication. again means that the plan is out
+// of date: the publication has another fault, the slot's state differs from the plan's, or another process may be publishing.
 func (r *Recovery) fixPublication(ctx context.Context, statement string) (again bool, err error) {
 	err = r.withSQL(ctx, func(sql *pgx.Conn) error {
 		_, err := sql.Exec(ctx, "SET LOCAL lock_timeout = '5s'; "+statement)
@@ -146,6 +151,8 @@ func (r *Recovery) fixPublication(ctx context.Context, statement string) (again 
 	return now.Publication.SQL != "" || now.Slot != r.State.Slot || now.Rival != "", nil
 }
 
+// replay runs a bridge in this process until it has created the slot and published the missing rows. It sets r.lastReplay, which restore needs. An
+// interrupted bridge need not return an error, so ctx is checked too.
 func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	b, err := relay.New(r.verifier.Source.Config, r.verifier.Source.Log)
 	if err != nil {
@@ -164,7 +171,9 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	return ctx.Err()
 }
 
-// restore publishes the missing rows unless they are replayed, compares, and closes the gap.
+// restore publishes the missing rows, compares, and closes the gap unless refused rows are still missing. replayed means that a replay has covered
+// all rows, so that only the comparison is left. If the plan has not compared all rows, restore first completes it with replan. State.OnlyGap
+// implies that replay has run.
 func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) error {
 	o := verify.RepairOptions{
 		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,

@@ -40,6 +40,7 @@ func (r *Recovery) count(ctx context.Context) error {
 	return r.compare(ctx, false)
 }
 
+// compare puts a comparison into the state. With onlyGap it may return a *missing.NoProofError, and then leaves the state unchanged.
 func (r *Recovery) compare(ctx context.Context, onlyGap bool) error {
 	o := r.counting()
 	o.OnlyGap = onlyGap
@@ -56,6 +57,7 @@ func (r *Recovery) compare(ctx context.Context, onlyGap bool) error {
 }
 
 // countConfirmed compares the rows that a stopped bridge had finished. That can show an incident, but not that there is none.
+// So State.Counted stays false if it finds nothing.
 func (r *Recovery) countConfirmed(ctx context.Context) error {
 	o := r.counting()
 	o.OnlyConfirmed = true
@@ -69,12 +71,13 @@ func (r *Recovery) countConfirmed(ctx context.Context) error {
 	return found.Close()
 }
 
+// outbox returns the state of a configured outbox. It panics for any other table.
 func (r *Recovery) outbox(table string) *incident.Outbox {
 	outboxes := r.State.Outboxes
 	return &outboxes[slices.IndexFunc(outboxes, func(o incident.Outbox) bool { return o.Table == table })]
 }
 
-// takeCounts puts the result of a comparison into the state.
+// takeCounts puts the result of a comparison into the state. It replaces earlier counts, and clears OnlyGap, which compare sets again.
 func (r *Recovery) takeCounts(found *missing.Found) {
 	for i := range found.Tables {
 		c := &found.Tables[i]
@@ -103,7 +106,8 @@ type More struct {
 	Tables []missing.Counts
 }
 
-// replan completes the plan with a comparison of all rows. The steps stay. replayed means that the rows which it had counted are published.
+// replan completes the plan with a comparison of all rows. The steps stay. replayed means that the rows which the plan had counted are published.
+// found then no longer has them as missing, so they are added back. Both comparisons list the outboxes in the same order.
 func (r *Recovery) replan(found *missing.Found, replayed bool) {
 	gap := r.Compared
 	r.takeCounts(found)

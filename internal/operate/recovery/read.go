@@ -87,6 +87,7 @@ func (r *Recovery) Close() {
 }
 
 // read sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
+// It reads again if a bridge starts or ends meanwhile. If one ends during a later try, the result is a blocked plan, and no error.
 func (r *Recovery) read(ctx context.Context, stuck bool) error {
 	for try := 1; ; try++ {
 		err := r.readOnce(ctx, stuck)
@@ -104,7 +105,8 @@ func (r *Recovery) read(ctx context.Context, stuck bool) error {
 	}
 }
 
-// isOvertaken reports whether to look again, because a supervisor has started a bridge meanwhile. It does so only a few times.
+// isOvertaken reports whether to look again, because a supervisor has started a bridge meanwhile. It counts these errors over the life of the
+// Recovery, and is false after a few. Call it only once for an error.
 func (r *Recovery) isOvertaken(err error) bool {
 	const most = 5
 	if !accept.IsOvertaken(err) {
@@ -114,6 +116,7 @@ func (r *Recovery) isOvertaken(err error) bool {
 	return r.overtaken <= most
 }
 
+// readOnce replaces the state and the plan. If only the comparison fails, both are set all the same, and read goes on from that state.
 func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	r.o.Progress(missing.Progress{Doing: "checking the slot and the streams"})
 	if err := r.readIncidents(ctx); err != nil {
@@ -171,7 +174,8 @@ func (r *Recovery) comparison(doubtful bool) verify.Options {
 	return verify.Options{Window: missing.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress, Memory: &r.memory}
 }
 
-// readOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
+// readOutboxes adds the outboxes, and the grants that the role lacks to read them. A bridge with a slot can run without those. For an unused
+// source, Older gets the number of pending rows, from which readOnce decides whether it is really unused.
 func (r *Recovery) readOutboxes(ctx context.Context) error {
 	sql, err := r.verifier.Source.ConnectSQL(ctx, "recover")
 	if err != nil {
@@ -216,6 +220,7 @@ func (r *Recovery) readLost(ctx context.Context) error {
 	return err
 }
 
+// countPending counts the rows that are not marked as published. It returns 0 if the table is missing or does not fit.
 func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, error) {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {
@@ -225,6 +230,7 @@ func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, 
 }
 
 // readColumns notes whether an outbox lacks a column for the order of its rows, and whether its message ids can be reused.
+// If the table is missing or does not fit, it notes nothing and returns nil.
 func readColumns(ctx context.Context, sql *pgx.Conn, o *source.Outbox, out *incident.Outbox) error {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {

@@ -19,7 +19,8 @@ import (
 )
 
 // connectBoth connects as the administrator and as the bridge, and checks that both reach one database. If a reset has locked the
-// bridge's role out, the administrator stands in for it.
+// bridge's role out, the administrator stands in for it. r.sql is then r.admin, and only the addresses in the URLs can be compared. After an
+// error, the caller closes what was opened.
 func (r *Removal) connectBoth(ctx context.Context) error {
 	admin, adminErr := pgconn.ParseConfig(r.adminURL)
 	bridge, bridgeErr := pgconn.ParseConfig(r.source.Config.Postgres.URL)
@@ -85,6 +86,7 @@ func (r *Removal) isLockedOut(ctx context.Context) (out bool) {
 	return err == nil && out
 }
 
+// checkSameDatabase returns an error unless r.admin and r.sql lead to one database of one running server.
 func (r *Removal) checkSameDatabase(ctx context.Context) error {
 	admin, err := owner.Read(ctx, r.admin)
 	if err != nil {

@@ -33,7 +33,9 @@ type inboxReader struct {
 	HasForeignEvents bool
 }
 
-// planInboxes plans to delete the inbox rows of a stream's consumers. info is nil if the stream is gone already.
+// planInboxes plans to delete the inbox rows of a stream's consumers. info is nil if the stream is gone already. Each deletion is a risk. A
+// consumer of an earlier or another stream of that name keeps its rows if it has another publisher's events, and may then be running. Any other
+// running consumer is an error.
 func (r *Removal) planInboxes(ctx context.Context, stream string, info *jetstream.StreamInfo) error {
 	var tables []string
 	var may bool

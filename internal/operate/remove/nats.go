@@ -17,11 +17,12 @@ import (
 
 func (r *Removal) api() string { return source.API(r.conn) }
 
+// may reports whether the NATS user may publish to a subject. It is true if that is not known, so that the step is tried.
 func (r *Removal) may(subject string) bool {
 	return r.grants == nil || r.grants.Publish.Allows(subject)
 }
 
-// command returns a call of the program nats.
+// command returns a command line for the program nats, which the user can run instead of a step. It may overwrite words.
 func (r *Removal) command(words ...string) string {
 	if domain := r.conn.JetStream().Options().Domain; domain != "" {
 		words = append(words, "--js-domain", domain)

@@ -14,7 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
-// readOwner reads whose the source is. Only the start time of the running server tells a database from its copies.
+// readOwner reads whose the source is. Only the start time of the running server tells a database from its copies. Unless the last claim is this
+// server's, it sets r.ownerDoubt, which becomes a risk. A checkpoint of another slot in this database is an error. It also sets r.here,
+// r.checkpoint, r.last, r.claimedAt and r.others for the later stages.
 func (r *Removal) readOwner(ctx context.Context) (err error) {
 	if r.here, err = owner.Read(ctx, r.sql); err != nil {
 		return err
@@ -53,7 +55,8 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	return err
 }
 
-// refuseRunning looks for a bridge in every way, because one that has lost a server shows only on the other one, or at its port.
+// refuseRunning looks for a bridge in every way, because one that has lost a server shows only on the other one, or at its port. With a checkpoint
+// of this server, the free slot suffices. Otherwise it watches the claim in NATS, which a running bridge renews. That can take as long as a lease.
 func (r *Removal) refuseRunning(ctx context.Context) error {
 	if r.ownsSlot() && r.server.Slot.ActivePID != 0 {
 		return r.running("process %d of PostgreSQL reads its slot %s", r.server.Slot.ActivePID, r.source.Slot.Slot)
@@ -81,6 +84,7 @@ func (r *Removal) refuseRunning(ctx context.Context) error {
 	return nil
 }
 
+// refusePollers returns an error if PostgreSQL shows a session that polls the same rows for this source.
 func (r *Removal) refusePollers(ctx context.Context) error {
 	me, err := records.Of(r.source, r.conn).AsPoller(ctx)
 	if err != nil {
@@ -95,6 +99,7 @@ func (r *Removal) refusePollers(ctx context.Context) error {
 	return err
 }
 
+// refuseRenewed returns an error if a bridge has renewed its claim since readOwner.
 func (r *Removal) refuseRenewed(ctx context.Context) error {
 	server, at, err := owner.LastClaim(ctx, r.conn, r.Source)
 	if err == nil && at.After(r.claimedAt) {

@@ -57,6 +57,7 @@ func (r *Removal) addRecordRisks(ctx context.Context) error {
 	return err
 }
 
+// purge returns the step that removes keys, which may have wildcards, from a bucket. It does not add it to the plan.
 func (r *Removal) purge(what, bucket, keys string) Step {
 	subject, call := "$KV."+bucket+"."+keys, "STREAM.PURGE.KV_"+bucket
 	return Step{
@@ -67,7 +68,8 @@ func (r *Removal) purge(what, bucket, keys string) Step {
 	}
 }
 
-// deleteCheckpoint writes the marker of a deleted key, which is all that a bridge's user may do. Others also purge the marker.
+// deleteCheckpoint returns the step that writes the marker of a deleted key, which is all that a bridge's user may do. If the NATS user is known
+// to have the permission, the step also purges the marker.
 func (r *Removal) deleteCheckpoint() Step {
 	marker := &nats.Msg{Subject: source.CheckpointSubject(r.conn, r.Source), Header: nats.Header{"KV-Operation": {"DEL"}}}
 	purge := r.purge("", publish.Bucket, r.Source)
@@ -96,6 +98,8 @@ func (o *other) mayRead(database uint32) bool {
 	return o.Identity.DatabaseOID == 0 || o.Identity.DatabaseOID == database
 }
 
+// readOthers returns the other sources that have a checkpoint or a record of polling. It skips a checkpoint that is deleted or is no JSON. For a
+// polling source, only the name and the database's OID are set.
 func (r *Removal) readOthers(ctx context.Context) (all []other, err error) {
 	e, err := owner.NextCheckpointEntry(ctx, r.conn, ">", 0)
 	for ; e != nil; e, err = owner.NextCheckpointEntry(ctx, r.conn, ">", e.Seq) {

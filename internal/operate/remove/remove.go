@@ -163,6 +163,7 @@ func explainLogin(err error) error {
 }
 
 // Apply carries out the steps that are not ByHand, and calls done after each. If it is interrupted, a new plan has the remaining ones.
+// It does not look at Risks: the caller must have had them accepted. A reset ends with the grants, even if steps are left to the user.
 func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 	if err := r.refuseRenewed(ctx); err != nil { // reading a stream can take long
 		return errorpolicy.ToExit(err)

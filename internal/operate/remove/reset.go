@@ -43,7 +43,8 @@ func (r *Removal) checkTables(ctx context.Context) error {
 	return nil
 }
 
-// resetPublication drops a publication, unless it has other tables. Another source that was just reset has no slot that would show its use.
+// resetPublication plans to drop a publication, unless it has other tables or another owner. Another source that was just reset has no slot that
+// would show its use.
 func (r *Removal) resetPublication(ctx context.Context, name string) error {
 	const query = `SELECT pg_has_role(pubowner, 'USAGE') AND NOT puballtables
 			AND NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = $1 AND schemaname || '.' || tablename <> ALL($2))
@@ -66,6 +67,7 @@ func (r *Removal) resetPublication(ctx context.Context, name string) error {
 }
 
 // resetStream plans to delete a stream and its consumers' inbox rows, or says why both stay. info is nil if the stream does not exist.
+// If the NATS user may not delete the stream, that step is ByHand, and the inbox rows stay until the next run.
 func (r *Removal) resetStream(ctx context.Context, s config.Stream, info *jetstream.StreamInfo) error {
 	why, err := r.whyShared(ctx, s, info)
 	if err != nil {
@@ -96,6 +98,7 @@ func (r *Removal) resetStream(ctx context.Context, s config.Stream, info *jetstr
 }
 
 // whyShared returns the sign that a stream is not only this source's, or "".
+// info is nil if the stream does not exist.
 func (r *Removal) whyShared(ctx context.Context, s config.Stream, info *jetstream.StreamInfo) (string, error) {
 	switch {
 	case !s.Create:

@@ -32,7 +32,8 @@ SELECT coalesce((
                            OR member = r.oid AND roleid::regrole::text NOT IN ('pg_monitor', 'pg_signal_backend', 'rds_replication', 'rds_iam'))
        AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE usesysid = r.oid AND pid <> pg_backend_pid())), '{}')`
 
-// planRoles lists what stays in PostgreSQL, and how the roles of tidegate init --sql are dropped.
+// planRoles lists what stays in PostgreSQL, and how the roles of tidegate init --sql are dropped. It adds no step. No role is listed if another
+// source or slot may use the database, and that of tidegate maintain only together with the bridge's.
 func (r *Removal) planRoles(ctx context.Context) error {
 	r.keep("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events")
 	if r.source.Config.Polls() {

@@ -9,6 +9,7 @@ import (
 const maxSessionName = 63
 
 // checkWaitingBridge looks for a bridge that waits, and therefore holds no slot and renews no claim.
+// A session that is certainly a bridge's is an error. One that may be is a risk, which --force accepts.
 func (r *Removal) checkWaitingBridge(ctx context.Context) error {
 	name := r.sessionName(r.source.GuardPurpose())
 	pid, err := r.findSession(ctx, name)

@@ -19,6 +19,7 @@ import (
 func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.checkpoint != nil }
 
 // slotsSource returns the other source whose checkpoint names the slot, or "".
+// If this source's checkpoint names the slot too, another wins only if it was published from this server, and that is in doubt for this source.
 func (r *Removal) slotsSource() string {
 	here := history.Named(r.server, r.source.Slot.Slot)
 	named := history.Relate(r.checkpoint, here).OfSlot()
@@ -31,11 +32,15 @@ func (r *Removal) slotsSource() string {
 	return ""
 }
 
+// ownsSlot reports whether the slot exists in this database, and no other source has it. True implies that r.server.Slot is not nil. Before
+// readOwner no other source is known.
 func (r *Removal) ownsSlot() bool {
 	inDatabase := r.server.Slot != nil && r.server.Slot.Database == r.server.Database
 	return r.usesSlot() && inDatabase && r.slotsSource() == ""
 }
 
+// planSlot plans to drop the source's slot, and then its publications. These stay if any slot of the database does, because PostgreSQL does not
+// record which publications a slot reads. It sets r.otherSlot also for a polling source, because planRoles needs it.
 func (r *Removal) planSlot(ctx context.Context) error {
 	const others = "SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE database = current_database() AND NOT (slot_name = $1 AND $2)"
 	c := r.source.Config.Slot
@@ -91,6 +96,7 @@ type publication struct {
 	Owned bool
 }
 
+// planDrop adds the step that drops the slot. It is ByHand if the role lacks the right of replication.
 func (r *Removal) planDrop(ctx context.Context) error {
 	const query = `SELECT bool_or(rolname = current_user AND (rolreplication OR rolsuper) OR rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')) FROM pg_roles`
 	var may bool
@@ -159,7 +165,8 @@ func (r *Removal) reportUndelivered(ctx context.Context, publications []publicat
 	}
 }
 
-// isDrained reports whether the slot certainly holds no change of a row.
+// isDrained reports whether the slot certainly holds no change of a row. It does not advance the slot. It is false after an error, with too much
+// to decode, or if a publication is missing. False is the safe answer: the plan then warns of those changes.
 func (r *Removal) isDrained(ctx context.Context, publications []publication) (drained bool) {
 	const query = `SELECT count(*) < 100000 AND count(*) FILTER (WHERE chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')) = 0
 		FROM pg_logical_slot_peek_binary_changes($1, NULL, 100000, 'proto_version', '1', 'publication_names', $2)`

@@ -34,6 +34,8 @@ func (r *Removal) checkNamedStreams(context.Context) error {
 	return nil
 }
 
+// planStreams plans what becomes of each configured stream. A reset deletes those that only this source uses, and a removal those that the user
+// has named. It also says in NextStart what a new start will find.
 func (r *Removal) planStreams(ctx context.Context) error {
 	if !r.source.Polls() && r.source.Config.Slot.Snapshot == "" {
 		r.NextStart = append(r.NextStart, "if the tables have rows, first set slot.snapshot to publish or to skip")
@@ -61,6 +63,8 @@ func (r *Removal) planStreams(ctx context.Context) error {
 	return nil
 }
 
+// planDelete plans to delete a stream that the user has named. A known second writer is an error, which --force does not override. A subject that
+// is not the source's is only a risk.
 func (r *Removal) planDelete(ctx context.Context, info *jetstream.StreamInfo) error {
 	name := info.Config.Name
 	writer, err := r.otherWriter(ctx, info)
@@ -79,6 +83,7 @@ func (r *Removal) planDelete(ctx context.Context, info *jetstream.StreamInfo) er
 
 func (r *Removal) mayDelete(stream string) bool { return r.may(r.api() + "STREAM.DELETE." + stream) }
 
+// deleteStream adds the step that deletes a stream, and a risk if it has messages. The caller has checked for other writers.
 func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
 	name := info.Config.Name
 	if info.State.Msgs > 0 { // a stopped inbox keeps its position in its own database, so NATS cannot show that everyone has read them
@@ -93,6 +98,7 @@ func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
 }
 
 // otherWriter returns the sign that something else writes to a stream, or "".
+// "" allows the stream's deletion, and is returned only after every message was read.
 func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (string, error) {
 	name := info.Config.Name
 	if info.Config.Mirror != nil || len(info.Config.Sources) > 0 {
@@ -165,6 +171,7 @@ func (r *Removal) foreseeKept(ctx context.Context, info *jetstream.StreamInfo) e
 }
 
 // foresee says what a new start will make of the traces that the removal leaves in a stream.
+// It only adds to NextStart. left is zero for a stream that is missing or will be deleted.
 func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Traces) error {
 	if r.source.Polls() {
 		return r.foreseeMarks(ctx, stream, left)
@@ -204,7 +211,8 @@ func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.
 	return ctx.Err()
 }
 
-// hasOwnMarks is false also for a table that cannot be read, as after a reset.
+// hasOwnMarks reports whether tidegate migrate has created an outbox, and a row of it is marked as published. It is false for a table that cannot
+// be read, as after a reset. Only a note of the plan depends on it.
 func (r *Removal) hasOwnMarks(ctx context.Context, o *source.Outbox) (marked bool) {
 	t, _ := o.Fitting(ctx, r.sql)
 	if t == nil || !t.Has(t.MarkColumn()) {

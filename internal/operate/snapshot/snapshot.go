@@ -48,7 +48,8 @@ func (q *Request) Copy(ctx context.Context) (changes.Run, error) {
 	return run, err
 }
 
-// ask returns the id of the run that the bridge has begun.
+// ask returns the id of the run that the bridge has begun. If no bridge answers in time, it withdraws the request. If ctx is cancelled, the
+// request stays.
 func (q *Request) ask(ctx context.Context) (string, error) {
 	const hint = "start the bridge with tidegate run, or read its log; then run the command again"
 	if cp, err := q.Conn.ReadCheckpoint(ctx, q.Source); err == nil && cp == nil {
@@ -73,7 +74,8 @@ func (q *Request) ask(ctx context.Context) (string, error) {
 	return asked.Run, nil
 }
 
-// follow reads the checkpoint until the run has ended.
+// follow reads the checkpoint until the run has ended. It fails if the checkpoint has the run neither as the current nor as the last one, or if
+// the run has not advanced for Timeout. An incomplete run is no error here.
 func (q *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 	var seen changes.Run
 	advancedAt := time.Now()

@@ -91,7 +91,7 @@ func urgency(found Finding) int {
 	return rank
 }
 
-// Healthy says what the bridge does if there is no finding.
+// Healthy says what the bridge does if there is no finding. f.Bridge is then not nil, because its absence is a finding.
 func Healthy(f *Facts) string {
 	if f.Bridge.Role == string(health.RoleStandby) {
 		return "This bridge stands by, and another one publishes"

@@ -23,7 +23,7 @@ func needsJetStream(b *slotmonitor.Bridge, p health.Problem) bool {
 }
 
 // checkJetStream asks NATS whether JetStream is switched off, if that would explain a problem. The bridge sees only that its writes get no
-// answer, as with a full disk.
+// answer, as with a full disk. It sets f.NoJetStream only for a clear answer, and ignores every other error.
 func (f *Facts) checkJetStream(ctx context.Context, cfg *config.Config, b *slotmonitor.Bridge) {
 	if !slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return needsJetStream(b, p) }) {
 		return

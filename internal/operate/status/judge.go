@@ -53,6 +53,7 @@ type Facts struct {
 const runDoctor = "tidegate doctor"
 
 // Judge returns what is wrong. It is the only place that judges health, for tidegate status, the console and the monitor.
+// It reads no server. The findings are not sorted by urgency, and one about the slot may have the level ok.
 func Judge(f *Facts) []Finding {
 	all := slices.Concat(f.stored(), f.servers(), f.decoding(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
 	f.adviseOnSymptoms(all)
@@ -130,6 +131,7 @@ func (f *Facts) decoding() []Finding {
 }
 
 // slot judges a slot that is lost, missing, retains too much WAL, or whose publication leaves rows out.
+// A drift takes the level of the slot, even if that is ok.
 func (f *Facts) slot() []Finding {
 	r := f.Slot
 	if r == nil {
@@ -234,7 +236,8 @@ func (f *Facts) backlog() []Finding {
 	return []Finding{finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", "")}
 }
 
-// noBridge is only a warning, because the bridge may run on another machine.
+// noBridge returns the finding for a bridge that does not answer. It is only a warning, because the bridge may run on another machine. If the slot
+// is being read, the kind is BridgeUnreachable.
 func (f *Facts) noBridge() Finding {
 	found := Finding{
 		Kind: NoBridge, Level: slotmonitor.Warn, Reasons: []string{"no bridge answers: start one, or give its address with --bridge"},
@@ -260,7 +263,7 @@ func (f *Facts) noBridge() Finding {
 	return found
 }
 
-// bridge judges what the bridge reports of itself.
+// bridge judges what the bridge reports of itself. It also reports StreamErrs, but only if a bridge answers.
 func (f *Facts) bridge() (all []Finding) {
 	b := f.Bridge
 	if b == nil {

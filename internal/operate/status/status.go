@@ -37,6 +37,7 @@ type Status struct {
 const BetweenReads = time.Second
 
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
+// It never fails: what cannot be read is noted in the result.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
 	st.addCaptures(ctx, cfg)
@@ -112,6 +113,7 @@ func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
 const decodeFor = 2 * time.Second
 
 // isSlotUnread reports whether a slot exists that no bridge reads, or whose bridge keeps failing although it has NATS.
+// Only then does Read try whether PostgreSQL can decode it.
 func (f *Facts) isSlotUnread() bool {
 	if f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost {
 		return false

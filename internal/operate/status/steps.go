@@ -36,6 +36,7 @@ var causeSteps = map[slotmonitor.Kind]string{
 }
 
 // adviseOnSymptoms gives retained WAL and an old backlog the step against their cause, whose own finding may be less urgent.
+// It overwrites their Hint in all. The kinds that stop the bridge are listed by precedence.
 func (f *Facts) adviseOnSymptoms(all []Finding) {
 	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NoJetStream, NotStored, Problem)
 	for i := range all {

@@ -21,6 +21,7 @@ import (
 const storedTimeout = 3 * time.Second
 
 // readStored calls read with a connection to NATS, to learn what no bridge has reported.
+// The connection is closed when read returns, and storedTimeout covers both. What read returns is passed on even with an error.
 func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
 	defer cancel()
@@ -59,7 +60,9 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	}
 }
 
-// complete adds to the answer of a bridge what it knows only while it publishes.
+// complete copies the answer of a bridge into the summary. A bridge knows its parked rows only while it publishes. Otherwise complete reads them
+// from NATS, and overwrites their numbers in answer. For a standby it then reads the gap and the unsent rows too. If the parked rows cannot be
+// read, it sets Facts.ParkedUnknown, and reads no more.
 func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
 	s.Facts.Unsent = answer.Unsent
 	s.Skipped = answer.Skipped
