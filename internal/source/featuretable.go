@@ -12,6 +12,7 @@ import (
 )
 
 // addFeatureTable adds the table of a look-up to those whose changes come with the slot's stream.
+// Outboxes that read the same columns of a table share one result. It also extends s.Slot, so it may be called only while New runs.
 func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 	same := func(f *features.Table) bool {
 		sameRows := f.Name == t.Table && slices.Equal(f.ID, t.ID)

@@ -21,7 +21,8 @@ func (o *Outbox) GeometryLimit(stream *publish.Stream, maxPayload int) int {
 }
 
 // NewLookup returns the look-up of geometries, nil if no outbox is of kind feature. It limits geometries to what fits into a message of the
-// outbox's stream and of the NATS server, whose max_payload is given.
+// outbox's stream and of the NATS server, whose max_payload is given. That limit is written to Places.MaxBytes of every outbox and published
+// table. The limit of a stream applies only if Outbox.Stream is set by now. All outboxes share the result, and the caller closes it.
 func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 	for _, o := range s.All() {
 		if o.Places == nil {
@@ -39,6 +40,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 }
 
 // TryLookup tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
+// It asks for the made-up id 0, on connections of its own, and ignores whether that feature exists.
 func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away string, err error) {
 	l, err := lookup.NewWithLogin(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -18,6 +18,7 @@ func (s *Source) NewGuard() *owner.Guard {
 }
 
 // ReadServer returns the running server of a connection.
+// Timeline and Mappings are set only for a source with a slot.
 func (s *Source) ReadServer(ctx context.Context, sql *pgx.Conn) (owner.Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()

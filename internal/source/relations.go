@@ -29,18 +29,24 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outb
 	return oids, nil
 }
 
-// PublishedTables holds by which publication each table of the stream comes, if there are several. Only inserts into tables of the
-// outboxes' publication count in the positions of rows, so positions do not depend on which features tables are followed.
+// PublishedTables says by which publication the slot sends each table. Despite its name, it is not limited to the published tables of tables[],
+// which Source.Tables holds. A slot reads up to three publications: the outboxes', the features' and the tables'. Package pipeline
+// decides from this, in roleOf, whose inserts count in outbox positions.
+//
+// The zero value stands for a session that reads only the outboxes' publication. Every table then counts.
 type PublishedTables struct {
-	// Counted says for each "schema.table" whether the outboxes' publication has it. It is nil if there is only one publication.
+	// Counted is keyed by "schema.table". The value is true if the outboxes' publication has the table, and false if the features' publication
+	// has it and the outboxes' does not. A table that neither has is absent. The map is nil only in the zero value.
 	Counted map[string]bool
-	// Others holds the tables that only the other publication has. It is nil without a features' publication.
+	// Others holds the tables that only the tables' publication has. It tells them from a table that joins the features' publication after the
+	// reading. Without a features' publication that cannot happen, so Others is nil, whatever the tables' publication has.
 	Others map[string]bool
 	// UpTo is the LSN of the reading. Rows committed after it may be from a table that was added since.
 	UpTo decoder.LSN
 }
 
-// PublishedTables reads the tables of the outboxes' and the features' publication, and of another one.
+// PublishedTables reads which tables the slot's publications have now. other names the tables' publication, or is "" if the session does not read
+// it. Counted is not nil in the result.
 func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other string) (p PublishedTables, err error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()

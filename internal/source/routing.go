@@ -11,6 +11,7 @@ import (
 
 // Routing returns the digest of a published table's settings. Release 0.4.0 digested the filter's values in their plain spelling, and
 // later releases digest them as written. A checkpoint keeps the former digest, so that an upgrade does not copy the table again.
+// So it returns o.routing, the checkpoint's digest, if that is the digest of the plain spelling. DescribeTablesOf must have set it.
 func (o *Outbox) Routing(shape *changes.Shape) string {
 	hasGeometry := shape.Geometry >= 0
 	plain := *o.Changes

@@ -7,7 +7,7 @@ import (
 )
 
 // BorrowSQL returns a connection that has just answered: the shared one if there is one, and otherwise a new one that is named after purpose.
-// The caller passes it to ReturnSQL.
+// The caller passes it to ReturnSQL. If the shared connection does not answer, it is closed and replaced, once.
 func (s *Source) BorrowSQL(ctx context.Context, purpose string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
@@ -35,6 +35,7 @@ func (s *Source) ReturnSQL(ctx context.Context, sql *pgx.Conn) {
 }
 
 // Borrow returns the source's shared connection if there is one, and otherwise Conn. The caller calls done after its statements.
+// Unlike BorrowSQL, it does not check that the connection still answers.
 func (l *LazySQL) Borrow(ctx context.Context) (sql *pgx.Conn, done func(), err error) {
 	shared := l.source.Shared
 	if shared == nil {

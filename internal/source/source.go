@@ -128,6 +128,8 @@ func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 	}
 }
 
+// newOutbox returns an outbox without its stream. t is nil unless c stands for a published table. For any other outbox with geometry: wal,
+// it also adds the table of the features to s.FeatureTables.
 func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 	o := &Outbox{
 		Config: c, Changes: t, Table: c.EventTable(), spec: SpecOf(s.Config, c),
@@ -153,6 +155,8 @@ func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 // bodyOverhead is the space, in bytes, that a feature's message needs for headers and the rest of the body, without its tiles.
 const bodyOverhead = 16 << 10
 
+// addFeatures sets the fields of an outbox of kind feature. With geometry: none it sets only Places. A published table gets no FeatureTable,
+// because its changes carry their own geometry.
 func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 	o.Places = &lookup.Table{
 		Table: c.Feature.Table, ID: c.Feature.ID, Version: c.Feature.Version, Geom: c.Feature.Geometry, AssumeSRID: c.Feature.AssumeSRID,
@@ -190,6 +194,7 @@ func (s *Source) Outbox(table string) *Outbox {
 }
 
 // NATSConfig returns how to connect to NATS.
+// Each call reads the secrets again, and the result has this method as Current, so that a reconnect uses rotated credentials.
 func (s *Source) NATSConfig() publish.Config {
 	n, err := s.Config.CurrentNATS()
 	if err != nil {
@@ -213,6 +218,7 @@ func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, 
 }
 
 // DialFencedNATS is DialNATS with a publish.Config.Fence.
+// fence may be nil. A refused login is retried only if a credential comes from a file, which may have changed meanwhile.
 func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func() error) (conn *publish.Conn, err error) {
 	n := s.Config.NATS
 	inFiles := n.CredsFile != "" || n.NKeyFile != "" || slices.ContainsFunc([]string{"nats.url", "nats.password", "nats.token"}, s.Config.InFile)

@@ -33,7 +33,7 @@ func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n 
 }
 
 // ReadTimeZone reads the server's time zone and applies it to created_at columns without a time zone. Values are wrong if the
-// application's sessions set another one.
+// application's sessions set another one. It writes Table.Zone of every outbox, without a lock.
 func (s *Source) ReadTimeZone(ctx context.Context, sql *pgx.Conn) error {
 	var name string
 	const query = "SELECT reset_val FROM pg_settings WHERE name = 'TimeZone'" // the default, not what this session has set
@@ -71,6 +71,7 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 }
 
 // CheckColumnsOf is CheckColumns for one outbox.
+// The first call that finds readable columns also pins them: an optional column that disappears later is then an error. See event.Binding.Pin.
 func (s *Source) CheckColumnsOf(ctx context.Context, sql *pgx.Conn, o *Outbox) error {
 	t, unfit := outboxsql.Open(ctx, sql, o.Spec())
 	switch {
@@ -134,7 +135,8 @@ func (s *Source) EnsurePublication(ctx context.Context, sql *pgx.Conn, tables []
 }
 
 // Inspect connects to PostgreSQL, and checks the server and the slot. If the slot is lost, LostSlot
-// finds that in the error, and the connection stays open.
+// finds that in the error, and the connection stays open. After any other error the connection is nil. The caller closes one that is not. Inspect
+// also calls ReadTimeZone.
 func (s *Source) Inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()

@@ -24,6 +24,7 @@ func (s *Source) All() []*Outbox {
 
 // DescribeTables sets Shape, or else Refused, of each published table. If a table turns out to have a geometry or none, its Config,
 // Table, Route, Features and Places are replaced, so no session may be running. The error is never a refusal.
+// A table without tables[].geometry keeps the column, or the lack of one, that an earlier call or DescribeTablesOf has found.
 func (s *Source) DescribeTables(ctx context.Context, q outboxsql.Querier) error {
 	for _, o := range s.Tables {
 		shape, err := s.ReadShape(ctx, q, o.Changes)
@@ -124,6 +125,7 @@ func (s *Source) DescribeTablesOf(ctx context.Context, q outboxsql.Querier, cp *
 }
 
 // SetShape makes a published table route its rows as shape requires, and sets the published names of its columns.
+// It changes o and shape in place, so no session may be using them.
 func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 	if err := nameColumns(o.Changes, shape); err != nil {
 		return err
@@ -150,6 +152,7 @@ func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 }
 
 // Filters returns the wildcard subjects of an outbox. A table without a Shape may have two, with a geometry and without.
+// If RecallSubjects has found one of the two in the checkpoint, only that one is returned.
 func (o *Outbox) Filters() (filters []string) {
 	if o.Changes == nil || o.Shape != nil {
 		return []string{o.Route.Subjects()}

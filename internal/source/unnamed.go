@@ -20,7 +20,8 @@ func UnnamedColumns(b *event.Binding) (names []string) {
 }
 
 // LogUnnamed logs the UnnamedColumns of an outbox, once, unless the table has all three columns of tidegate's own outbox. It warns about a
-// column headers, which may hold data that is not meant for consumers.
+// column headers, which may hold data that is not meant for consumers. It calls warnUnmapped in any case. Both note in o, without a lock, that
+// they have logged.
 func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
 	s.warnUnmapped(o, b)
 	names := UnnamedColumns(b)

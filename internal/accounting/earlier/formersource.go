@@ -58,6 +58,7 @@ func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) 
 }
 
 // checkFormerSource refuses the first start of a source if another one has published the rows of the outbox.
+// Another source does not count if an operator has released it, or if this one has stored an event after its last.
 func (c nameCheck) checkFormerSource(ctx context.Context) error {
 	own := c.search.nameOf(c.outbox)
 	candidates, err := c.candidates(ctx)
@@ -103,6 +104,8 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 }
 
 // readOther adds the records of another source. They also name its last event, which the stream may have removed.
+// It fills all of other but the name. If the stream has shown no event, that last one becomes other.events. A source that still has its record of
+// polling is never released.
 func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	s := c.search
 	name := other.name.source
@@ -149,6 +152,8 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 }
 
 // wasPublishedBy reports whether this source would succeed another one, and not work beside it.
+// True refuses the start, unless the other source is released. For one with a slot, its events must be of this table's rows, its slot must be
+// gone from this database, and it must not be running on another server. The last check may wait some seconds.
 func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool, error) {
 	here, err := owner.Read(ctx, c.sql)
 	if err != nil {

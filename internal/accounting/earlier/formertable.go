@@ -73,7 +73,7 @@ func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 }
 
 // wasTable reports whether the outbox had a former name. A restore from a dump gives it another OID, which may be the former one of
-// another outbox, so the events count too.
+// another outbox, so the events count too. True refuses the start. now is the outbox's present key form, which has the OID of its table.
 func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.KeyForm) (bool, error) {
 	own := c.search.nameOf(c.outbox)
 	_, hasIDRecord := c.ids.ByTable[own.table]

@@ -40,7 +40,8 @@ func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql
 	}
 }
 
-// wouldRepublish reports whether a pending row is done by another mark. It returns false if that cannot be read.
+// wouldRepublish reports whether a row that is pending in t is done by mark, the former setting. True refuses the start. It returns false and no
+// error if either mark does not fit the table, if the role may not read it, or after a timeout.
 func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark outboxsql.PublishedColumn) (republishes bool, err error) {
 	if t.MarkColumn() != "" && !t.Has(t.MarkColumn()) { // the poller reports that
 		return false, nil

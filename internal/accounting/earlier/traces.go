@@ -50,6 +50,8 @@ type tracer struct {
 func (s Search) newTracer() tracer { return tracer{s, map[string]streamTraces{}} }
 
 // read returns the traces in a stream, which need not exist.
+// It reads the last tracedMessages sequences, of all sources, without deliberate redeliveries. Later calls share the result, so it must not be
+// changed.
 func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	if found, ok := t.streams[stream]; ok {
 		return found, nil
@@ -127,6 +129,7 @@ func (s Search) LastSent(ctx context.Context, o *source.Outbox) (time.Time, erro
 }
 
 // HasEvents reports whether a start would find an event of the source in a stream.
+// So it searches as the start does: like LastPublished with a slot, and like readPolledUse with polling.
 func (s Search) HasEvents(ctx context.Context, stream string) (bool, error) {
 	name := s.sourceName()
 	if !s.source.Polls() {
@@ -143,7 +146,8 @@ func (s Search) nameOf(o *source.Outbox) publishedName {
 }
 
 // hasRowOf reports whether events were made from rows of a table. It tries a few, because a backup lacks the newest rows. It leaves out
-// the oldest, which tenants may have from a common template.
+// the oldest, which tenants may have from a common template. One match is enough. False proves nothing: it is also the result if the role may not
+// read the table, or if the keys have neither a uuid nor a time.
 func hasRowOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, events []trace) (bool, error) {
 	n := len(events)
 	if n == 0 {
@@ -167,6 +171,8 @@ func hasRowOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, events []t
 	return false, nil
 }
 
+// hasRow reports whether the table has a row within outboxes[].only with the key of an event, and with its aggregate if that is known. An id that
+// does not fit the column's type is of another table, and no error.
 func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, of trace) (bool, error) {
 	row, err := outboxsql.One(ctx, sql, t.Spec, []byte(event.KeyID(of.key)), of.key)
 	if outboxsql.NotOfType(err) {

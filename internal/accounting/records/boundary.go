@@ -49,7 +49,8 @@ func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 }
 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
-// boundary in the meantime. change must not modify the maps of its argument.
+// boundary in the meantime. change must not modify the maps of its argument. A result with Unproven.All is not stored. A damaged record stays as
+// it is, and its error is returned.
 func (r Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
 	err := r.boundary(o.Table.Name).Change(ctx, r.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
@@ -73,6 +74,7 @@ func (r Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 }
 
 // Settle removes the rows that are accounted for from the records of an outbox.
+// These are up to three writes, which are not atomic.
 func (r Store) Settle(ctx context.Context, o *source.Outbox, s outboxsql.Settlement) error {
 	if err := r.ChangeBoundary(ctx, o, s.Apply); err != nil {
 		return err

@@ -64,6 +64,7 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 }
 
 // cutOf returns how far verification had come in the history of a checkpoint. It is zero if no record shows that for all rows.
+// A damaged record gives a zero cut too, and no error: without a cut, all rows are compared.
 func (r Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
 	v, err := r.ReadVerified(ctx, o.Table.Name)
 	sameHistory := v.Scope.Stream == o.StreamName && v.Scope.Accepted == max(0, cp.AcceptedAt.UnixMicro())
@@ -99,6 +100,8 @@ func (r Store) DiscardedRows(ctx context.Context) (func(table, key string) bool,
 	return r.rowsIn(ctx, parking.Discarded)
 }
 
+// rowsIn returns a function that reports whether a row was in one of some states when the bucket was read. It does no I/O itself. A row also
+// matches under a key that it may have had before. If the table's id record is damaged, the id alone decides.
 func (r Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
 	rows, err := parking.List(ctx, r.conn, r.sourceName())
 	if err != nil {

@@ -45,8 +45,9 @@ func (g *OpenGap) OnlyOwesComparison() bool {
 	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
 }
 
-// NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed. Otherwise the next incident would widen that gap to all rows
-// since. Until then holds the time at which the gap began.
+// NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed, and stores that. Otherwise the next incident would widen that gap
+// to all rows since. In the narrowed gap, Since is zero, and the field Until holds the former Since. If another process has written the record
+// meanwhile, its value is returned.
 func (r Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
 	gap, err := r.ReadGap(ctx)
 	if gap == nil || gap.Why != missing.NotCompared || gap.OnlyOwesComparison() {
@@ -64,6 +65,7 @@ func (r Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
 	return r.ReadGap(ctx)
 }
 
+// gap describes the record of the gap. A damaged one may have covered any row, so its Step replaces it with the widest gap.
 func (r Store) gap() kvrecord.Record[OpenGap] {
 	key := parking.GapKey(r.sourceName())
 	step := "no outbox keeps rows that could be published again, so delete it: " + kvrecord.DeleteCommand(key)
@@ -108,6 +110,7 @@ func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing
 }
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
+// It does not retry: the error wraps publish.ErrChanged if another process has written the record meanwhile.
 func (r Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	stored, err := r.readGap(ctx)
 	if err != nil {
@@ -140,6 +143,7 @@ func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
 // From then on, verify and recover expect no older row before the stream's first message, until a stream loses messages.
+// If examined is nil, a gap that is open by now stays open. The error wraps publish.ErrChanged if the record was written since it was read.
 func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
 		return r.putGap(ctx, &OpenGap{Dismissed: at, version: examined.version})

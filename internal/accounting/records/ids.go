@@ -117,6 +117,7 @@ func nextIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox, stored missin
 }
 
 // RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs.
+// A nil error does not mean that the record was stored: a write that JetStream refuses, or that another instance has preceded, is no error.
 func (r Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
 	all, err := r.ReadIDs(ctx)
 	if err != nil {

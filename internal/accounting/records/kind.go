@@ -46,6 +46,7 @@ func (r Store) CheckKind(ctx context.Context) error {
 }
 
 // MarkPolled records in NATS that the source is polled.
+// It never rewrites an existing record, whose time identifies the source to other pollers: see AsPoller.
 func (r Store) MarkPolled(ctx context.Context) error {
 	record, err := r.readPolled(ctx)
 	if err != nil || kvrecord.Exists(record) {
@@ -86,6 +87,7 @@ func (r Store) polled() kvrecord.Record[polledValue] {
 }
 
 // readPolled returns the entry that MarkPolled has written, nil if there is none. A record of a newer format is an error.
+// The entry may be the marker of a deleted key, so callers test it with kvrecord.Exists.
 func (r Store) readPolled(ctx context.Context) (*publish.Message, error) {
 	record := r.polled()
 	m, err := kvrecord.Get(ctx, r.conn, record.Key)

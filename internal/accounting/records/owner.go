@@ -37,6 +37,7 @@ func (r Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 }
 
 // AsPoller describes a polling source to others that poll its tables.
+// The text of Only is hashed into an advisory lock, so all releases must write it alike.
 func (r Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
 	p := &owner.Poller{Source: r.sourceName()}
 	record, err := r.readPolled(ctx)

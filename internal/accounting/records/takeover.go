@@ -43,6 +43,8 @@ func (r Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Ta
 
 // RenewTakeover replaces a damaged record. Nothing shows any more who has marked a row, so all rows that are done now count as another
 // relay's, and no repair sends them again. Rows that a stream has lost must stay within reach of the recovery, where an operator decides.
+// So an empty takeover is stored if the open gap has a loss of the stream, and also if polling marks a table of tidegate migrate. It does nothing
+// if the record is sound or absent, or if the table cannot be read.
 func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	_, err := r.Takeover(ctx, o)
 	damaged := kvrecord.Damage(err)
@@ -75,7 +77,9 @@ func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 }
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
-// returns true: the other relay may have continued after a start that failed.
+// returns true: the other relay may have continued after a start that failed. first reports whether the source has yet to publish, and may be
+// called both before and after the table is read. Nothing is stored, and that is no error, if the table cannot be read as configured, or if
+// another instance has written first.
 func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
 	_, version, err := r.takeover(o).Read(ctx, r.conn)
 	if kvrecord.UnlessDamaged(err) != nil {
@@ -102,7 +106,7 @@ func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 }
 
 // RecordReturn adds the rows to the takeover of an outbox that another relay has dealt with since it left the source. Without that
-// moment, or without a takeover, it records nothing.
+// moment, or without a takeover, it records nothing. After an earlier absence, the moment of that one stays, so that one Absence spans both.
 func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
 	if !o.TakesOver() || left == (outboxsql.Moment{}) {
 		return nil
@@ -123,6 +127,7 @@ func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 }
 
 // readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
+// It is also nil, without an error, if the role lacks the privilege. The transaction ends with the connection, which is its own.
 func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) (*outboxsql.Takeover, error) {
 	sql, err := s.ConnectSQL(ctx, "takeover")
 	if err != nil {
@@ -153,6 +158,7 @@ func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began
 }
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
+// Recorded tells an empty takeover from none.
 func (r Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
 	if !o.TakesOver() && !r.source.Polls() {
 		return k, nil

@@ -141,6 +141,7 @@ func (r Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql
 }
 
 // RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
+// It records nothing before verification has begun, or for a row from before the cut Earlier, which no round calls missing any more.
 func (r Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
 	err := r.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)

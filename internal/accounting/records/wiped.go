@@ -9,7 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// OpenPolledGap opens a gap of earlier.Search.PolledUses, unless a recovery has done so already. It could not close one that is written again.
+// OpenPolledGap opens a gap of earlier.Search.PolledUses, and sets its end in gap. It writes nothing if the open gap has a loss of each of these
+// streams, Whole where this one is. A recovery may have opened that, and could not close a gap that was written again.
 func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := r.readGap(ctx)
 	if err != nil {

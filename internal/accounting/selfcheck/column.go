@@ -15,7 +15,8 @@ import (
 )
 
 // chooseColumn sets the column by which new rows are found, or the obstacle. An update cannot be told from an insert, so a column with
-// NULLs is not used: filling them would make old rows look new.
+// NULLs is not used: filling them would make old rows look new. It fills o.usable, o.columns and the column of o.scope, and must be called only
+// once for an outbox.
 func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 	t := o.table
 	if may, err := t.MayRead(ctx, tx); err != nil || !may {
@@ -42,6 +43,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 	obstacle := records.VerifyNoIndex
 	for _, f := range finders {
 		if small {
+			// A small table is read without an index, so the condition of a partial one does not limit its rows.
 			f.Where = ""
 		}
 		readable := small || f.Indexed
@@ -108,7 +110,8 @@ func sameHistory(a, b records.VerifiedScope) bool {
 	return a.Keys == b.Keys && a.Stream == b.Stream && a.Accepted == b.Accepted
 }
 
-// readHandover sets o.handover if a record has another column than the cut.
+// readHandover sets o.handover for a record v that has the history of the cut, but another column, type or partial index. If the new column
+// cannot tell old rows from new ones, it goes on above o.highest. Only handover.rest can then cover the rows since v.
 func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified) (err error) {
 	t := o.table
 	h := handover{from: v.Last, after: o.highest}
@@ -136,7 +139,11 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 // mostWalked limits the rows that readNewestOld reads.
 const mostWalked = 100_000
 
-// readNewestOld returns the highest value of the column in a row that is older than a cut, or "" if all rows are newer.
+// readNewestOld returns the highest value of the column in a row that is older than a cut. Rows up to the result are not compared by this column.
+// So a result that is too high leaves new rows out, and one that is too low may call old rows missing.
+//
+// It walks down from o.highest, and takes row number mostWalked for an old one. If no row is old, it returns "", which stands for all rows. But
+// without a created_at that has a zone, it then returns o.highest.
 func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) (value string, err error) {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)

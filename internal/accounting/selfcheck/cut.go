@@ -55,6 +55,8 @@ type outbox struct {
 }
 
 // cut takes a cut of each outbox, and returns those that can be verified.
+// It begins r.Failed anew. It saves the record of each outbox, also of one with an obstacle. A stream's end is read once, before any of its
+// tables.
 func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*outbox) {
 	r.Failed = map[string]error{}
 	ends := map[string]streamEnd{}
@@ -73,6 +75,7 @@ func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*ou
 }
 
 // cutOne takes the cut of an outbox, and makes its record fit.
+// An obstacle is no error: it is set in o, and saved. A damaged record is begun anew.
 func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publish.Checkpoint) error {
 	if end.err != nil {
 		return end.err
@@ -140,7 +143,8 @@ func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint
 }
 
 // resume returns the record from which the round goes on. If the stored one does not fit, verification begins at the cut. Rows that are known
-// to be missing stay so.
+// to be missing stay so. It also sets o.columns.NumberedSince, and may drop o.handover. It runs again if another process has written the record
+// meanwhile.
 func (o *outbox) resume(v records.Verified) records.Verified {
 	v.Obstacle = o.obstacle
 	if o.obstacle != "" {
@@ -157,6 +161,7 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 		v.Missing.IDs = nil
 	}
 
+	// The handover holds only for the record from which it was read. It makes the scopes equal, so it precedes their comparison.
 	if h := o.handover; h != nil && v.Last.At.Equal(h.from.At) {
 		v.Scope, v.After = o.scope, h.after
 		v.ReadFrom = v.Last.Seq
@@ -204,6 +209,8 @@ func (o *outbox) awaitColumn(v records.Verified) records.Verified {
 }
 
 // cutTable reads the database's part of the cut, and may set the obstacle.
+// With VerifyNoSelect, o.cut.XID stays 0. With its other obstacles the cut is still taken, for awaitColumn. The transaction id is read after the
+// highest value: see the package comment.
 func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 	o.table, err = outboxsql.Open(ctx, tx, o.source.Spec())
 	if err != nil {

@@ -64,6 +64,8 @@ const MissingRowsWarning = "new rows were not found in the stream"
 const mostLogged = 20
 
 // save classifies the unmatched rows of a pass, and records the result.
+// It sets o.done after the last pass, and empties o.rows. The result is dropped if the record has moved on, or a row was forgotten, since the
+// pass began. That is no error.
 func (r *Round) save(ctx context.Context, o *outbox) error {
 	began := o.record
 	v := classifyUnmatched(&o.rows, began.Earlier, began.Last)
@@ -103,6 +105,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 }
 
 // advance returns the record after a pass. mostIDs limits the list of missing rows.
+// o.done must say whether the pass was the last: only then do the cuts move. Each call also adds the pass to o.found, o.flawed and o.lapse.
 func (o *outbox) advance(record records.Verified, v passResult, mostIDs int) records.Verified {
 	if len(v.missing) > 0 {
 		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)

@@ -59,6 +59,7 @@ func (r *Round) Begin(ctx context.Context, cp *publish.Checkpoint) {
 }
 
 // Run compares the rows that were written since the last round.
+// An error ends the round for all outboxes. After nil, Failed may still hold errors. Passes that were saved stay saved.
 func (r *Round) Run(ctx context.Context) error {
 	cp, err := r.readCheckpoint(ctx)
 	if err != nil {
@@ -84,6 +85,7 @@ func (r *Round) Run(ctx context.Context) error {
 }
 
 // pass compares as many rows of the outboxes as fit into memory.
+// An error of one outbox or stream goes to fail, and nothing of this pass is saved for it. An error that is returned ends the round.
 func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 	share := max(1, cmp.Or(r.mostRows, missing.MostKeys)/len(outboxes))
 	byStream := map[*publish.Stream][]*outbox{}
@@ -147,6 +149,7 @@ func (r *Round) awaitTransactions(ctx context.Context, xid uint64) error {
 }
 
 // awaitConfirmed returns when the bridge claims that every row that is visible now is stored or parked. So a round yields to a backlog.
+// It sets r.confirmed, against which search checks the stream.
 func (r *Round) awaitConfirmed(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -172,6 +175,7 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 }
 
 // await returns when a condition holds. It asks less and less often.
+// holds must use r.SQL afresh in each call, because sleep may replace it.
 func (r *Round) await(ctx context.Context, reason string, holds func(context.Context) (bool, error)) error {
 	for pause := 200 * time.Millisecond; ; pause = min(pause+pause/4, 5*time.Second) {
 		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
@@ -193,6 +197,8 @@ func (r *Round) await(ctx context.Context, reason string, holds func(context.Con
 var ErrReconnected = errors.New("the connection to PostgreSQL was lost during the round")
 
 // sleep waits, and meanwhile leaves a shared connection to others.
+// It then replaces r.SQL, which may be nil after an error. It returns ErrReconnected if the connection now leads to another or a restarted
+// server.
 func (r *Round) sleep(ctx context.Context, pause time.Duration) (err error) {
 	if r.Source.Shared == nil {
 		return retry.Sleep(ctx, pause)

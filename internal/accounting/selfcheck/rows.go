@@ -47,7 +47,8 @@ func idOf(key string) string {
 }
 
 // readRows fills o.rows with the next rows below the cut. It takes the first most of them, and those that share the order value of the last,
-// because the next pass begins above that value.
+// because the next pass begins above that value. If it reaches that limit, it lowers o.rows.within.UpTo from o.highest to that value, by which
+// save knows that another pass is due. It uses up o.handover.
 func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	o.rows = rows{
 		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest, Pending: o.scope.Where != ""},

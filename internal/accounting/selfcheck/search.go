@@ -67,6 +67,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 }
 
 // discountDeleted lowers removed to what the limits of the stream explain.
+// A row whose message was deleted by hand can then be called missing.
 func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error {
 	if s.left == 0 || s.removed == 0 {
 		return nil
@@ -116,6 +117,7 @@ func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, w
 }
 
 // read matches the messages in (after, last]. It reads those of all subjects, so that each sequence that it does not get was removed.
+// It raises s.removed to the highest such sequence. It stops when all rows are found.
 func (s *search) read(ctx context.Context, after, last uint64) error {
 	if s.left == 0 || after >= last {
 		return nil
@@ -140,6 +142,7 @@ func (s *search) read(ctx context.Context, after, last uint64) error {
 }
 
 // match takes the row of a message out of the unmatched ones, if it is among them.
+// mostlyBy follows the messages until nine in ten rows are found.
 func (s *search) match(m *publish.Message) {
 	msgID, ours := m.ID(s.source)
 	rows := s.byTable[msgID.Table]

@@ -31,6 +31,7 @@ func (a access) why() string {
 }
 
 // chooseAccess returns how the rows of a boundary can be found in a table with so many bytes.
+// The result decides how often they are counted: only an active bridge scans, and isThrottled makes that rare.
 func (c *Counter) chooseAccess(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, b outboxsql.Boundary, bytes int64) (access, error) {
 	switch {
 	case bytes <= outboxsql.SmallTable:

@@ -18,6 +18,7 @@ import (
 )
 
 // Boundary returns the boundary that applies to an outbox, with the partitions that were attached since it was stored.
+// With MayRecord it also stores these partitions: see updateParts.
 func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table) (outboxsql.Boundary, error) {
 	b, err := records.Of(c.Source, conn).ReadBoundary(ctx, o)
 	if err != nil {
@@ -40,7 +41,10 @@ func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.C
 }
 
 // countBypassed counts the rows that the slot has not sent, and that the stream lacks. The boundary describes these rows,
-// and also the unproven ones, of which no record shows whether they were sent.
+// and also the unproven ones, of which no record shows whether they were sent. The result goes to last.found.
+//
+// It leaves last.found as it is if no boundary applies, or if the last count can be reused. It clears it if the boundary has no unsent rows. It
+// takes it from the boundary alone if the role may not read the table, or if a command would have to scan. Otherwise recount reads the rows.
 func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, verified records.Verified, last *counted) error {
 	b, err := records.Of(c.Source, conn).ReadBoundaryWith(ctx, o, verified)
 	if err == nil {
@@ -108,7 +112,8 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 }
 
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
-// With searchUnproven, it looks for the unproven rows too.
+// With searchUnproven, it looks for the unproven rows too. It writes the result to last, and to NATS only with MayRecord. If the stream cannot be
+// read, last.found has every row that was not found by then. A failed attempt is timed too, so it is throttled like any other.
 func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) error {
 	t := x.table
 	b := x.boundary
@@ -149,6 +154,7 @@ func (c *counted) isReusable(b outboxsql.Boundary, now outboxsql.Activity) bool 
 }
 
 // updateParts examines the partitions that were attached since the boundary was stored, and returns the boundary with them.
+// With MayRecord it stores them. It also raises c.StaleUntil.
 func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment) (outboxsql.Boundary, error) {
 	var parts map[uint32]outboxsql.Attached
 	err := c.read(ctx, sql, func(tx pgx.Tx) (err error) {

@@ -90,6 +90,7 @@ func (c *Counter) HasWork() bool {
 }
 
 // Count returns the unsent rows. For an outbox that cannot be read, it returns the last result as outdated, and an error.
+// The other outboxes are still counted, so the result is of use with an error too. A costly count is not repeated at each call: see isThrottled.
 func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) (all []slotmonitor.Unsent, err error) {
 	if c.last == nil {
 		c.last = map[string]*counted{}

@@ -44,6 +44,7 @@ func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
 	return s.doubtTable(ctx, o, t)
 }
 
+// doubtTable replaces the unproven rows of a stored boundary with the rows that are Unfinished now. It does not create a boundary.
 func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	now, err := outboxsql.OldRows(ctx, s.SQL)
 	if err != nil {

@@ -28,8 +28,11 @@ type examination struct {
 	access   access
 }
 
-// compare reads the rows that the slot has not sent, and returns how many there are, and those that the stream lacks. If the stream cannot be
-// read, it returns all of them with the error. also, which may be nil, reads more in the same snapshot.
+// compare reads the rows that the slot has not sent. It returns how many it has read, and those that are neither stored nor parked. If the table
+// cannot be read, the keys are nil. If NATS cannot, they hold the rows that were not found so far, and come with the error.
+//
+// It replaces x.boundary with what applies in its snapshot. also, which may be nil, reads more in that snapshot, and takes the place of
+// RequireCurrent.
 func (x *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Keys) error) (int, *missing.Keys, error) {
 	keys := &missing.Keys{}
 	err := x.read(ctx, x.sql, func(tx pgx.Tx) (err error) {
@@ -92,6 +95,8 @@ func (x *examination) recordRequeued(ctx context.Context, lacking *missing.Keys)
 }
 
 // dropFound removes the ids from the list of missing rows that the stream no longer lacks.
+// It does nothing if lacking is incomplete, because a row that was not read would seem to be found. A deleted row seems to be found too, so
+// noteLost must come first.
 func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) error {
 	if len(lacking.Incomplete) > 0 {
 		return nil
@@ -105,7 +110,8 @@ func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 }
 
 // settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With searchUnproven, it also removes each
-// unproven row that the stream has.
+// unproven row that the stream has. It compares again, because the settlement must be prepared in the snapshot of its comparison. It changes
+// nothing if an unsent row is lacking by then. The unproven rows all stay if they are too many to be read.
 func (x *examination) settle(ctx context.Context, searchUnproven bool) error {
 	s := outboxsql.Settlement{Unsent: true}
 	t := x.table

@@ -44,7 +44,8 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 }
 
 // RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. A caller that resumes a slot must
-// hold it: until then, an instance with other settings may pass over rows.
+// hold it: until then, an instance with other settings may pass over rows. An outbox whose table does not fit, or whose record is damaged, is
+// passed over without an error.
 func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 	s.recordLeaving(ctx)
 	s.recorded = map[*source.Outbox]outboxsql.Selection{}
@@ -77,6 +78,7 @@ func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 }
 
 // join stores the boundary of an outbox that the slot publishes from now on.
+// That is each outbox at a first start, and later one that was added or has returned. It overwrites a stored boundary.
 func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
 	if s.Checkpoint == nil { // slot.snapshot decides only at the first start: later, a bridge that does not know the outbox confirms past its rows
@@ -120,6 +122,7 @@ func (s *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outbo
 }
 
 // countSkipped counts the pending rows of a table, if the role may read it.
+// The result is zero if there are none, or if it may not. After a timeout it has More and no Rows.
 func (s *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none outboxsql.Skipped, err error) {
 	if may, err := t.MayRead(ctx, s.SQL); err != nil || !may {
 		return none, err
@@ -162,6 +165,7 @@ func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 }
 
 // update replaces a stored boundary with one for the present table and settings.
+// If the stored one still applies, only its Selection changes. Otherwise a failure to derive or store the new one is only logged.
 func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) error {
 	b, err := t.NewBoundary(ctx, s.SQL)
 	if err != nil {
@@ -183,6 +187,7 @@ func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 }
 
 // Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
+// It stores nothing. s.Checkpoint must be set if stored is zero, except for a replay.
 func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
 	unproven := t.Unpublished()
 	var takeover outboxsql.Takeover
@@ -212,6 +217,7 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 }
 
 // unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
+// These rows become unproven, and tidegate maintain keeps them. So each doubt returns all pending rows. k is the stored takeover.
 func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
 	k, err = records.Of(s.Source, s.NATS).Takeover(ctx, o)
@@ -252,7 +258,8 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	return t.PendingSince(k), k, nil
 }
 
-// read returns a boundary with the partitions that are attached now and the rows that are not pending now, and the rows that meet a condition.
+// read returns a new boundary, and the rows that meet a condition. It stores nothing. The boundary lists the partitions that are attached now,
+// none of them as unsent. early marks them as not examined. If the table Withholds rows, Withheld has those that are not pending now.
 func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
 	if b, err = t.NewBoundary(ctx, s.SQL); err != nil {
 		return b, rows, err
@@ -292,7 +299,8 @@ func (s *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outbo
 const describeFor = 10 * time.Second
 
 // describe returns the rows that meet each of some conditions, in one snapshot. A slot needs no privilege on the table, and must not wait for
-// it. So if the rows cannot be read, a set has all that exist.
+// it. So if the rows cannot be read, a set has all that exist. The result has one set for each condition, also with an error. That of "false" is
+// empty.
 func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions ...string) ([]outboxsql.RowSet, error) {
 	sets := make([]outboxsql.RowSet, len(conditions))
 	if outboxsql.Or(conditions...) == "false" {

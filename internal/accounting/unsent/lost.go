@@ -77,7 +77,8 @@ func (l Losses) record(ctx context.Context, gone []string, change func(records.V
 }
 
 // findGone returns those of some ids that have no row, no message and no parked row. listedAs is the form in which they were listed, or zero.
-// A deleted row is not noticed if a new row has taken its id.
+// A deleted row is not noticed if a new row has taken its id. The result is reported as lost, so it is empty in doubt: if the table does not fit,
+// if the role may not read it, or if its ids have changed.
 func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) ([]string, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -117,6 +118,7 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 }
 
 // dropStored removes the ids that have a message.
+// It may read the whole stream. A stream that is gone has no message, and is no error.
 func (l Losses) dropStored(ctx context.Context, ids map[string]bool) error {
 	name := l.Outbox.StreamName
 	stream, err := l.NATS.OpenStream(ctx, name, l.Source.Subjects(name))
@@ -143,7 +145,7 @@ func (l Losses) dropStored(ctx context.Context, ids map[string]bool) error {
 }
 
 // noteLost finds out which of the rows that were reported before are deleted, and then watches the lacking ones. It must precede
-// each change that removes rows from the record.
+// each change that removes rows from the record. It sets last.lost, and writes to NATS only with MayRecord.
 func (c *Counter) noteLost(ctx context.Context, l Losses, v records.Verified, lacking *missing.Keys, last *counted) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()

@@ -13,6 +13,8 @@ import (
 )
 
 // ExaminePartition returns what is known of an attached partition. If the boundary does not list it, ExaminePartition reads its rows.
+// An entry with another Token is of an earlier attachment, and does not count. ignoresAttach is the result of outboxsql.IgnoresAttach. With it,
+// an operator's release counts only once the partition is listed.
 func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
 	part, listed := b.Parts[a.OID]
 	listed = listed && part.Token == a.Token
@@ -31,6 +33,7 @@ func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Ta
 
 // examineParts returns the attached partitions of a table, as the boundary is to list them. began is the LSN at which the present walsender
 // has begun. If the role may not read the table, every partition that may concern the walsender counts as passed over.
+// Any other new partition that is not empty is then left out of the result.
 func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment, began decoder.LSN) (map[uint32]outboxsql.Attached, error) {
 	if len(attached) == 0 {
 		return nil, nil

@@ -21,7 +21,8 @@ import (
 const mostPolled = 1000
 
 // countPolled counts the new rows that are neither pending nor done. Of a large table it reads the newest rows, and those that it has
-// found before.
+// found before. New means after the takeover. The result goes to last.found, which stays as it is while the count is throttled, and without a
+// recorded takeover.
 func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
 	if len(t.Published.Pending) == 0 || last.isThrottled() { // without such values, every row is one or the other
 		return nil
@@ -37,6 +38,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		ranges := []string{"true"}
 		if err == nil && activity.Bytes > outboxsql.SmallTable {
 			ranges[0], err = t.NewestRows(ctx, tx)
+			// No row has the ctid (0,0). It keeps the array valid if last.seen is empty.
 			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
 		}
 		if err == nil {

@@ -30,6 +30,7 @@ func notPublished(t *outboxsql.Table, rows int, more bool) string {
 }
 
 // bypassed describes the rows that the slot has not sent. The label of each is its reason.
+// Rules that share a reason, as those of partitions do, give one entry.
 func bypassed(t *outboxsql.Table, b outboxsql.Boundary, rows *missing.Keys) (all []slotmonitor.Unsent) {
 	for _, r := range notSent(t, b) {
 		n, more := rows.Count(r.Reason), rows.Incomplete[r.Reason]

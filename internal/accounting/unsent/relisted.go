@@ -31,8 +31,11 @@ func (s *Recorder) recordLeaving(ctx context.Context) {
 	}
 }
 
-// rejoin corrects the new boundary of an outbox that the slot has published before. Only the rows since then are unsent. The older ones
-// are unproven.
+// rejoin corrects b, the new boundary of an added outbox, if the slot has published that outbox before. Only the rows since it left are unsent
+// then, and the older ones are unproven. That moment comes from the stored boundary, or else from the outbox's last event. Without one, b stays
+// as it is.
+//
+// It may write the takeover, by RecordReturn. The caller stores b.
 func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
 	stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
 	if err != nil {

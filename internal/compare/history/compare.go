@@ -11,6 +11,7 @@ import (
 
 // Compare returns an error if the checkpoint and the server do not belong to one history. It is called on every connect, because
 // a standby may have been promoted in a failover, or a backup restored, while this process was running.
+// cp must not be nil.
 func Compare(cp *publish.Checkpoint, s *Server) error {
 	switch Relate(cp, s) {
 	case Same, Renamed:

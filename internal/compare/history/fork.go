@@ -28,6 +28,8 @@ func CoveredBefore(cp *publish.Checkpoint) time.Time {
 
 // FindFork sets Fork if the slot holds a transaction that is younger than the checkpoint that covers it. That is the only sign of data
 // files that were restored with their slot and timeline, once the new WAL has outgrown the lost one. The slot must be free, and does not advance.
+// It looks at the slot's first million changes at most, so a Fork of 0 is no proof. It reads nothing if the checkpoint is of another timeline, if
+// the slot has passed it, or if Lacks shows the divergence already.
 func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp *publish.Checkpoint) error {
 	if cp.Position.Timeline != s.Timeline || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
 		return nil
@@ -36,6 +38,7 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 	var tables struct{ Publication string }
 	if json.Unmarshal(cp.Tables, &tables) == nil && tables.Publication != "" {
 		err := s.findFork(ctx, sql, c.Slot, pgquote.Idents(c.Publication, tables.Publication), cp)
+		// If the server refuses to decode with both publications, the outboxes' alone is tried.
 		if !errors.As(err, new(*pgconn.PgError)) {
 			return err
 		}
@@ -47,6 +50,8 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 	return err
 }
 
+// findFork reads the transactions that the slot would send again, up to the checkpoint's position. At the first one that has committed after
+// CoveredBefore, it sets s.Fork to just after the commit before it, or else to the slot's confirmed LSN. publications is a quoted list.
 func (s *Server) findFork(ctx context.Context, sql *pgx.Conn, slot, publications string, cp *publish.Checkpoint) error {
 	// A Begin message is the letter B, the commit's LSN, and its time in microseconds since 2000.
 	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, 1000000,

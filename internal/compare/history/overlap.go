@@ -28,6 +28,7 @@ type Row struct{ Table, Key, AggregateType, AggregateID string }
 
 // ReadOverlap reads the source's events up to a stream sequence. The result is empty for a stream that limits the messages of each
 // subject: if only the rows that it has removed were published again, they would replace newer ones.
+// Only the last overlapLimit sequences are read.
 func ReadOverlap(ctx context.Context, st *publish.Stream, source string, upTo uint64) (*Overlap, error) {
 	o := &Overlap{seed: maphash.MakeSeed()}
 	if st.MaxMsgsPerSubject > 0 {
@@ -58,6 +59,7 @@ func ReadOverlap(ctx context.Context, st *publish.Stream, source string, upTo ui
 func (o *Overlap) Len() int { return len(o.events) }
 
 // Find returns the stream sequences of the events that have a row's id and aggregate.
+// Only hashes are compared, and the sequences are in no particular order.
 func (o *Overlap) Find(r Row) (seqs []uint64) {
 	hash := maphash.Comparable(o.seed, r)
 	i, _ := slices.BinarySearchFunc(o.events, hash, func(e hashedEvent, hash uint64) int { return cmp.Compare(e.hash, hash) })
@@ -68,6 +70,7 @@ func (o *Overlap) Find(r Row) (seqs []uint64) {
 }
 
 // reportOverlap adds a finding if a stream cannot show all rows that were published from the former database.
+// Of several reasons it names only the first.
 func (p *Plan) reportOverlap(st Stream) {
 	var why string
 	switch f := st.Fingerprint; {

@@ -94,6 +94,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		p.ignoreOrder(streams)
 	}
 
+	// sendAgain may clear readAfter, from which stream takes the marks, so it comes first.
 	p.sendAgain(s, streams)
 	for _, st := range streams {
 		p.stream(st)
@@ -184,6 +185,8 @@ func (p *Plan) ignoreOrder(streams []Stream) {
 	}
 }
 
+// sameDatabase adds the findings for a checkpoint of this database. keep must have filled p.Next. Apart from another slot, only the first
+// disagreement is reported: a checkpoint outside the server's history, later events outside it, or a slot that is ahead.
 func (p *Plan) sameDatabase(cp *publish.Checkpoint, s *Server, streams []Stream) {
 	if Relate(cp, s) == OtherSlot {
 		p.addFinding("", "the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
@@ -216,6 +219,7 @@ func (p *Plan) newlyLacking(cp *publish.Checkpoint) int {
 }
 
 // diverged continues in the server's history. Rows that both histories share are stored or parked.
+// If the server knows where the checkpoint's timeline has ended, the position moves back to there, and otherwise to the slot.
 func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, streams []Stream) {
 	lost := units.Count(len(p.Events),
 		"published event that this server does not have: it stays in its stream, and consumers must handle it",
@@ -242,6 +246,7 @@ func lastBefore(timeline uint32, lsn decoder.LSN) event.Position {
 }
 
 // stream sets the mark of a stream: the old mark if it is still valid, otherwise one before every event that may be sent again.
+// It also adds the finding for a loss. A missing stream gets no mark, and the sequences that p.Next has of it are removed.
 func (p *Plan) stream(st Stream) {
 	if st.Lost != nil {
 		p.Findings = append(p.Findings, Finding{

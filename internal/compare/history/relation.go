@@ -25,6 +25,7 @@ const (
 //
 // A database with another name is taken for the renamed one only if it has the slot. A copy that was restored from a backup has the
 // identifiers of its original, but no slot. It must not be told that its slot was dropped, because a replay would then publish it as the original.
+// The relation of such a copy is OtherSlot.
 func Relate(cp *publish.Checkpoint, s *Server) Relation {
 	if cp == nil || cp.Identity.DatabaseOID == 0 {
 		return Unnamed

@@ -26,6 +26,7 @@ const zoneStep = 15 * time.Minute
 func (t *table) grows() bool { return t.ordered && t.sql.GrowthOf(t.order.Columns[0]).Grows() }
 
 // counter returns a column that grows, or "". With a due column, rows are not published in the order of their inserts.
+// So there is none then. Otherwise it is the first order column if that grows, or else the first growing column if a sequence fills it.
 func (t *table) counter() string {
 	growing := t.sql.GrowingColumns()
 	switch {
@@ -101,12 +102,14 @@ type start struct {
 }
 
 // startAt returns the start that the first rows show. completeSince is a time since which the stream should have every row, or zero.
+// f.stream.firstRows must not be empty.
 func (f *facts) startAt(completeSince time.Time, atRisk rowsAtRisk) *start {
 	rows := f.stream.firstRows
 	lowestXID := rows[0].xid
 	ahead := f.ahead
 	for i, row := range rows {
 		lowestXID = min(lowestXID, row.xid)
+		// The first row counts however far it is ahead. A later one beyond timeSlack is taken to be dated on purpose.
 		if rowAhead := row.ready.Sub(row.at); i == 0 || rowAhead <= f.timeSlack() { // a row that is dated after its own message is ahead
 			ahead = max(ahead, f.roundUpToZone(rowAhead))
 		}
@@ -164,7 +167,8 @@ func (b *start) byOrder() string {
 func (b *start) notBefore(at time.Time) string { return "(" + b.dated("<", at) + ") IS NOT TRUE" }
 
 // byTransaction is for rows that were both written and dated after a row that has a message. It finds those that were created shortly before the
-// stream began, or in a time zone that is behind.
+// stream began, or in a time zone that is behind. Among the usable first rows, it compares with the lowest transaction id, and with the time
+// of the one that was stored first. If created_at has no zone, it takes their earliest time instead.
 func (b *start) byTransaction() string {
 	// Only a row that was published at once, and is dated about then, links a transaction id to a time.
 	var afterXID uint64

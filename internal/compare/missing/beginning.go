@@ -11,6 +11,8 @@ type beginning struct {
 }
 
 // beginning places the stream's beginning among the rows: by the rows of the table's first messages if they exist, and otherwise by the time.
+// since is "false" if nothing shows the beginning, or if the selection does not need it. Rows can then still be expected by neverRemovedRows, or
+// by a gap.
 func (f *facts) beginning(atRisk rowsAtRisk) beginning {
 	neverStored := len(f.stream.firstMessages) == 0 && !f.stream.isTrimmed()
 	if neverStored || !f.needsFirstRows() {
@@ -45,7 +47,8 @@ func (f *facts) needsFirstRows() bool {
 }
 
 // neverRemovedRows returns the condition for the rows that the stream should have because it has never removed a message. These are all rows,
-// except those that were left out on purpose, or published to another stream.
+// except those that were left out on purpose, or published to another stream. It returns exactly "true" for all rows, which needsFirstRows relies
+// on.
 func (f *facts) neverRemovedRows() string {
 	if f.stream.isTrimmed() || f.RemovesConsumed() {
 		return "false"

@@ -142,6 +142,7 @@ func (f *Found) Close() error { return f.missing.close() }
 func (f *Found) TakenOver(i int) time.Time { return f.sides[i].Takeover.At }
 
 // Settles reports whether the boundary of the i-th table has rows that the comparison has shown to be stored.
+// It is false while any unsent row lacks a message. Unproven rows count only if none of them lacks one.
 func (f *Found) Settles(i int) bool {
 	counts := &f.Tables[i]
 	if counts.Unsent != 0 {
@@ -187,7 +188,7 @@ func (f *Found) Clean() bool {
 }
 
 // Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 75
-// bytes for each, and compared in parts.
+// bytes for each, and compared in parts. The caller closes the result, which is nil after an error.
 func Compare(ctx context.Context, c Comparison) (*Found, error) {
 	r := &run{Comparison: &c, found: &Found{}}
 	return r.compare(ctx,

@@ -68,6 +68,7 @@ func (r *run) beginAtCuts(context.Context) error {
 }
 
 // whyNoProof returns why the table's Cut cannot be used, or "".
+// Each case alone rules the Cut out. Their order only chooses the reason that is shown.
 func (f *facts) whyNoProof(gap *Gap, dismissed time.Time) string {
 	cut := f.Cut
 	counts := f.sql.GrowthOf(cut.Column).Grows() && cut.Column != f.sql.CreatedName()
@@ -117,8 +118,9 @@ func (r *run) readTails(ctx context.Context) error {
 // firstExtension is how many sequences before a cut are read first.
 const firstExtension = 500
 
-// extendTails reads further and further back, until each doubtful row has a message. It reads a quarter of a stream at most, because
-// that work is in vain if Compare has to follow.
+// extendTails reads further and further back from the cuts, until each doubtful row has a message or is parked. It reads a quarter of a stream at
+// most, or firstExtension sequences if that is more, because that work is in vain if Compare has to follow. It returns a *NoProofError as soon as
+// more rows are doubtful than sequences may still be read.
 func (r *run) extendTails(ctx context.Context) error {
 	return r.eachStream(func(st *publish.Stream, state publish.State, sides map[string]int) error {
 		after := r.tails[st.Name]

@@ -28,12 +28,15 @@ type edge struct {
 type edgeEvidence struct {
 	// start is the number of that message's row. With outboxes[].due, lower numbers can be of later rows.
 	start int64
-	// end is the number of the first row that was stored more than edgeSpan later, and firsts has each aggregate's first stored row.
-	end    int64
-	firsts map[uint64]rank
-	// lastPeer is the highest row number of a peer.
+	// end is the lowest number of a row that was stored more than edgeSpan after that message, or math.MaxInt64 if there is none.
+	end int64
+	// lowestStored holds, by pair.aggregateID, the lowest-numbered row that was stored in order within edgeSpan of that message. Of rows with the
+	// same number, it is the one with the oldest transaction.
+	lowestStored map[uint64]rank
+	// lastPeer is the highest row number of a peer, or 0 if there is none. See peerSpan.
 	lastPeer int64
 	// peerAge is the age of the newest transaction that has written a peer. With polling, that transaction has marked it.
+	// A higher age is older: see pair.age. Without a peer it is math.MaxUint64.
 	peerAge uint64
 	// disproved is set if more rows are at the edge than the stream has removed messages.
 	disproved bool
@@ -56,6 +59,7 @@ func (f *facts) edgeAt(start *start, doubtful string) *edge {
 }
 
 // mayHaveExpired reports whether an expected row without a message is at the edge.
+// The first call for a side that needs the evidence reads all rows again from the temporary files, and keeps the result in side.edgeEvidence.
 func (r *run) mayHaveExpired(p *pair) (_ bool, err error) {
 	if p.doubt != nearEdge {
 		return false, nil
@@ -70,9 +74,10 @@ func (r *run) mayHaveExpired(p *pair) (_ bool, err error) {
 }
 
 // isAtEdge reports whether a row may have been stored before the table's first message. It was not if an earlier row of its aggregate is still
-// stored, or if it lies far from the first row in the table's order.
+// stored, or if it lies far from the first row in the table's order. A wrong true leaves a lost row unrepaired, and a wrong false lets a repair
+// store an event twice.
 func (s *side) isAtEdge(p *pair, e *edgeEvidence) bool {
-	if first, ok := e.firsts[p.aggregateID]; ok && s.follows(p, first) {
+	if first, ok := e.lowestStored[p.aggregateID]; ok && s.follows(p, first) {
 		return false
 	}
 
@@ -94,6 +99,7 @@ func (s *side) isAtEdge(p *pair, e *edgeEvidence) bool {
 func (s *side) sentInOrder() bool { return s.grows() || s.sql.Due != "" }
 
 // follows reports whether a row was published after another one of its aggregate.
+// Without an order column, the transactions decide. If the order need not be that of the inserts, both have to agree.
 func (s *side) follows(p *pair, other rank) bool {
 	switch {
 	case !s.ordered:
@@ -104,10 +110,11 @@ func (s *side) follows(p *pair, other rank) bool {
 	return p.rowNumber >= other.rowNumber && p.age <= other.age
 }
 
-// findEdgeEvidence takes two passes over all rows, which most comparisons do not need.
+// findEdgeEvidence returns the evidence for a side whose selection has an edge. The first pass collects it from the rows that were stored in
+// order. The second counts the rows that it would put at the edge, and sets disproved. Both read all rows, which most comparisons do not need.
 func (r *run) findEdgeEvidence(side int) (*edgeEvidence, error) {
 	s := r.found.sides[side]
-	e := &edgeEvidence{end: math.MaxInt64, peerAge: math.MaxUint64, firsts: map[uint64]rank{}}
+	e := &edgeEvidence{end: math.MaxInt64, peerAge: math.MaxUint64, lowestStored: map[uint64]rank{}}
 
 	lowestSeq := uint64(math.MaxUint64)
 	err := r.eachPair(func(p *pair, _ string) {
@@ -136,7 +143,8 @@ func (r *run) findEdgeEvidence(side int) (*edgeEvidence, error) {
 	return e, err
 }
 
-// addStored takes the evidence of a row that was stored in order, some time after the table's first message.
+// addStored takes the evidence of a row that was stored in order. after is the time from the table's first message to the row's. A row that was
+// stored later than edgeSpan only lowers end. The rows may come in any order.
 func (e *edgeEvidence) addStored(p *pair, after time.Duration) {
 	if after > edgeSpan {
 		e.end = min(e.end, p.rowNumber)
@@ -146,9 +154,9 @@ func (e *edgeEvidence) addStored(p *pair, after time.Duration) {
 		e.lastPeer = max(e.lastPeer, p.rowNumber)
 		e.peerAge = min(e.peerAge, p.age)
 	}
-	first, known := e.firsts[p.storedAggregate]
+	first, known := e.lowestStored[p.storedAggregate]
 	olderTwin := p.rowNumber == first.rowNumber && p.age > first.age // without an order, all rows have the same number
 	if !known || p.rowNumber < first.rowNumber || olderTwin {
-		e.firsts[p.storedAggregate] = rank{p.rowNumber, p.age}
+		e.lowestStored[p.storedAggregate] = rank{p.rowNumber, p.age}
 	}
 }

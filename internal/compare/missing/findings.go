@@ -17,6 +17,7 @@ func (r *run) isParked(side int, key string) bool {
 }
 
 // countPart counts the findings of a part. newest holds, by aggregate, the number of its last stored row.
+// It adds to r.found, so each part must be counted once. It also fills b.missing.
 func (r *run) countPart(ctx context.Context, b *joined, newest map[uint64]int64) error {
 	for i := range b.counts {
 		r.found.Tables[i].Add(&b.counts[i])
@@ -57,6 +58,8 @@ func (r *run) countUnselected(p *pair) {
 }
 
 // countAbsent gathers what is known about the i-th row of a part, which has no message, and counts the row.
+// Unsent and Unproven are counted in addition to the row's category. It also appends a missing row to b.missing, notes an unproven one in
+// side.lacking, and may lower r.floor.
 func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
 	p, key := &b.pairs[i], b.keys[i]
 	chosen := p.choice()

@@ -77,6 +77,8 @@ func hashID[T string | []byte](aggregateID T) uint64 {
 }
 
 // joinFormer pairs the messages that no row's key has matched with the rows that had their keys before.
+// It removes these messages from b.extra, and also those that it takes for duplicates, which it reports to twice unless the row is outside the
+// window. It sets pair.redated of a row that shares only id and aggregate with a message.
 func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 	if len(b.extra) == 0 {
 		return

@@ -53,6 +53,8 @@ func (g *Gap) String() string {
 }
 
 // With returns a gap that also covers an earlier one, which may be nil.
+// It changes neither. Why, Ceiling and Until are always those of g. If both have a Since, a Floor of 0 in either wins, so the rows are then
+// estimated.
 func (g Gap) With(earlier *Gap) *Gap {
 	if earlier == nil {
 		return &g

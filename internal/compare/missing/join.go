@@ -107,6 +107,7 @@ func (b *joined) writeMissing(to *spool, bucket int) error {
 }
 
 // load reads a part into memory. It reports duplicates to twice, and collects extra messages.
+// A part may be loaded many times, so load counts only in its result, and never in r.found.
 func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joined, error) {
 	size := rows.spool.records[rows.bucket]
 	b := &joined{index: make(map[string]int32, size), pairs: make([]pair, 0, size), keys: make([]string, 0, size)}
@@ -145,6 +146,7 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 }
 
 // addToRow gives a row its first message, or reports a further one to twice.
+// A deliberate redelivery is neither: a row that has no other message still counts as having none.
 func (r *run) addToRow(b *joined, p *pair, m *message, twice func(side int, f Finding)) {
 	if !p.outside {
 		b.count(m)

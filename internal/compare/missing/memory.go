@@ -68,7 +68,8 @@ func (m *Memory) Close() {
 }
 
 // open prepares m for a comparison of sides whose streams are in some states. It forgets everything unless each stream has only grown,
-// or has lost messages at its beginning.
+// or has lost messages at its beginning. It also forgets everything after an interrupted comparison, and in the other cases of isValidFor. m
+// stays incomplete until run.compare has succeeded.
 func (m *Memory) open(dir string, sides []TableAndStream, states []publish.State) (err error) {
 	usable := m.complete && len(m.sides) == len(sides)
 	for i := 0; usable && i < len(sides); i++ {

@@ -50,6 +50,8 @@ func messageOf(n []uint64, key []byte) message {
 }
 
 // takeMessage writes a message of the i-th side to the temporary files for the join and for the check of the order.
+// It also calls noteIfFirst. The order is not checked for a message that is late, has no position, may be of another history, or is of a table or
+// aggregate outside the window.
 func (r *run) takeMessage(i int, stored *publish.Message, id *event.MsgID) error {
 	s := r.found.sides[i]
 	position := stored.Position()

@@ -51,7 +51,7 @@ func (f *Found) sideOf(name string) int {
 }
 
 // ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the
-// comparison, because rows are found by their position in its snapshot.
+// comparison, because rows are found by their position in its snapshot. name must be one of the compared tables.
 func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, maxPayload int, each func(outboxsql.Row) error) error {
 	t := *f.sides[f.sideOf(name)].sql
 	t.Spec = t.Within(maxPayload)
@@ -90,7 +90,8 @@ func (s *spool) mergeInto(to *spool, bucket int) error {
 	return err
 }
 
-// merge returns the missing rows from those of a table on.
+// merge returns a heap of readers whose top is the first missing row of a side, or of a later one. The caller stops where the side ends. Each
+// bucket must be sorted by side and ordinal, which are the first two numbers of a record.
 func (s *spool) merge(side int) (merger, error) {
 	var m merger
 	for bucket := range s.files {

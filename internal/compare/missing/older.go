@@ -19,6 +19,7 @@ import (
 const headLength = maxFirsts
 
 // countOlderDoubtful sets Counts.OlderDoubtful, if the comparison is for a plan.
+// That is a recovery without Window.Doubtful. It overwrites the first messages in r.Memory, so it is the last step.
 func (r *run) countOlderDoubtful(ctx context.Context) error {
 	if !r.Window.Recovery || r.Window.Doubtful {
 		return nil
@@ -58,6 +59,7 @@ func (r *run) readHead(ctx context.Context, st *publish.Stream, state publish.St
 }
 
 // countBeforeHead counts the rows of olderDoubtfulRows in the i-th side, except those that are parked or have a message in the head.
+// It also leaves out the rows that CompareGap has fetched. If the ids cannot be listed, none is excepted: the result is an upper bound.
 func (r *run) countBeforeHead(ctx context.Context, i int) (n int64, err error) {
 	s := r.found.sides[i]
 	later := *s.facts // what the comparison of all rows will know

@@ -94,6 +94,7 @@ func (r *run) checkPartOrder(positions part) error {
 			counts := &r.found.Tables[n[0]]
 			r.noteOvertaken(int(n[0]), string(key), Finding{OutOfOrder, counts.Table, event.KeyID(string(key)), counts.Stream, n[1], overtakenBy})
 		}
+		// Any further message of the row is a duplicate, which the join reports.
 		delete(suspects, placeOf(n))
 	})
 }

@@ -83,6 +83,7 @@ func (r *run) eachPart(bucket int, twice func(side int, f Finding), each func(i 
 }
 
 // eachJoined calls each with every part of every bucket.
+// Each call reads and joins the temporary files anew, so changes to a part are lost. Duplicates are not reported.
 func (r *run) eachJoined(each func(*joined)) error {
 	for bucket := range buckets {
 		err := r.eachPart(bucket, func(int, Finding) {}, func(_ int, b *joined) error {

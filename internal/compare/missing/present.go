@@ -16,6 +16,7 @@ import (
 const askedAtOnce = 1000
 
 // present returns which of the rows the table has now. Rows are identified by their keys.
+// The result may have further keys, of rows with the same id and another created_at.
 func (t *table) present(ctx context.Context, conn *pgx.Conn, keys []string) (map[string]bool, error) {
 	there := map[string]bool{}
 	for part := range slices.Chunk(keys, askedAtOnce) {

@@ -29,6 +29,7 @@ type PublishedAs struct {
 }
 
 // Next returns what p becomes if the table is published to a stream as it is now.
+// It stores nothing. Until a bridge has stored the result, each call finds the same change again, with a new Moved or Redated.
 func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, stream string) (next PublishedAs, err error) {
 	next = p
 	next.Table = t.Name
@@ -57,6 +58,7 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 }
 
 // newestTime returns the highest time in the keys of a table, zero if none has a time.
+// After a timeout, or if the role may not read the table, it returns zoneSlack from now, so that the existing rows count as redated.
 func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.Time, error) {
 	key, err := t.NewestKey(ctx, conn)
 	var refusal *pgconn.PgError

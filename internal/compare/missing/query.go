@@ -120,6 +120,8 @@ func (s *side) unreadRows() string {
 }
 
 // unreadChoices returns conditions for rows that need only be counted, the widest first. Some may be "false".
+// The first one is tried, and checkUnread falls back to the next. No condition may hold for an expected row, because a row that is not fetched is
+// never called missing.
 func (s *side) unreadChoices() []string {
 	// For a bare IN, the planner would expect few rows, and sort them to count them.
 	unjudged := fmt.Sprintf("coalesce(%s IN (%s, %s, %s), true)", s.stateOfRow(), stateOther.literal(), stateTakenOver.literal(), stateExcluded.literal())

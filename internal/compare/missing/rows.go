@@ -12,6 +12,8 @@ import (
 )
 
 // readTables reads the ids of the rows. Those that are not selected are needed too if they have a message, which is not extra.
+// If checkUnread finds messages whose rows may not have been fetched, all tables are read again. That ends, because each repeat marks a side as
+// checked, or uses up one of its conditions.
 func (r *run) readTables(ctx context.Context) error {
 	for i := range r.found.sides {
 		r.chooseUnread(i)
@@ -45,6 +47,7 @@ func (r *run) readTablesOnce(ctx context.Context) error {
 }
 
 // readTable counts the rows of the i-th side, and writes a record of each to the temporary files.
+// It begins the side's Counts anew, because readTables may repeat it. Unread rows, and rows without an id, get no record.
 func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives

@@ -14,6 +14,7 @@ import (
 type step func(context.Context) error
 
 // compare opens the tables and the temporary files, and takes the steps.
+// After an error the result is nil, and its files are closed. Only a success makes r.Memory usable for the next comparison.
 func (r *run) compare(ctx context.Context, steps ...step) (f *Found, err error) {
 	if r.Memory == nil {
 		r.Memory = &Memory{}
@@ -95,6 +96,8 @@ type run struct {
 }
 
 // open reads the states of the snapshot and the streams.
+// Sides that share a stream get the same state, and an absent stream the zero one. r.floor begins at the oldest transaction that the snapshot may
+// not see. open may turn Recent off.
 func (r *run) open(ctx context.Context) (err error) {
 	query := "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, " + outboxsql.NextXID + ", now()"
 	if err := r.Tx.QueryRow(ctx, query).Scan(&r.floor, &r.snapshot.nextXID, &r.snapshot.at); err != nil {
@@ -121,6 +124,7 @@ func (r *run) open(ctx context.Context) (err error) {
 }
 
 // createFiles creates the temporary files.
+// It turns Recent off if the Memory has no floor, as when it was just emptied.
 func (r *run) createFiles(context.Context) (err error) {
 	if err := r.Memory.open(r.Dir, r.Sides, r.states); err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 )
 
 // Settlements returns, for each table, what its boundary becomes if the rows that were compared are accounted for. tx must still be the
-// transaction of the comparison. most is how many ids a set may list.
+// transaction of the comparison. most is how many ids a set may list. It stores nothing. Only a comparison of all rows narrows the unproven ones
+// down to those without a message.
 func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []outboxsql.Settlement, err error) {
 	all = make([]outboxsql.Settlement, len(f.sides))
 	for i, s := range f.sides {
@@ -55,6 +56,7 @@ func (l *lacking) add(key string, rowNumber int64) {
 }
 
 // lackingRows returns a condition that holds for every fetched, unproven row without a message, and for few others.
+// The rows that meet it stay unproven, so a wider condition is safe. If they can be neither listed nor bounded, it is that of all unproven rows.
 func (s *side) lackingRows(ctx context.Context, tx pgx.Tx) (string, error) {
 	if len(s.lacking.ids) <= mostLacking {
 		return s.sql.HasID(s.lacking.ids), nil

@@ -11,6 +11,7 @@ import (
 const clockSlack = time.Minute
 
 // skipOld returns the stream sequence up to which StoredSince leaves messages out, or 0.
+// If it may leave some out, it sets r.omitsOld for readOldMessages.
 func (r *run) skipOld(ctx context.Context, st *publish.Stream, state publish.State) (uint64, error) {
 	from := r.StoredSince.Add(-clockSlack)
 	if r.StoredSince.IsZero() || !state.FirstAt.Before(from) {

@@ -74,6 +74,7 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream, state publish.
 }
 
 // noteRemovals corrects the facts of some sides for what the stream has removed since its state was read.
+// It moves their FirstAt to that of the stream now, or to the time of the snapshot if the stream has become empty. firstUnread is from readMessages.
 func (r *run) noteRemovals(ctx context.Context, st *publish.Stream, state publish.State, firstUnread uint64, sides map[string]int) error {
 	now, err := st.Info(ctx)
 	if err != nil {

@@ -24,6 +24,7 @@ type table struct {
 }
 
 // openTable reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.
+// A stream that removes consumed messages is refused with a *WindowError, except for a recovery, and for a replay whose window has a start.
 func openTable(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window) (*table, error) {
 	sql, err := outboxsql.OpenToRead(ctx, tx, of.Table)
 	if err != nil {

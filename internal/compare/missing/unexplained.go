@@ -16,6 +16,8 @@ func (r *run) noteUnexplainedRows() {
 }
 
 // evidenceOfLoss returns why some of n rows without a message seem to be lost, or "".
+// Each row that the first start has skipped, and each message that the stream has removed, explains one row. If an unknown number of rows was
+// left out, n proves nothing.
 func (r *run) evidenceOfLoss(s *side, state publish.State, n int64) string {
 	if state.Deleted > 0 {
 		return "single messages were deleted from stream " + s.Stream.Name

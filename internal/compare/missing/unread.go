@@ -30,6 +30,7 @@ type unread struct {
 }
 
 // chooseUnread decides which rows of a table need not be fetched.
+// To fetch a row is always safe, so all are fetched if the exceptions cannot be listed.
 func (r *run) chooseUnread(i int) {
 	s := r.found.sides[i]
 	if r.Recent || s.keepsOnlyNewest() { // any row may supersede another
@@ -101,6 +102,7 @@ func (u *unread) add(g unreadGroup, ageless bool) {
 }
 
 // checkUnread looks for messages whose rows may not have been fetched. again means that the tables have to be read once more.
+// It prepares that read: it adds their ids to unread.except or, if they cannot be listed, drops the widest condition.
 func (r *run) checkUnread() (again bool, err error) {
 	for i, s := range r.found.sides {
 		u := &s.unread

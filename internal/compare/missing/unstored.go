@@ -25,6 +25,7 @@ type Keys struct {
 }
 
 // Read adds the rows that meet a condition, unless they have a label already. tx must have the settings outboxsql.AsReplicated.
+// Rows without an id are left out. Rows beyond MostKeys are no error: they set Incomplete for the label, which must not be "".
 func (k *Keys) Read(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, where, label string) error {
 	if where == "false" {
 		return nil

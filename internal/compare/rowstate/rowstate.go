@@ -81,6 +81,7 @@ type Records struct {
 }
 
 // Of returns the rules for a table.
+// Their order matters: the first that holds judges a row. Rules that can hold for no row are left out, so an index has no fixed meaning.
 func Of(t *outboxsql.Table, r Records) Rules {
 	var all Rules
 	add := func(class Class, reason, where, why, next string) *Rule {

@@ -84,6 +84,8 @@ func (r Record[T]) Decode(m *publish.Message) (none T, v Version, err error) {
 	return value, v, nil
 }
 
+// decode returns an error for a damaged value. Data that decodes to the zero value is sound only if it has a field that the zero value is written
+// with, if it is an object and MayBeBlank is set, or if the zero value is written as null.
 func (r Record[T]) decode(data []byte) (value T, err error) {
 	if len(data) == 0 {
 		return value, errors.New("it is empty")
@@ -112,6 +114,7 @@ func (r Record[T]) decode(data []byte) (value T, err error) {
 }
 
 // Write stores a value, with the unknown fields of the entry that it replaces. The error is publish.ErrChanged if the key has another revision.
+// written is the Version for the next write.
 func (r Record[T]) Write(ctx context.Context, conn *publish.Conn, value T, over Version) (written Version, err error) {
 	known, err := exactjson.Marshal(value)
 	if err != nil {
@@ -149,7 +152,7 @@ func (r Record[T]) withUnknown(data []byte, over Version) ([]byte, error) {
 }
 
 // Change stores what change makes of the value, unless that is the same. It begins again if another process has written the key. It leaves
-// a damaged value as it is, and returns its error.
+// a damaged value as it is, and returns its error. change may be called several times. It gets the zero value if the key is absent.
 func (r Record[T]) Change(ctx context.Context, conn *publish.Conn, change func(T) T) error {
 	for {
 		was, version, err := r.Read(ctx, conn)

@@ -98,6 +98,7 @@ func (e *RivalError) Exit() error {
 
 // Check returns a rival if a bridge is publishing the source from a server that this process has never reached. To find that out, it
 // watches a recent claim of such a server until it is renewed or has expired, after a call of waits. It writes nothing.
+// It returns nil if the caller may go on. g remembers here, and a claim that has expired, which Renew may then replace. waits must not be nil.
 func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, waits func(owner *Server)) (*RivalError, error) {
 	g.Saw(here)
 	first, err := g.read(ctx, conn)
@@ -145,6 +146,7 @@ func (g *Guard) mayReplace(stored *claim) bool {
 }
 
 // read returns the claim, or nil if there is none.
+// A checkpoint that names no server, as that of an earlier release, has none.
 func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 	if g.Polls {
 		c, _, err := claimRecord(g.Source).Read(ctx, conn)
@@ -163,6 +165,7 @@ func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 }
 
 // Due reports whether the caller is to call Renew now.
+// It reports true once in RenewEvery, to one caller, whether or not that renewal succeeds.
 func (g *Guard) Due() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -174,7 +177,7 @@ func (g *Guard) Due() bool {
 }
 
 // Renew renews the claim of a polling source, whose server has just answered. It reports false, and writes nothing, if another server
-// has claimed the source since the Check that the caller has passed.
+// has claimed the source since the Check that the caller has passed. With an error, owns is true: no rival was seen, so the poller goes on.
 func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (owns bool, err error) {
 	g.Saw(here)
 	record := claimRecord(g.Source)

@@ -102,7 +102,7 @@ func (p *Poller) lockKeys() (tableKeys, selectionKeys []int32) {
 	return tableKeys, selectionKeys
 }
 
-// Ask returns the instances that show themselves within a time. It returns early once one takes the same rows.
+// Ask returns the instances that show themselves within a time, also those of this source. It returns early at an answer that isDecisive.
 func (p *Poller) Ask(ctx context.Context, sql *pgx.Conn, within time.Duration) ([]Peer, error) {
 	return p.announce(ctx, sql, true, within)
 }

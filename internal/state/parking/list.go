@@ -30,7 +30,8 @@ func List(ctx context.Context, c *publish.Conn, source string) ([]*Row, error) {
 }
 
 // ReadRows is List for a bucket that is open. It returns a *publish.LostError if rows are missing that the checkpoint counts,
-// because a parked row may exist nowhere else.
+// because a parked row may exist nowhere else. The result has resolved rows too, but no revived ones: see Settled. A single damaged entry, or one
+// of a newer format, fails the call.
 func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, source string, cp *publish.Checkpoint) (rows []*Row, err error) {
 	settled, err := ReadSettled(ctx, c, source)
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // ReadKeys reports that as a loss
@@ -76,7 +77,7 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 const mostMoved = 100
 
 // latestEntries returns the entries whose keys match a pattern, in the order in which they were written. A key that is written again during
-// the reading moves beyond its end, so the entries after that are read too.
+// the reading moves beyond its end, so the entries after that are read too. It stops without an error after mostMoved of those.
 func latestEntries(ctx context.Context, c *publish.Conn, bucket *publish.Stream, pattern string) (all []*publish.Message, err error) {
 	var last uint64
 	for e, err := range bucket.ReadKeys(ctx, pattern) {
@@ -117,7 +118,8 @@ func Newer(key, unknown string) error {
 }
 
 // Find returns the row that ref names: by its name, by the number that List shows (Queue), or as "schema.table:id". If several
-// rows have had the id, it prefers an unresolved one. It returns nil if there is none.
+// rows have had the id, it prefers an unresolved one. It returns nil if there is none. If several rows match equally, the error wraps
+// ErrAmbiguous.
 func Find(rows []*Row, ref string) (*Row, error) {
 	var found []*Row
 	for _, r := range rows {
@@ -149,6 +151,7 @@ func (r *Row) isNamedBy(ref string) bool {
 var ErrAmbiguous = errors.New("several parked rows have this id")
 
 // Blocker returns the number (Queue) of the first parked row that r waits behind; 0 if there is none.
+// rows must be in the order of List.
 func Blocker(rows []*Row, r *Row) uint64 {
 	if !r.State.Unresolved() {
 		return 0

@@ -140,6 +140,7 @@ func ReadAnswer(ctx context.Context, c *publish.Conn, source string, request uin
 	return a, revision, err
 }
 
+// storedAnswer is ReadAnswer without the test for a revived request. A deleted answer counts as none.
 func storedAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
 	key := AnswerKey(source, request)
 	e, err := c.Get(ctx, key)
@@ -205,6 +206,7 @@ type Asked struct {
 const RowsOfRequest = 1000
 
 // Ask writes requests to retry, discard or forget rows, with up to RowsOfRequest rows in each.
+// It does not wait for answers. After an error, the requests that were written stay, and the bridge carries them out.
 func Ask(ctx context.Context, c *publish.Conn, source string, action Action, rows []Ref) ([]*Asked, error) {
 	var requests []*Asked
 	for part := range slices.Chunk(rows, RowsOfRequest) {
@@ -281,6 +283,7 @@ func (a *Asked) Next(ctx context.Context, r Request) error { return a.write(ctx,
 // ErrBusy means that another command is publishing rows of the source.
 var ErrBusy = errors.New("another verify --repair or replay of this source is running")
 
+// write stores r over the revision that a knows, and forgets the last answer. It returns ErrBusy if the key has another revision.
 func (a *Asked) write(ctx context.Context, r Request) error {
 	revision, err := a.conn.Put(ctx, a.key, encode(r), a.revision)
 	if errors.Is(err, publish.ErrChanged) {
@@ -297,6 +300,8 @@ func (a *Asked) write(ctx context.Context, r Request) error {
 const askEvery = 100 * time.Millisecond
 
 // Wait returns when the bridge has finished the request, or when ctx ends. progress is called for each answer; it may be nil.
+// It keeps a.Answer up to date. It also ends at the first error of NATS, and with errGone if the request disappears before any answer. It never
+// withdraws the request.
 func (a *Asked) Wait(ctx context.Context, progress func()) error {
 	for began := time.Now(); ; {
 		answer, revision, err := storedAnswer(ctx, a.conn, a.source, a.revision)

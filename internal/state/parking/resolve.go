@@ -39,6 +39,7 @@ func Resolve(ctx context.Context, c *publish.Conn, source string, action Action,
 }
 
 // waitForAll reports whether all requests were answered within the timeout.
+// With a timeout of 0 it does not look. The end of the timeout is no error, but that of ctx is.
 func waitForAll(ctx context.Context, requests []*Asked, timeout time.Duration) (bool, error) {
 	if timeout == 0 {
 		return false, nil

@@ -213,7 +213,7 @@ const (
 
 // Fill turns m into the message that writes the row to the bucket. subject returns the subject of a key. If the message would be
 // larger than most bytes, the content is returned in parts, which must be stored first. A row that is in parts already keeps
-// them.
+// them. Fill sets r.Parts when it splits the content, so a second call returns no parts. A resolved row is written without content.
 func (r *Row) Fill(m *event.Message, subject func(key string) string, most int) (parts []event.Message) {
 	m.Reset()
 	m.Subject = subject(BucketKey(r.Source, r.Name))
@@ -242,6 +242,8 @@ func (r *Row) Fill(m *event.Message, subject func(key string) string, most int) 
 	return parts
 }
 
+// fillHeaders adds the headers that Read decodes, with a new message id. They are a stored format. Empty values are left out: without Queue and
+// ParkedAt, Read takes the revision and the time of the entry.
 func (r *Row) fillHeaders(m *event.Message) {
 	add := func(name, value string) {
 		if value != "" {

@@ -60,7 +60,8 @@ func (s *Settled) IsRevived(r *Row) bool { return r.State.Unresolved() && s.Cove
 const bytesOfRevision = 24
 
 // Advance saves that all revisions up to last are settled, except open. If those do not fit into a message, Upto ends before the
-// rest. The error is publish.ErrChanged if another instance has saved a record since s was read.
+// rest. The error is publish.ErrChanged if another instance has saved a record since s was read. It saves nothing if Upto would go back, or if
+// the record's own entry is the only new revision. s changes only after a write.
 func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, last uint64, open []uint64) (err error) {
 	next := Settled{Upto: last, Open: slices.Sorted(slices.Values(open))}
 	if most := max(0, c.MaxEntry()-perEntry) / bytesOfRevision; len(open) > most {

@@ -78,6 +78,7 @@ var chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, 
 	FROM pg_class WHERE oid IN (` + PartsSQL("$1") + `)`
 
 // ReadChunk reads a chunk in one short transaction.
+// conn must not be in a transaction. If PostGIS fails on a Box, the chunk is read again without it, and may then have rows outside the box.
 func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error) {
 	c := &Chunk{}
 	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms'; SET LOCAL jit = off; " + strings.Join(outboxsql.AsReplicated, "; ") +
@@ -150,6 +151,7 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 }
 
 // scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.
+// It returns a FROM list. key is the list of the key's columns, types holds their SQL types, and postgis is the schema of that extension.
 func (q *ChunkQuery) scan(from, where, key string, types []string, postgis string) string {
 	literal := func(values []string) string {
 		typed := make([]string, len(values))
@@ -179,7 +181,8 @@ func (q *ChunkQuery) scan(from, where, key string, types []string, postgis strin
 		strings.Join(columns, ", "), from, where, key, q.Rows, q.inBox(postgis))
 }
 
-// inBox transforms the row and not the box, which may reach beyond the area of the row's SRID. Longitudes may differ by whole turns.
+// inBox returns a query for whether the bounding box of the row t touches q.Box. postgis is the schema of that extension. It transforms the row
+// and not the box, which may reach beyond the area of the row's SRID. Longitudes may differ by whole turns.
 func (q *ChunkQuery) inBox(postgis string) string {
 	if q.Box == nil {
 		return "SELECT true"

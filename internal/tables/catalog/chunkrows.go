@@ -102,6 +102,7 @@ func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 }
 
 // query returns the scanned rows until those with values exceed q.Bytes.
+// The row that exceeds it is included. Later ones are received and dropped.
 func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, limit sizeLimit) (rows []scanned, err error) {
 	size := 0
 	rows = make([]scanned, 0, q.Rows)

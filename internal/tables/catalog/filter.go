@@ -16,6 +16,7 @@ import (
 )
 
 // Filter sets Only of a shape of r to tables[].only. If that does not fit the table, the error is a *slot.RefusedError.
+// It appends, so it is called once for a shape. It may also set s.Unfit.
 func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.Shape, only map[string][]string) error {
 	if len(only) == 0 {
 		return nil

@@ -78,6 +78,7 @@ SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHER
 const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_publication_namespace n WHERE pnpubid = p.oid AND pnnspid = c.relnamespace`
 
 // ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
+// A problem with the publication is no error: it is in m.Seen. The caller sets Geometry and Routing of the signature.
 func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
 	major := outboxsql.Major(sql)
 	bySchema := ""
@@ -102,6 +103,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
 
+	// These digests are compared with those in the checkpoint. If their input changes, an upgrade copies every table again.
 	columns := slices.Concat(shape.Columns, shape.Filtered())
 	content, err := json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Content = digest(content)

@@ -29,7 +29,8 @@ SELECT oid, relfilenode, link, born AND relfilenode = oid, relpages = 0 AND relp
   FROM part JOIN pg_class USING (oid) WHERE oid <> $1 AND relkind <> 'p'`
 
 // ReadParts reads the partitions of a table, and looks into those that differ from known, which may be the zero State. checked is for
-// State.Checked. A partition that a migration has locked delays it only briefly.
+// State.Checked. A partition that a migration has locked delays it only briefly. That is no error: all partitions that were to be looked into are
+// then Locked. checked is 0 if the table has no partition.
 func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known changes.State) (parts map[uint32]changes.SeenPart, checked uint64, err error) {
 	var (
 		oid                       uint32
@@ -121,6 +122,7 @@ func readEmpty(ctx context.Context, q outboxsql.Querier, oids []uint32) (empty [
 
 // readKept returns the partitions that have, in their first pages, a row of a transaction before checked. TRUNCATE and ALTER TABLE leave no
 // such row. The role may read only the table itself, and a scan by ctid reads no more of its other partitions.
+// To miss a partition is safe: it counts as rewritten, and the table is copied again.
 func readKept(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, oids []uint32, checked uint64) (kept []uint32, err error) {
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '"+briefly+"'; SET LOCAL enable_seqscan = off; SET LOCAL jit = off"); err != nil {

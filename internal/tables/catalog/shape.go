@@ -56,6 +56,8 @@ func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, k
 }
 
 // findEmpty sets Empty of the partitions that may be unfit. While one is locked, the statistics decide.
+// Unfit means unlogged, or without REPLICA IDENTITY FULL, which the checks may tolerate until the partition has a row. A partition that is itself
+// partitioned holds no rows, so it is always Empty.
 func (r *Relation) findEmpty(ctx context.Context, q outboxsql.Querier) error {
 	var doubtful []uint32
 	for i, p := range r.Parts[1:] {
@@ -153,6 +155,7 @@ func alter(action string, tables ...string) string {
 	return lockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
 }
 
+// checkKind refuses a relation whose changes the slot cannot send under one key. An unlogged partition passes while it is Empty.
 func (r *Relation) checkKind() error {
 	if r.Sharded {
 		return r.refuse(pgcatalog.ShardedSeen, pgcatalog.ShardedFix)
@@ -174,6 +177,7 @@ func (r *Relation) checkKind() error {
 }
 
 // chooseGeometry returns the column by which rows are routed, or none.
+// name is tables[].geometry, in which "" selects the only such column, if there is one. The result has one element at most.
 func (r *Relation) chooseGeometry(name string) ([]string, error) {
 	all := r.Geometries()
 	fix := "set tables[].geometry to " + strings.Join(append(slices.Clone(all), "none"), " or ")
@@ -296,6 +300,7 @@ func (r *Relation) FullSQL() string {
 	return alter("REPLICA IDENTITY FULL", names...)
 }
 
+// checkAccess refuses a table of which the role could not copy every row. It reports only the first missing privilege.
 func (r *Relation) checkAccess(s *changes.Shape) error {
 	schema, _, _ := strings.Cut(r.Name, ".")
 	for _, name := range columnNames(s) {

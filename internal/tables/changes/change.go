@@ -25,6 +25,7 @@ type Shape struct {
 	// Full means that the table and every partition have REPLICA IDENTITY FULL.
 	Full bool
 	// Unfit means that some partition may be publishable only while it is empty.
+	// An insert can then make the table unpublishable without a change in the catalog, so the drift check does not cache such a shape.
 	Unfit bool
 	// Parts holds the OIDs of the table and its partitions.
 	Parts []uint32

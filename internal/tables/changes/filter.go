@@ -82,6 +82,7 @@ type filter struct {
 	now, old decoder.Tuple
 }
 
+// bindFilter returns nil if the shape has no filter. A column that the relation lacks is no error: its values are unknown.
 func (s *Shape) bindFilter(rel *decoder.Relation) *filter {
 	if len(s.Only) == 0 {
 		return nil
@@ -98,6 +99,7 @@ func (s *Shape) bindFilter(rel *decoder.Relation) *filter {
 
 // sides returns where the row of a message was, and where it is. A row that does not exist is outside. A truncate concerns the inside.
 // full means that the whole old row was sent, and complete that no value was left out for its size.
+// It overwrites f.now and f.old, which then alias m.
 func (f *filter) sides(m *decoder.Message, full, complete bool) (was, is side) {
 	var now, old decoder.Tuple
 	if m.Kind == decoder.KindInsert || m.Kind == decoder.KindUpdate {
@@ -116,6 +118,8 @@ func (f *filter) sides(m *decoder.Message, full, complete bool) (was, is side) {
 	case decoder.KindTruncate:
 		return inside, inside
 	}
+	// This is an UPDATE. Without an old row, the replica identity has not changed. A new value that was not sent is an unchanged TOAST value,
+	// unless it may have been left out for its size.
 	for i := range f.at {
 		if old == nil && f.identity[i] {
 			f.old[i] = f.now[i]
@@ -126,6 +130,7 @@ func (f *filter) sides(m *decoder.Message, full, complete bool) (was, is side) {
 	return f.side(f.old), f.side(f.now)
 }
 
+// side returns outside if a known value fails its condition, even if others are unknown. Otherwise an unknown value makes it undecided.
 func (f *filter) side(values decoder.Tuple) side {
 	found := inside
 	for i, v := range values {

@@ -65,6 +65,7 @@ func NewLabelFinder(columns []Column, enums []Enum) *LabelFinder {
 }
 
 // Find returns the digests of the labels in a row that it has not met before. The row may be nil.
+// It remembers them, so each digest is returned once, and the caller must not drop it. It is not safe for concurrent use.
 func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
 	if row == nil {
 		return nil
@@ -91,6 +92,7 @@ func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
 	return found
 }
 
+// labelsIn returns the strings at an Enum.Path in decoded JSON. A string counts even before the path has ended.
 func labelsIn(value any, path []string) (labels []string) {
 	switch value := value.(type) {
 	case string:

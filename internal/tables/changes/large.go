@@ -40,7 +40,8 @@ func (l Limits) JSON() int { return max(l.MaxRow, l.MaxPayload) }
 
 // EncodeWithin is Encode with bounded memory. The previous properties are null if no message can hold them, or if one has a byte without a
 // Unicode equivalent. If the key or the new properties have such a byte, if no message can hold the new properties, or if c is TooLarge,
-// the row has only the key and small geometries, and the error says why.
+// the row has only the key and small geometries, and the error says why. So the row is valid with an error too, and is the one to park. Like that
+// of Encode, it lasts until the next call.
 func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) (decoder.Tuple, error) {
 	withoutPrevious := false
 	if c.TooLarge == nil && !c.Action.IsMarker() {
@@ -90,6 +91,7 @@ func (s *Shape) strayIn(row decoder.Tuple, columns []int) error {
 }
 
 // sizeAbove returns the bytes of JSON of the published values in a row of c, if they exceed most, and otherwise 0.
+// A row that is small by mostGrowth is not measured.
 func (s *Shape) sizeAbove(c *Change, row decoder.Tuple, most int) (size int) {
 	if Memory(row) <= most/mostGrowth {
 		return 0

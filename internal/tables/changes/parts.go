@@ -44,6 +44,8 @@ const AttachedPart = "a partition with rows was attached"
 const rewrittenPart = "a partition was truncated or rewritten"
 
 // Kept reports whether a partition has been attached without interruption since the oldest change that is still to be streamed.
+// False is the safe answer: the caller then suspends the table. now is zero if the table no longer has the partition. This is unrelated to
+// SeenPart.Kept.
 func (s *State) Kept(oid uint32, now SeenPart) bool {
 	if now.Born {
 		return true
@@ -84,6 +86,7 @@ func (s *State) adoptParts(seen Seen) {
 }
 
 // followParts brings the partitions up to date, and returns why the table needs a copy, or "".
+// Of several reasons it returns any. Checked stays while a changed partition is locked, because the next Reading needs it for SeenPart.Kept.
 func (s *State) followParts(seen Seen) (why string) {
 	next := map[uint32]Part{}
 	decided := true
@@ -137,7 +140,7 @@ func followPart(was Part, known bool, now SeenPart) (next Part, why string) {
 }
 
 // notePart records that a change in a partition was streamed. A partition that was found empty after the change has lost its rows, perhaps
-// by a truncation.
+// by a truncation. Wanted is then set, unless the note is Covered. An unknown partition gets a zero Part. It reports whether s has changed.
 func (s *State) notePart(n Note) (changed bool) {
 	part, known := s.Parts[n.Part]
 	knownToHaveRows := known && part.Empty == 0

@@ -59,7 +59,7 @@ func NewLedger(s Reading, wanted func(table string) string) Ledger {
 
 // Next returns the ledger for a new session. It opens a Range for each table that can be published from now on, closes those of
 // tables that no longer can, and sets Wanted where a table needs a copy. confirmed is the slot's confirmed LSN, and end is an LSN
-// beyond all that was ever streamed.
+// beyond all that was ever streamed. l is not changed. The result must be saved before the session streams with it: see Ledger.Ranges.
 func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	next := *l
 	next.Tables = make(map[string]State, len(s.Tables))
@@ -115,7 +115,7 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 }
 
 // accept records the present definition of a table that can be published, and asks for a copy if it needs one. open tells whether the
-// table has had an open Range until now.
+// table has had an open Range until now. The signature is replaced last, because the steps before compare the old one with the new.
 func (s *State) accept(seen Seen, open bool) {
 	s.Wanted = s.whyCopy(seen.Signature, open)
 	willBeCopied := s.Wanted != ""
@@ -130,7 +130,7 @@ func (s *State) accept(seen Seen, open bool) {
 }
 
 // whyCopy returns why a table that can be published from now on must be copied, or "". s is its state in the last session, and is zero
-// for a new table.
+// for a new table. Without a new reason, a copy that is still Wanted stays so.
 func (s *State) whyCopy(now Signature, open bool) string {
 	if s.Signature == (Signature{}) {
 		return "the table was added"

@@ -78,10 +78,11 @@ func (r *Reader) Filtered() decoder.Tuple {
 
 // Read returns the changes of an insert, update, delete or truncate: none if nothing published has changed, and Removed and Created if the
 // key has. A row that enters the filter is Created, and one that leaves it is Removed. Change i takes the message's position i. They alias
-// m, and are valid until the next call.
+// m, and are valid until the next call. An update counts as a change unless the old values that were sent show that it is none.
 func (r *Reader) Read(m *decoder.Message) []Change { return r.ReadPart(m, nil) }
 
 // ReadPart is Read for a message in which, unless tooLarge is nil, values that were too large are replaced by decoder.ValueUnchanged.
+// tooLarge becomes Change.TooLarge. With a filter, each call sets Undecided, which the caller must check if there are no changes.
 func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	r.out = r.out[:0]
 	full := m.OldKind == decoder.OldFull && !r.Partial

@@ -102,6 +102,7 @@ func (e *Encoder) rowOf(values ...[]byte) decoder.Tuple {
 var unknownGeometry, absentGeometry = []byte(Unknown), []byte(Absent)
 
 // geometries returns the values of GeometryColumn and PreviousGeometryColumn.
+// nil stands for NULL. s may be nil for a marker. Without a new row, as after a delete, now is Unknown.
 func (s *Shape) geometries(c *Change) (now, before []byte) {
 	if s == nil || s.Geometry < 0 {
 		return absentGeometry, nil
@@ -123,6 +124,8 @@ func (s *Shape) geometries(c *Change) (now, before []byte) {
 	return now, before
 }
 
+// appendMembers appends the value of bodyColumn: members of a JSON object, without its braces. A removed row has null as its properties. The
+// member unchanged names the columns whose new values are unknown, and is left out if there are none.
 func (s *Shape) appendMembers(dst []byte, columns []Column, c *Change) []byte {
 	dst = append(dst, `"key":`...)
 	if c.New == nil {

@@ -21,12 +21,15 @@ func (s *Shape) ParseKey(id []byte) (values []string, err error) {
 }
 
 // Repair returns the change that replaces one whose values were too large. present is the row with the key, or nil if there is none.
+// key is the result of ParseKey. The action follows the table: Removed if the row is gone, and Changed if a removed row exists again. Old has
+// only the key, and the geometry from before the lost change.
 func (s *Shape) Repair(lost *event.Event, key []string, present decoder.Tuple) Change {
 	c := Change{Action: Action(lost.EventType), Key: lost.AggregateID, New: present, Old: make(decoder.Tuple, len(s.Columns))}
 	for n, i := range s.Key {
 		c.Old[i] = decoder.Value{Kind: decoder.ValueText, Data: []byte(key[n])}
 	}
 	before := lost.Column(PreviousGeometryColumn)
+	// The previous geometry is not recorded if it has not changed.
 	if before == nil && c.Action == Changed {
 		before = lost.Column(GeometryColumn)
 	}

@@ -49,6 +49,7 @@ func (l *Ledger) Statuses() (all []Status) {
 }
 
 // Status returns the report on a table, also if the ledger does not have it.
+// If several states apply, the first case wins. So a new copy hides that the last one was incomplete.
 func (l *Ledger) Status(table string) Status {
 	s, known := l.Tables[table]
 	out := Status{Table: table, State: Streaming, Copy: s.Copy.Run.progress(), LastCopy: s.Copy.Last.progress()}
