@@ -194,7 +194,7 @@ func (q *queue) hold(l *lane) bool {
 	return q.releasing[l.aggregate]
 }
 
-// remove removes the first event of a lane. The caller holds q.mu. It moves the position over all finished events, and admits those that
+// remove removes the first event of a lane. The caller holds q.mu. It moves the position up to the first unfinished event, and admits those that
 // have waited at the table's barrier. The worker keeps the lane, even if it is empty.
 func (q *queue) remove(l *lane) {
 	e := l.events[0]

@@ -43,8 +43,8 @@ func (d *sender) releaseLane(l *lane) error {
 }
 
 // sendParked makes one attempt with the first parked event of an aggregate. It deletes the row if the event is accepted, and postpones it
-// after any other answer. It returns sql.ErrNoRows if no event is due, or the lease is lost. After another error the row may stay marked as
-// being sent, until the next session calls unmarkParked.
+// after any other answer. It returns sql.ErrNoRows if no event is due, or the lease was lost before the request. After another error the
+// row may stay marked as being sent, until the next session calls unmarkParked.
 func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
 	id, key, err := d.nextParked(aggregate)
 	if err != nil {

@@ -207,7 +207,7 @@ func (s *session) heartbeat(ctx context.Context, conn Store) error {
 }
 
 // limitReading stops reading while the table is full. That is a problem only if failed events hold up all of it: a backlog drains by
-// itself. The table is tidegate_inbox.parked, and its limit is Config.MaxParked. This call also clears Stats.Problem at each beat, once the
+// itself. The table is tidegate_inbox.parked, and its limit is Config.MaxParked. Without that problem it clears Stats.Problem, once the
 // session has a reader.
 func (s *session) limitReading(table parkedTable) {
 	full := table.failed+table.waiting >= int64(s.cfg.MaxParked)

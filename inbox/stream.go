@@ -126,7 +126,7 @@ func inactiveThreshold(stream jetstream.Stream) time.Duration {
 }
 
 // open finds the position from which to read, stores it in s.lease, and creates s.queue. If the stream was created again or restored,
-// sequences prove nothing, so it goes by time. A position that is too early is safe, because applied events are skipped by their ids. After
+// sequences prove nothing, so it goes by time. A position that is too early is safe while the ids of applied events are kept. After
 // an error s.queue is still nil.
 func (s *session) open(ctx context.Context) error {
 	stream, info, err := s.lookUp(ctx)
