@@ -17,6 +17,8 @@ const PostgresForm = "write it like postgres://user@host:5432/database?sslmode=v
 
 // CheckPostgresURL returns what is wrong with a URL or keyword string, after PG* variables and the service file are applied. If
 // it is not certain which part is the password, details that may contain it are left out.
+// The form and the TLS files are checked first, because pgx would misread the one and reads the others without a limit. The error continues a
+// sentence that begins with the name of the key or flag.
 func CheckPostgresURL(conn string) error {
 	if err := checkForm(conn); err != nil {
 		return err
@@ -37,6 +39,8 @@ func CheckPostgresURL(conn string) error {
 }
 
 // explainParseError returns why pgx cannot read an address, without the address.
+// It clears the address in err itself. Without showDetails it keeps only the text before the first colon or parenthesis, because the rest may
+// quote a password.
 func explainParseError(err error, showDetails bool) error {
 	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
 		parse.ConnString = ""
@@ -110,6 +114,7 @@ func isMeantAsURL(conn string, parts []part) bool {
 
 // checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it. It refuses a pipe too, because pgx
 // reads these files many times, and would wait for a writer.
+// Other faults, such as a missing file, are left to pgx. The last setting in conn overrides the PG* variable.
 func checkTLSFiles(conn string) error {
 	parts, _ := splitAddress(conn)
 	for _, name := range []string{"sslrootcert", "sslcert", "sslkey"} {
@@ -131,7 +136,7 @@ func checkTLSFiles(conn string) error {
 }
 
 // checkTLS refuses a connection to another machine that is tried both with and without TLS. An attacker in between could refuse
-// TLS and ask for the password in clear text.
+// TLS and ask for the password in clear text. Unless nameHost is set, the error masks the host, which may be a part of a password.
 func checkTLS(c *pgconn.Config, nameHost bool) error {
 	first := &pgconn.FallbackConfig{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}
 	encrypted := map[string]bool{} // by host and port

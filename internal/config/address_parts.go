@@ -47,6 +47,7 @@ func (p part) hasEndOfLogin() bool {
 }
 
 // WithoutPasswords removes the passwords from an address that CheckPostgresURL accepts, and reports whether there were any.
+// It also drops an end that cannot be parsed, and applies CleanPostgresURL. So rest can differ from conn although found is false.
 func WithoutPasswords(conn string) (rest string, found bool) {
 	parts, complete := splitAddress(conn)
 	if n := len(parts); !complete && n > 0 { // what follows may be a password
@@ -62,6 +63,8 @@ func WithoutPasswords(conn string) (rest string, found bool) {
 }
 
 // splitAddress returns the settings of a URL or keyword string in their order, and whether all of the text is well-formed.
+// If it is not, the settings up to the malformed one are still returned. A URL always has a part host, which may be empty or a list, and includes
+// the ports.
 func splitAddress(conn string) (parts []part, complete bool) {
 	m := urlParts.FindStringSubmatchIndex(conn)
 	if m == nil {

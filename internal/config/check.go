@@ -15,6 +15,7 @@ import (
 )
 
 // check records problems with single values beyond their form, and with values that do not fit together.
+// A path keeps only its first problem, so among the checks of one path the most basic comes first. Only checkPassword changes c.
 func (l *loader) check(c *Config) {
 	l.checkPostgres(c)
 	l.checkSlot(c)
@@ -41,6 +42,7 @@ func matches(pattern, s string) bool { return regexp.MustCompile(pattern).MatchS
 // fitsName reports whether s has the length of a name in PostgreSQL.
 func fitsName(s string) bool { return s != "" && len(s) <= 63 }
 
+// checkPostgres checks the login, the URLs and source.name. An empty postgres.url is checked too, because the PG* variables then apply.
 func (l *loader) checkPostgres(c *Config) {
 	l.checkPassword(&c.Postgres)
 	for path, conn := range map[string]string{
@@ -118,6 +120,7 @@ func (l *loader) checkPoll(c *Config) {
 
 // checkRetention requires that rows are kept longer than the stream keeps their messages. Rows that are gone from both can
 // neither be compared nor published again.
+// A stream without max_age sets no bound. Each other stream can add a problem of its own to retention.keep.
 func (l *loader) checkRetention(c *Config) {
 	const margin = 24 * time.Hour
 	keep := c.Retention.Keep
@@ -178,6 +181,7 @@ func (l *loader) checkNATS(n NATS) {
 	l.require(matches(`^[^\s.*>]*$`, n.JetStreamDomain), "nats.jetstream_domain", "must not contain dots, spaces or wildcards", "write only the domain's name")
 }
 
+// checkServers checks the comma-separated addresses of nats.url, and stops at the first wrong one. No reason may repeat a part of a password.
 func (l *loader) checkServers(servers string) {
 	const hint = "write it like nats://localhost:4222, several separated by commas"
 	hasLogin := strings.Contains(servers, "@")
@@ -209,7 +213,7 @@ func (l *loader) checkServers(servers string) {
 	}
 }
 
-// checkAuthentication allows at most one way to log in. A context counts as one, because it has its own.
+// checkAuthentication allows at most one way to log in. A context counts as one, because it has its own. So does a login in nats.url.
 func (l *loader) checkAuthentication(n NATS) {
 	var ways []string
 	for _, w := range []struct{ path, value string }{

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
+// checkMapping checks order_by, headers, published and time_zone. path is that of the outbox with a final dot, such as "outboxes[0].".
 func (l *loader) checkMapping(path string, o Outbox) {
 	l.checkColumnNames(path+"order_by", o.OrderBy)
 
@@ -53,6 +54,7 @@ func (l *loader) checkColumnName(path, name string) {
 	l.require(fitsName(name), path, "has a column name that is empty or longer than 63 bytes", "write the column's name as it is stored")
 }
 
+// checkPublished checks the keys below path, such as "outboxes[0].published.". Whether they fit the column's type is not known without the table.
 func (l *loader) checkPublished(path string, o Outbox) {
 	p := o.Published
 	if p.Column == "" {

@@ -45,7 +45,8 @@ func (l *loader) checkMaxBytes(path string, size int64) {
 	l.require(size == 0 || size >= 64<<10, path, "is less than 64KiB", "write a larger size, such as 256MiB, or remove the key")
 }
 
-// isUsed reports whether an outbox names the stream. An outbox whose own stream setting is invalid may have meant it.
+// isUsed reports whether an outbox or a table names the stream. It is also true where another problem is the cause: an outbox's own stream
+// setting is invalid, or there is neither an outbox nor a table.
 func (l *loader) isUsed(c *Config, stream string) bool {
 	for i, o := range c.Outboxes {
 		if o.Stream == stream || l.failed[fmt.Sprintf("outboxes[%d].stream", i)] {
@@ -89,6 +90,7 @@ func (l *loader) checkTable(path, name string) {
 		"is not of the form schema.table", "write it as schema.table")
 }
 
+// checkOutboxStream requires that an outbox or a table names a listed stream. derive has filled in the default if there is only one.
 func (l *loader) checkOutboxStream(c *Config, path, stream string) {
 	var names []string
 	for _, s := range c.Streams {
@@ -160,6 +162,8 @@ func (l *loader) checkFeature(path string, o Outbox) {
 	l.checkPlace(path, path+"feature.assume_srid", o)
 }
 
+// checkPlace checks the SRID, H3 and tile settings of an outbox or a table. path is that of the item with a final dot. sridPath is the whole path
+// of assume_srid, which is in another group for each of the two.
 func (l *loader) checkPlace(path, sridPath string, o Outbox) {
 	l.require(o.Feature.AssumeSRID >= 1 && o.Feature.AssumeSRID <= 999999, sridPath, "is not an SRID", "write one that PostGIS knows, such as 4326")
 	l.require(o.H3Resolution >= 0 && o.H3Resolution <= 15, path+"h3_resolution", "is not between 0 and 15", "write 8 for cells of about 0.7 square kilometres")

@@ -33,7 +33,7 @@ type Config struct {
 	HTTP      HTTP      `key:"http"`
 	Log       Log       `key:"log"`
 
-	credentials *credentials
+	credentials *credentials // nil unless Load has made the Config; copies share it
 }
 
 // Source is the database whose outboxes are published. If Name is not given, Load uses the name of the database.

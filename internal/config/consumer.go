@@ -28,6 +28,7 @@ func (l *loader) fileFacts() fileFacts {
 }
 
 // keepForConsumer drops the values that only a bridge needs.
+// It then adds a stand-in source name and outbox, so that the checks of a bridge pass. It runs after all sources are read, and before decode.
 func (l *loader) keepForConsumer(c *Consumer, inFile fileFacts) {
 	groups := []string{"nats", "log", "http"}
 	if c.DatabaseURL == "" {

@@ -36,6 +36,7 @@ type credentials struct {
 }
 
 // Login calls connect with the current form of url, which is one of the URLs in c.Postgres. See login.Postgres.Do.
+// It records the outcome for ConnectionFaults and Supervise. A failure of lookup_url counts for neither.
 func (c *Config) Login(ctx context.Context, url string, connect func(url string) error) error {
 	if c.credentials == nil {
 		return connect(url)
@@ -64,6 +65,7 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 }
 
 // NATSLogin records the result of an attempt to connect to NATS, for Supervise and ConnectionFaults.
+// Unlike in Login, only a success ends a run of refusals; an outage does not.
 func (c *Config) NATSLogin(err error) {
 	if c.credentials == nil {
 		return
@@ -94,7 +96,7 @@ func (c *Config) Supervise(ctx context.Context, run func(context.Context) error)
 	return c.credentials.refusals.Supervise(ctx, run)
 }
 
-// postgresLimit returns the login.Limit of the place from which url gets its password.
+// postgresLimit returns the login.Limit of the place from which url gets its password. That is how long Supervise lets refusals go on.
 func (c *Config) postgresLimit(url string) time.Duration {
 	now := c.currentPostgres(url)
 	switch {
@@ -143,6 +145,7 @@ func (p Postgres) keyOf(url string) string {
 }
 
 // currentPostgres returns what a login with url needs now: the present content of files, and the password or its command.
+// It reads the files at each call. One that is not valid sets Outdated, and its last valid content is used. c.credentials must not be nil.
 func (c *Config) currentPostgres(url string) (now login.Credentials) {
 	p, path := c.Postgres, c.Postgres.keyOf(url)
 	now.URL, now.Outdated = c.current(path, url)
@@ -183,7 +186,8 @@ func (c *Config) InFile(path string) bool {
 	return c.credentials != nil && c.credentials.files[path] != ""
 }
 
-// current returns the present value of a secret that Load has read as loaded. With an error it returns the last valid one.
+// current reads the secret with the key path again from its file, and remembers a valid value. With an error it returns the last valid one.
+// loaded is the value that Load has read, which is the result if the secret is in no file. It is safe for concurrent use.
 func (c *Config) current(path, loaded string) (string, error) {
 	if !c.InFile(path) {
 		return loaded, nil
@@ -197,7 +201,7 @@ func (c *Config) current(path, loaded string) (string, error) {
 	return text, nil
 }
 
-// readAgain reads the file of a secret as Load does.
+// readAgain reads the file of a secret as Load does. A PostgreSQL URL that differs from loaded must be valid, and name the same database.
 func readAgain(path, file, loaded string) (text string, err error) {
 	l := newLoader()
 	l.values[path+fileSuffix] = value{raw: file, source: 1}
@@ -234,6 +238,7 @@ func (l *loader) credentials() *credentials {
 }
 
 // asArguments turns the numbers and booleans of a list into text, as in [token, --port, 5432].
+// It changes the list in place. Any other value is returned as it is.
 func asArguments(raw any) any {
 	items, _ := raw.([]any)
 	for i, item := range items {
@@ -247,6 +252,7 @@ func asArguments(raw any) any {
 }
 
 // checkPassword keeps the password or the command, whichever has the stronger source, and checks the command.
+// It clears the weaker one in p. If one source gives both, that is a problem.
 func (l *loader) checkPassword(p *Postgres) {
 	const form = `write the program and its arguments as a list, like ["gcloud", "sql", "generate-login-token"]; no shell is used`
 	l.require(p.PasswordTimeout > 0, "postgres.password_timeout", "must be longer than 0", "write 30s")

@@ -13,6 +13,7 @@ import (
 )
 
 // decode returns the configuration that the sources contain. Keys that none of them has get their default.
+// If tables has items and outboxes is not given, the default outbox is dropped.
 func (l *loader) decode() *Config {
 	cfg := &Config{Streams: make([]Stream, l.items["streams"]), Outboxes: make([]Outbox, l.items["outboxes"])}
 	if n := l.items["tables"]; n > 0 {
@@ -26,6 +27,8 @@ func (l *loader) decode() *Config {
 }
 
 // set sets the field of the key at path.
+// The value is that of the key or of the file that <path>_file names, whichever has the stronger source, and else the default. set writes it back
+// to l.values in its normalized form, where problems and Origins read it.
 func (l *loader) set(path string, field reflect.Value) {
 	key, given := l.keys[withoutIndex(path)], l.values[path]
 	if file := l.values[path+fileSuffix]; file.raw != nil {
@@ -85,6 +88,7 @@ func (l *loader) setValue(key Key, path string, field reflect.Value) {
 }
 
 // readSecret returns the content of a file, without the line break that editors add at the end.
+// If the file cannot be read, it records a problem and returns the zero value. path is the key without _file.
 func (l *loader) readSecret(path string, file value) value {
 	name := fmt.Sprint(file.raw)
 	text, err := ReadSecret(name)
@@ -118,7 +122,7 @@ func (l *loader) checkAllowed(key Key, path, value string) {
 	l.problem(path, "is not allowed", hint)
 }
 
-// alternatives returns values as "a, b or c".
+// alternatives returns values as "a, b or c". values must not be empty. Only the first may be "", which is shown in quotes.
 func alternatives(values []string) string {
 	last := len(values) - 1
 	if last == 0 {
@@ -132,6 +136,8 @@ func alternatives(values []string) string {
 }
 
 // derive sets the defaults that depend on other values.
+// It runs before check, so values may be invalid. For each outbox, setOptional needs the subject and the results of setFields and
+// completeColumns.
 func (l *loader) derive(cfg *Config) {
 	l.deriveSourceName(cfg)
 	if cfg.NATS.InboxPrefix == "" && cfg.NATS.Context == "" && isSourceName(cfg.Source.Name) { // a context may have its own
@@ -165,6 +171,7 @@ func (l *loader) derive(cfg *Config) {
 }
 
 // deriveSourceName names the source after the database. As with every client, that is named after the user if none is given.
+// A given source.name stays. A derived name may be invalid, which checkPostgres reports.
 func (l *loader) deriveSourceName(cfg *Config) {
 	if l.failed["source.name"] || checkTLSFiles(cfg.Postgres.URL) != nil {
 		return
@@ -189,8 +196,9 @@ func (l *loader) setDefault(path string, field *string, text, origin string) {
 	}
 }
 
-// completeColumns sets the remaining columns to their default names if at least one was given. Whether a table has the detected ones is
-// not known here, so they have no origin.
+// completeColumns sets the remaining columns to their default names if at least one was given. Otherwise o.Columns stays zero.
+// A detected column, such as headers, is used only if the table has it. If it is given, it goes into o.named and must exist. A name that depends
+// on the table is deleted from l.values, so it has no origin and is not shown.
 func (l *loader) completeColumns(o *Outbox, path string) {
 	columns := reflect.ValueOf(&o.Columns).Elem()
 	anyGiven := false
@@ -221,6 +229,7 @@ func (l *loader) completeColumns(o *Outbox, path string) {
 }
 
 // dropOtherKind removes the keys that are only for outboxes of the other kind, and records a problem if they were given.
+// A column that is given as "" is no problem. Outside columns, only kind feature has keys of its own.
 func (l *loader) dropOtherKind(o *Outbox, path string) {
 	if o.Kind != "event" && o.Kind != "feature" { // it is refused
 		return

@@ -141,7 +141,8 @@ func (p *draftPage) begin() {
 	p.heading = ""
 }
 
-// comment writes text as comment lines of at most 110 characters.
+// comment writes text as comment lines of at most 110 bytes, but splits no word. Unprintable characters count as spaces, so that text from the
+// database cannot end the comment.
 func (p *draftPage) comment(indent, text string) {
 	line := indent + "#"
 	for word := range strings.FieldsFuncSeq(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) {
@@ -189,6 +190,7 @@ func (p *draftPage) question(indent string, q Question) {
 }
 
 // keys writes the keys of a group or of an item. all adds the keys without a value, and explains every key.
+// It relies on the order of Keys: those of an inner group are adjacent, and the first key of an item, which gets the dash, must have a value.
 func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 	group := ""
 	for i, k := range keys {

@@ -45,6 +45,7 @@ const (
 )
 
 // Keys returns every key in the order of the documentation.
+// Draft.Write needs the keys of each group to be adjacent, and a list to begin with its required key.
 func Keys() []Key {
 	return []Key{
 		{Path: "source.name", Doc: "" +
@@ -293,6 +294,8 @@ func keysAndGroups() []string {
 
 // eachKey calls do with the path and the field of every key in v, which is the part of a Config at path. The tag key of a field
 // is its name in the file.
+// A list of structs is followed item by item, with paths such as "streams[0].name". Any other list, and a map, is one key. do can set the field
+// only if v is addressable.
 func eachKey(v reflect.Value, path string, do func(path string, field reflect.Value)) {
 	switch {
 	case v.Kind() == reflect.Struct:

@@ -40,6 +40,7 @@ func AddFlags(fs *pflag.FlagSet) {
 
 // Load reads and checks a configuration. Its error is of type Problems, and contains everything that is wrong. Load opens the
 // files with secrets and credentials, but connects to no server.
+// The sources are read from the weakest to the strongest: defaults, file, environment, flags.
 func Load(o Options) (*Config, *Origins, error) {
 	if o.Environ == nil {
 		o.Environ = os.Environ()
@@ -92,6 +93,7 @@ func Load(o Options) (*Config, *Origins, error) {
 }
 
 // FlagValues returns the values that the flags of AddFlags set, by the path of their key. Its error is of type Problems.
+// It reads no file of configuration, and reports only the problems of keys that a flag sets. The values may contain secrets.
 func FlagValues(flags *pflag.FlagSet) (map[string]string, error) {
 	l := newLoader()
 	l.addFlags(flags)
@@ -119,7 +121,7 @@ type loader struct {
 	keys     map[string]Key   // by path
 	values   map[string]value // by path: what the strongest source contains, or the default
 	items    map[string]int   // the lengths of the lists
-	source   int              // the number of the source that is being read
+	source   int              // of the source that is being read: 1 the file, 2 the environment, 3 the flags
 	failed   map[string]bool  // paths that already have a problem
 	urls     []givenURL       // postgres.url before each stronger source was read
 	problems Problems
@@ -137,6 +139,7 @@ type value struct {
 func (l *loader) isGiven(path string) bool { return l.values[path].source > 0 }
 
 // isFromFile reports whether the value of a key that is given was read from a file of its own, which <path>_file names.
+// It holds only after set has run for path. It is also true if neither key is given.
 func (l *loader) isFromFile(path string) bool {
 	return l.values[path+fileSuffix].source == l.values[path].source
 }
@@ -144,8 +147,8 @@ func (l *loader) isFromFile(path string) bool {
 // Origins records where each value of a configuration came from.
 type Origins struct {
 	values   map[string]value
-	warnings []Problem
-	doubts   []Problem
+	warnings []Problem // of deprecated keys
+	doubts   []Problem // loader.warnings
 }
 
 // Warnings returns a problem for each deprecated key that was given. They do not make the configuration invalid.

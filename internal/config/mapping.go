@@ -39,7 +39,7 @@ func asText(raw any) any {
 	return raw
 }
 
-// parseField reads a column's name, or a group of keys.
+// parseField reads a column's name, or a group of keys. With an error, f has the keys that were read until then.
 func parseField(raw any) (f event.Field, wrong *valueError) {
 	group, isGroup := raw.(map[string]any)
 	if !isGroup {
@@ -69,7 +69,7 @@ func parseField(raw any) (f event.Field, wrong *valueError) {
 	return f, nil
 }
 
-// fieldKeys returns pointers to the parts of f, by their keys.
+// fieldKeys returns pointers to the parts of f, by their keys. That of default is f.Default itself, which may be nil.
 func fieldKeys(f *event.Field) map[string]any {
 	return map[string]any{
 		"column": &f.Column, "columns": &f.Columns, "value": &f.Value, "path": &f.Path, "before": &f.Before, "after": &f.After, "default": f.Default,
@@ -116,6 +116,7 @@ func (l *loader) setEntries(path string, field reflect.Value) {
 }
 
 // parseOnly returns the values that one entry of only selects.
+// null becomes event.Null. An empty list is a problem; outline.readValue also makes one of a name without a value.
 func (l *loader) parseOnly(path string, raw any) (values []string) {
 	if items, isList := raw.([]any); isList && len(items) == 0 {
 		v := l.values[path]
@@ -148,6 +149,7 @@ func withNulls(raw any) any {
 }
 
 // setFields reads the keys of columns that are more than a name.
+// Each sets its column in o.Columns. A valid one that is more than a whole column also goes into o.fields.
 func (l *loader) setFields(o *Outbox, path string) {
 	eachKey(reflect.ValueOf(&o.Columns).Elem(), path, func(child string, column reflect.Value) {
 		group, isGroup := l.values[child].raw.(map[string]any)
@@ -184,6 +186,7 @@ func (l *loader) setFields(o *Outbox, path string) {
 const ifPresent = "default, if the table has it"
 
 // setOptional notes the default column names that the table need not have: see event.Table.Optional.
+// That applies only to an outbox of events that names both id and payload, or that isSparse.
 func (l *loader) setOptional(o *Outbox, path string) {
 	if o.Kind != "event" {
 		return

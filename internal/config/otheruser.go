@@ -11,6 +11,7 @@ func (l *loader) rememberURL() {
 }
 
 // isPasswordOfOtherUser reports whether a flag or variable has overridden postgres.url with another user, and has left the password.
+// The password may also be a command. It is false if the overridden URL is absent or cannot be read.
 func (l *loader) isPasswordOfOtherUser(p Postgres) bool {
 	urlSource := l.values["postgres.url"].source
 	passwordSource := max(l.values["postgres.password"].source, l.values[passwordCommand].source)

@@ -49,6 +49,7 @@ func CleanPostgresURL(conn string) string {
 }
 
 // fromJDBC converts a parameter that JDBC reads differently from libpq.
+// It returns "" to drop it. hasMode is set if the URL has an sslmode, which overrides ssl.
 func fromJDBC(pair string, hasMode bool) string {
 	name, value, hasValue := strings.Cut(pair, "=")
 	switch {

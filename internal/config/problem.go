@@ -99,6 +99,7 @@ func (l *loader) sourceProblem(origin, reason, hint string) {
 }
 
 // unknown records a key or variable that does not exist. note is appended to the hint.
+// known are the names to suggest. It records nothing once there are 100 problems of any kind.
 func (l *loader) unknown(name, origin string, known []string, note string) {
 	const most = 100 // a file with more is no configuration
 	if len(l.problems) >= most {
@@ -112,7 +113,8 @@ func (l *loader) unknown(name, origin string, known []string, note string) {
 	l.problems = append(l.problems, Problem{Key: name, Origin: origin, Reason: "is not a configuration key", Hint: hint + note})
 }
 
-// sorted returns the problems in the order of the documentation. Those of whole sources and unknown keys come first.
+// sorted sorts l.problems into the order of the documentation, and returns them. Those whose path is not in Keys come first, such as those of
+// whole sources, groups and unknown keys.
 func (l *loader) sorted() Problems {
 	keys := Keys()
 	place := func(p Problem) int {
@@ -139,8 +141,8 @@ func shorten(value string) string {
 	return value
 }
 
-// nearest returns the candidate that word most likely stands for; "" if none is close. Both are paths. A candidate that differs
-// only in its group is close.
+// nearest returns the candidate that word most likely stands for; "" if none is close. They may be paths, variables or values. Close means at
+// most one edit, plus one for every three bytes of word. A wrong or missing group counts as two edits. In a tie, the first candidate wins.
 func nearest(word string, candidates []string) string {
 	const longest = 100 // longer text is not a misspelled key
 	if len(word) > longest {

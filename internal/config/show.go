@@ -49,6 +49,7 @@ func WriteJSON(w io.Writer, c *Config, o *Origins) error {
 
 // shown returns the configuration as YAML, with origins as comments. It contains only keys with an origin: the others do not
 // apply. If typed, everything but numbers and booleans is marked as text, even a size like 0.
+// typed is set for JSON. Without it, column names with the origin ifPresent are left out.
 func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 	keys, t := keysByPath(), tree{"": {Kind: yaml.MappingNode}}
 	eachKey(reflect.ValueOf(c).Elem(), "", func(path string, v reflect.Value) {
@@ -88,6 +89,8 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 	return t[""]
 }
 
+// yamlValue returns a value as a node that fits on one line. A []string with one item loses its brackets, and event.Null becomes null. typed is
+// as for shown.
 func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 	if f, ok := v.Interface().(event.Field); ok {
 		return yamlField(f)
@@ -126,6 +129,7 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 type tree map[string]*yaml.Node
 
 // add puts a node at path, after adding the groups and lists that contain it.
+// t must have the root under "". Items are appended whatever their index, so they must be added in order.
 func (t tree) add(path string, n *yaml.Node) {
 	end := max(strings.LastIndexAny(path, ".["), 0)
 	parent, isItem := path[:end], path[end] == '['

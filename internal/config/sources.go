@@ -33,7 +33,8 @@ func (l *loader) addDefaultLists() {
 	}, func(string) string { return "default" })
 }
 
-// addFile adds the values of a file, or of DefaultFile if none is named. It returns false if that does not exist.
+// addFile adds the values of the file named, or of DefaultFile if that is "". A text that is not empty takes the place of the file's content. It
+// returns false only if no file is named and DefaultFile does not exist. Every other failure is recorded as a problem.
 func (l *loader) addFile(named, text string) bool {
 	l.source++
 	name := cmp.Or(named, DefaultFile)
@@ -192,6 +193,8 @@ func (l *loader) addKey(key Key, path string, origin func(path string) string) {
 	}
 }
 
+// addGroup adds the entries of the group at path, which is "" for the top level. A name with a dot is unknown, even if it spells the path of a
+// key. An unknown name is masked if it may be a secret.
 func (l *loader) addGroup(path string, group map[string]any, origin func(path string) string) {
 	known := keysAndGroups()
 	for _, name := range slices.Sorted(maps.Keys(group)) {
@@ -235,6 +238,7 @@ func (l *loader) exampleBelow(group string) string {
 }
 
 // parseFile returns the values of a YAML document, and fills in its outline.
+// An empty document has no values, and is no error. o.read corrects nodes, so it must run before they are decoded.
 func parseFile(data []byte, o *outline) (values map[string]any, err error) {
 	d := yaml.NewDecoder(bytes.NewReader(data))
 	var doc yaml.Node

@@ -41,6 +41,7 @@ func (c *Config) Reaches(o Outbox) bool {
 }
 
 // checkReach requires that the subjects of an outbox's stream are known, and that its template can produce one of them.
+// Unknown subjects are a problem only if rows choose their destination (Route.Open). Otherwise they are a warning.
 func (l *loader) checkReach(c *Config, path string, o Outbox) {
 	route, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject, H3Resolution: o.H3Resolution})
 	if err != nil { // reported at its own key

@@ -25,6 +25,7 @@ func (l *loader) setTableColumns(path string, field reflect.Value) {
 }
 
 // parseTableColumns reads tables[].columns. Each item is a column, or {name: column}. names is nil if no column has another name.
+// It maps a column to its published name, which is the reverse of how an item is written.
 func parseTableColumns(raw any) (columns []string, names map[string]string, err *valueError) {
 	const hint = "write it like [name, {owner: owner_name}], which publishes the column owner_name as owner"
 	for _, item := range asList(raw) {

@@ -62,6 +62,7 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 }
 
 // Routing returns a digest of the settings that decide which of the table's rows go where, and what their messages say.
+// The digest is part of the table's stored signature. A change of the list below, or of its encoding, makes every table look rerouted.
 func (t Table) Routing(hasGeometry bool) string {
 	t.token = "" // it changes only the wildcards
 	o := t.Outbox(hasGeometry)

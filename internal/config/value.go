@@ -16,6 +16,7 @@ type valueError struct{ reason, hint string }
 // parseValue sets a field to raw, which comes from YAML, JSON, a variable or a flag. The type of the field determines how its
 // value is written: time.Duration as "10s", int64 as a size like "64MiB", float64 as a share like "50%", int as a number, []int
 // as several numbers in brackets, and []string as one name, or several in brackets.
+// After an error the field may have been changed. A field of any other type is left alone, without an error.
 func parseValue(field reflect.Value, raw any) *valueError {
 	text := fmt.Sprint(raw)
 	if f, ok := raw.(float64); ok {
@@ -68,6 +69,7 @@ func parseValue(field reflect.Value, raw any) *valueError {
 }
 
 // parseItems sets a field to the items of a list, or to a single one. It returns false if one of them cannot be read.
+// Without items, a []string becomes nil, and an []int empty.
 func parseItems(field reflect.Value, raw any) bool {
 	items := asList(raw)
 	if len(items) == 0 && field.Type().Elem().Kind() == reflect.String {
@@ -148,6 +150,7 @@ func sizeUnit(written string) int64 {
 	return 0
 }
 
+// parseSize sets v to the bytes of a size such as 1.5GiB, rounded down. "" is 0.
 func parseSize(v *int64, text string) *valueError {
 	if text == "" { // not given
 		*v = 0

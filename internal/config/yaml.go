@@ -77,6 +77,7 @@ func (o *outline) checkLimits(n *yaml.Node, depth int) error {
 }
 
 // readValue refuses, corrects or doubts a value that YAML reads differently from what its writer most likely meant.
+// It corrects n in place, before the document is decoded. The first case that fits decides. depth is 1 for the value of a top-level key.
 func (o *outline) readValue(path string, n *yaml.Node, depth int) error {
 	isNull := n.Tag == "!!null"
 	isPlain := n.Style == 0 // without quotes, brackets or a tag
@@ -150,6 +151,7 @@ func isOmitted(n *yaml.Node) bool { return n.Tag == "!!null" && n.Value == "" }
 func isLiteral(path string) bool { return literalPath.MatchString(path) || listItem.MatchString(path) }
 
 // checkEncoding returns why data is not the text of a YAML file, with the line, which the decoder does not name.
+// Both results are "" if nothing is wrong.
 func checkEncoding(data []byte) (reason, hint string) {
 	const save = `save the file as UTF-8: in Notepad with "Save as" and the encoding UTF-8, or with iconv -t UTF-8`
 	line := 1
@@ -171,6 +173,7 @@ func checkEncoding(data []byte) (reason, hint string) {
 }
 
 // yamlReason explains why data is not YAML. It leaves out what the decoder quotes of a value, which may be a secret.
+// The causes are guessed from data and from the decoder's wording, and the first that fits is given.
 func yamlReason(data []byte, err error) string {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	tab := tabIndent.FindIndex(data)

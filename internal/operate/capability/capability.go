@@ -44,7 +44,7 @@ type outbox struct {
 	order outboxsql.Order
 	// unordered is set if no column defines the order, so that order is a guess.
 	unordered bool
-	finders   []outboxsql.Finder
+	finders   []outboxsql.Finder // the columns by which verification can find new rows, the best first
 	polled    bool
 	// kept is set if published rows stay in the table.
 	kept bool
@@ -53,6 +53,7 @@ type outbox struct {
 }
 
 // Read returns what the table t of an outbox allows. It needs no privilege on the table.
+// If only the cure cannot be read, it returns the report without one, and the error.
 func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Table) (*Report, error) {
 	finders, err := t.Finders(ctx, q)
 	if err != nil {
@@ -74,6 +75,8 @@ func allowed(text string) Aspect { return Aspect{Text: text} }
 
 func lacking(text string) Aspect { return Aspect{Lacking: true, Text: text} }
 
+// ordering judges the order of events. A slot sends new rows in commit order, so the table's order matters only with polling, and for kept rows
+// that a first start or a repair reads.
 func (o *outbox) ordering() Aspect {
 	doubt := o.order.Doubt()
 	switch {
@@ -93,6 +96,7 @@ func (o *outbox) ordering() Aspect {
 	return lacking("new rows are in commit order, but a first start or a repair may be out of order, because " + doubt)
 }
 
+// verification judges whether the running bridge can find all new rows, to compare them with their stream.
 func (o *outbox) verification() Aspect {
 	switch {
 	case o.polled:
@@ -117,6 +121,7 @@ func (o *outbox) verification() Aspect {
 	return allowed("of all new rows, by " + best.Column)
 }
 
+// recovery judges whether a recovery can tell an event that the stream has lost from one that has expired there.
 func (o *outbox) recovery() Aspect {
 	switch created := o.table.CreatedName(); {
 	case !o.kept:

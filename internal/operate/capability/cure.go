@@ -24,6 +24,7 @@ type Cure struct {
 }
 
 // cure prefers a column that grows, then one that a small change makes grow, and adds one only if there is neither.
+// It only reads the catalog, and runs none of the SQL.
 func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	t, c := o.table, &Cure{}
 	column := o.curableColumn()
@@ -120,6 +121,7 @@ func (o *outbox) suffices(column string) bool {
 
 // orderBy returns the order that begins with a column. The rows that are older than an added column all have 0 in it, so they keep
 // their former order behind it, unless equal values are ordered that way in any case.
+// A due column still comes before it. column need not exist yet.
 func (o *outbox) orderBy(column string) (order []string) {
 	t := o.table
 	if column == o.order.Lead() {
@@ -142,6 +144,7 @@ func (o *outbox) isDefault(column string) bool {
 }
 
 // index returns the statements for the index that polling or verification needs after the change, if it is missing.
+// column is the one that will grow, and order the result of orderBy. Verification needs an index on column, and polling one in that order.
 func (o *outbox) index(ctx context.Context, q outboxsql.Querier, column string, order []string) ([]string, error) {
 	if !o.polled {
 		if o.hasFullIndex(column) {

@@ -20,6 +20,8 @@ func (o *outbox) hasFullIndex(column string) bool {
 }
 
 // whyGapWaits returns what the table lacks for missing.CompareGap, as a clause that can follow "because", or "".
+// A gap is the rows that a lost slot has not sent. CompareGap lets a recovery publish them before it compares all older rows. The result is also
+// "" unless recoversGaps.
 func (o *outbox) whyGapWaits() string {
 	created := o.table.CreatedName()
 	counters := slices.DeleteFunc(o.table.GrowingColumns(), func(name string) bool { return !o.isCounter(name) })

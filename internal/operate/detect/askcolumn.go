@@ -25,8 +25,8 @@ func (g *guess) askColumn(columns []*column) {
 	g.ask(q)
 }
 
-// askWhichMark is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if rows have
-// only the one that was not chosen.
+// askWhichMark is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if pending rows have the one
+// that g.mark does not name. The keys of g.mark are set already; Find.For removes them while the question is open.
 func (g *guess) askWhichMark() {
 	chosen := g.t.column(g.mark.Column)
 	if g.Framework != "" || g.isIndexed(chosen) || chosen.matches(outwardName) { // each of these decides
@@ -55,6 +55,7 @@ func (g *guess) isOtherMark(c *column) bool {
 }
 
 // answerColumn returns the answer that a column is the mark.
+// Values in it are guesses. It has one for done only if the column has exactly one value besides the pending one.
 func (g *guess) answerColumn(c *column) config.Answer {
 	if g.marksByBeingSet(c) {
 		meaning := fmt.Sprintf("%s is set when a row is published (%s it set)", c.Name, rowsHave(g.count(isSet(c))))
@@ -86,6 +87,7 @@ func (g *guess) marksByBeingSet(c *column) bool {
 }
 
 // firstValue returns the value that a new row probably has in a column with these values.
+// values is the result of g.values. The guess is only offered in an answer, so the last resort may be a value that no row has.
 func (g *guess) firstValue(c *column, values []string) string {
 	switch initial := literals(c.Default); {
 	case initial != nil:
@@ -94,7 +96,7 @@ func (g *guess) firstValue(c *column, values []string) string {
 		return "0"
 	case c.startsAsNull() && g.count(isOneOf(c, []string{event.Null})) > 0:
 		return event.Null
-	case values != nil: // the most frequent one is first, and most rows are published
+	case values != nil: // of sampled values the rarest is last, and most rows are published
 		return values[len(values)-1]
 	}
 	return "PENDING"

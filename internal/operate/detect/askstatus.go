@@ -54,6 +54,7 @@ func (g *guess) statusReadings(s *status) (readings [][]string) {
 }
 
 // statusAnswers returns the answers to offer for each source kind. Those for polling also say what becomes of a published row.
+// Each of readings is one possible list of pending values, and is not empty.
 func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolling []config.Answer) {
 	offered := mostAnswers
 	if len(readings) > 1 { // the combinations would be too many
@@ -90,7 +91,8 @@ func (g *guess) waitsIf(c *column, pending []string) string {
 	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(pending), rowsHave(g.count(isOneOf(c, pending))))
 }
 
-// likelyPending returns the values to offer for pending rows: those that the table has, and then usual ones.
+// likelyPending returns the values to offer for pending rows: those that the table has, and then usual ones, up to mostAnswers. NULL is offered
+// in addition: first if unsent rows have it, and last if only new rows would.
 func (s *status) likelyPending() []string {
 	values := distinct(those(s.known, s.mayBePending), s.usualPending())
 	values = atMost(values, mostAnswers)
@@ -116,7 +118,8 @@ func (s *status) usualPending() []string {
 	return []string{s.styled("pending"), s.styled("new")}
 }
 
-// likelyDone returns the values to offer for published rows: those that the table has, and then a usual one.
+// likelyDone returns the values to offer for published rows. If s.done is known, that is the only one. Otherwise they are the known values that
+// may mean it, and then a new one, unless an enum or a constraint lists all values. pending must not be empty.
 func (s *status) likelyDone(pending []string) []string {
 	if s.done != "" {
 		return []string{s.done}

@@ -8,7 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// assign chooses a column for each part of an event, by names and types alone. A column is used for the first part that it fits.
+// assign chooses a column for each part of an event, by names and types alone. take gives a column to the first part that asks for it, so the
+// order of its calls matters. Frameworks and the checks against rows may change the choice later.
 func (g *guess) assign() {
 	t := g.t
 	g.native = t.isNative()
@@ -60,7 +61,7 @@ func (t *relation) isNative() bool {
 	return err == nil
 }
 
-// identifier returns the column that identifies an event, or nil.
+// identifier returns the column that identifies an event, or nil. The later choices need not be unique: checkID tests them against the rows.
 func (t *relation) identifier() *column {
 	identifies := func(c *column) bool { return c.isKey() && c.Unique && c.NotNull }
 	return cmp.Or(

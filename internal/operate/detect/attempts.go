@@ -13,6 +13,7 @@ const fewestAttempts = 3
 func (c *column) countsAttempts() bool { return c.isInteger() && c.matches(attemptName) }
 
 // doubtExhausted adds a doubt about pending rows that have used up their attempts.
+// askDoubts turns it into a question. If no filter can leave exactly these rows out, the doubt has no entry in g.doubtful.
 func (g *guess) doubtExhausted() {
 	c, condition := g.exhausted()
 	if c == nil || g.only[c.Name] != nil {
@@ -41,7 +42,7 @@ func (g *guess) doubtExhausted() {
 }
 
 // exhausted returns the column that counts attempts, and the condition for rows at which the old relay may have stopped.
-// The column is nil if nothing shows a limit.
+// The column is nil if nothing shows a limit. It is also nil for the table of a framework.
 func (g *guess) exhausted() (c *column, condition string) {
 	if g.Framework != "" {
 		return nil, ""

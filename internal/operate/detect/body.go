@@ -41,6 +41,7 @@ func (g *guess) joinStates() {
 }
 
 // nameFormat is for a payload of text or bytes, whose format only the rows show.
+// It sets Content-Type to JSON, or notes that the format is unknown, unless that header is mapped already.
 func (g *guess) nameFormat() {
 	values := g.sample(g.payload, documentRows)
 	for _, v := range values {
@@ -81,7 +82,8 @@ func (g *guess) bodyHeaders() {
 	}
 }
 
-// wholeRow is for a table without a payload. It makes the body from the columns, except those that a relay changes.
+// wholeRow is for a table without a payload. It makes the body from the columns, except secrets, generated ones and those that a relay changes.
+// g.payload becomes a stand-in without a name, which is no column of the table.
 func (g *guess) wholeRow() {
 	var names []string
 	for _, c := range g.t.columns {

@@ -16,11 +16,11 @@ import (
 type relation struct {
 	Name             string // schema.table
 	Unlogged         bool
-	HasRows          bool
+	HasRows          bool     // by the statistics
 	Predicates       string   // the conditions of its partial indexes, one a line
 	Parents          []string // the tables from which it inherits
 	streamed, polled bool     // see Find
-	unread           error    // why its rows could not be read
+	readErr          error    // of the first failed read of its rows; all later samples are then empty
 	columns          []*column
 	capturedTo       string // the outbox of features that its capture triggers write
 	capturedVersion  string // the version column that they read
@@ -39,10 +39,10 @@ type column struct {
 	RefersTo  string // the table that a foreign key of this column alone refers to
 	NotNull   bool
 	Generated bool
-	Default   string   // an SQL expression
+	Default   string   // an SQL expression; "" without one, and GENERATED for a generated column
 	Checks    string   // the CHECK constraints of this column alone, and of its domain
 	Labels    []string // of an enum
-	folded    string
+	folded    string   // fold(Name): lower case, without separators
 }
 
 // name returns the column's name, or "" for nil.
@@ -85,7 +85,7 @@ func (c *column) isInteger() bool {
 }
 
 // isReadable reports whether no attempt to read the rows has failed.
-func (t *relation) isReadable() bool { return t.unread == nil }
+func (t *relation) isReadable() bool { return t.readErr == nil }
 
 func (t *relation) column(name string) *column {
 	i := slices.IndexFunc(t.columns, func(c *column) bool { return c.Name == name })
@@ -132,9 +132,9 @@ func (t *relation) bindable() []event.Column {
 // PostgreSQL takes to print an expression grows with the square of it. A default is printed without its table.
 const mostDescribed = "200"
 
-// query returns a row for each column of the users' ordinary and partitioned tables. Partitions are covered by their
-// partitioned table.
-const query = `
+// columnsQuery returns a row for each column of the users' ordinary and partitioned tables. Partitions are covered by their
+// partitioned table. read scans the select list by position, so change both together.
+const columnsQuery = `
 SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
        c.reltuples > 0 OR coalesce(pg_stat_get_live_tuples(c.oid), 0) > 0,
        a.attname::text, t.oid, t.typname::text,
@@ -166,8 +166,9 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
    AND NOT EXISTS (SELECT FROM pg_depend x WHERE x.classid = 'pg_class'::regclass AND x.objid = c.oid AND x.deptype = 'e')
  ORDER BY 1, a.attnum`
 
-// readPublished records which tables were set up for tidegate. Its publications have only inserts, and its indexes show polling. After a
-// switch of the source kind a table has both, and the slot decides.
+// readPublished sets streamed and polled, at most one for each table. A publication counts as tidegate's if it has that name or publishes no
+// updates. Polling shows in the name of its index. After a switch of the source kind a table has both. It then counts as streamed if the database
+// has any slot of pgoutput.
 func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) error {
 	const query = `SELECT name, listed AND (NOT indexed OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput')), indexed
   FROM (SELECT n.nspname || '.' || c.relname AS name,
@@ -185,17 +186,31 @@ func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) erro
 	})
 }
 
-// read returns the tables that are searched, with their columns. The query has a row for each column, table by table.
+// read returns the tables that are searched, sorted by name, with their columns and capture triggers. It leaves streamed and polled to
+// readPublished.
 func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	var (
 		tables []*relation
 		t      relation
 		c      column
 	)
-	err := charset.ForEachRow(ctx, conn, query, nil, []any{
-		&t.Name, &t.Unlogged, &t.HasRows, &c.Name, &c.TypeOID, &c.Type, &c.Counted, &c.Unique, &c.KeyPart, &c.Array, &c.Spatial, &c.RefersTo,
-		&c.NotNull, &c.Generated, &c.Default, &c.Checks, &c.Labels, &t.Predicates, &t.Parents,
+	// The targets follow the select list of columnsQuery. Each comment names what the query reads there.
+	err := charset.ForEachRow(ctx, conn, columnsQuery, nil, []any{
+		&t.Name, &t.Unlogged, // relname, relpersistence
+		&t.HasRows,                   // reltuples
+		&c.Name, &c.TypeOID, &c.Type, // attname, t.oid, typname
+		&c.Counted,           // attidentity
+		&c.Unique,            // indisunique
+		&c.KeyPart,           // indisprimary
+		&c.Array, &c.Spatial, // typcategory, typname
+		&c.RefersTo,                          // contype 'f'
+		&c.NotNull, &c.Generated, &c.Default, // attnotnull, attgenerated, given.value
+		&c.Checks,     // contype 'c'
+		&c.Labels,     // pg_enum
+		&t.Predicates, // partial.predicates
+		&t.Parents,    // pg_inherits
 	}, func() error {
+		// The rows of a table are adjacent. The next row overwrites t and c, so both are copied.
 		if len(tables) == 0 || tables[len(tables)-1].Name != t.Name {
 			fresh := t
 			tables = append(tables, &fresh)

@@ -17,7 +17,8 @@ func (g *guess) checkColumns(ctx context.Context, conn *pgx.Conn) {
 	g.runChecks(ctx, conn, g.checkID, g.checkPayload, g.checkVersion, g.checkSeq)
 }
 
-// runChecks runs checks against the table. A check that cannot read the rows changes nothing, and noteLimitations reports that.
+// runChecks runs every check, in order. The first error becomes g.t.readErr, which ends all sampling, and which noteLimitations reports. If the
+// table cannot be opened, no check runs, and a note says so.
 func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(context.Context, *evidence.Table) error) {
 	if g.evidence == nil {
 		table, err := evidence.Open(ctx, conn, g.Table)
@@ -30,12 +31,13 @@ func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(co
 
 	for _, check := range checks {
 		if err := check(ctx, g.evidence); err != nil && g.t.isReadable() {
-			g.t.unread = err
+			g.t.readErr = err
 		}
 	}
 }
 
 // checkEventType is for a table with both type and message_type. One names the event, and the other its category, such as command.
+// The one with more distinct values becomes the event type; in a tie, as without rows, that is message_type.
 func (g *guess) checkEventType() {
 	specific := g.t.named("messagetype messagename msgtype", (*column).isText)
 	hasBoth := specific != nil && fold(g.eventType.name()) == "type"
@@ -49,6 +51,7 @@ func (g *guess) checkEventType() {
 }
 
 // checkID is for a table whose id is unique only together with another column, such as a tenant.
+// If sampled ids repeat, a counter becomes the id. Without a counter the table is rejected. One that is published already only gets a note.
 func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
 	if g.id.Unique || !g.t.isReadable() {
 		return nil
@@ -71,7 +74,7 @@ func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
 	return nil
 }
 
-// checkPayload is for a table of JPA, whose @Lob stores the number of a large object.
+// checkPayload is for a table of JPA, whose @Lob stores the number of a large object. It rejects such a table.
 func (g *guess) checkPayload(ctx context.Context, table *evidence.Table) (err error) {
 	refers := g.payload.Type == "oid"
 	if (g.payload.isText() || g.payload.isInteger()) && g.t.isReadable() {
@@ -84,6 +87,7 @@ func (g *guess) checkPayload(ctx context.Context, table *evidence.Table) (err er
 }
 
 // checkVersion is for a table that numbers something else than an aggregate's events: those of a transaction, or the payload's schema.
+// It unmaps a version that the rows contradict, and notes weaker doubts.
 func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 	if g.version == nil || g.numbersEvents() {
 		return nil
@@ -106,6 +110,7 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 }
 
 // checkSeq is for a table whose column seq begins anew in each transaction. Without order_by, it would order the rows.
+// If the rows show that, it sets g.seqFalls so that setOrder chooses another column. Without one, it only adds a note.
 func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 	seq := g.t.column(outboxsql.Seq)
 	ordersByOwnNumber := seq != nil && seq.mayRepeat() && g.hasDefaultOrder()

@@ -1,5 +1,8 @@
 // Package detect finds outbox tables in a database, and proposes a configuration for them. It reads the catalog, which any role
 // may do, and a bounded sample of the likely tables if the role may read them.
+//
+// The old relay is the program that has published a table until now. A mark is the column by which it shows a row as published.
+// A folded name is in lower case and has no separators. A list of folded names is one string with spaces, the preferred name first.
 package detect
 
 import (
@@ -22,6 +25,7 @@ type Find struct {
 	Kind      string // event or feature
 	Framework string // "" if unknown
 	// Keys holds the outbox's keys that differ from their defaults, such as "columns.id". The values can be encoded as JSON.
+	// An absent key has its default, and "" unmaps a column.
 	Keys     map[string]any
 	Feature  config.Feature // for kind feature
 	Own      bool           // tidegate migrate has created it
@@ -57,8 +61,10 @@ type Find struct {
 	keeps               bool     // see keepsEvents
 }
 
-// Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
-// tables are named, it takes exactly those, or returns an *exitcode.Error.
+// Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. A table that inherits
+// from a find is in neither list.
+// If tables are named, it looks only at those, and skips only one that lacks the necessary columns. An unknown or ambiguous name is an
+// *exitcode.Error. Rows that cannot be read are no error: the find gets a note.
 func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Find, skipped []Skipped, err error) {
 	all, err := read(ctx, conn)
 	if err == nil {
@@ -116,6 +122,7 @@ func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
 }
 
 // choose returns the named tables, or all if none is named. Schema and case matter only if a name is ambiguous without them.
+// The result has the order of all. what is the noun for errors, such as "outbox".
 func choose(all []*relation, names []string, what string) ([]*relation, error) {
 	var chosen []string
 	for _, name := range names {
@@ -143,6 +150,7 @@ func choose(all []*relation, names []string, what string) ([]*relation, error) {
 }
 
 // recognize maps the table, and reports whether it is taken as an outbox. requested is set if the user has named it.
+// Call it once for each guess. After false, g keeps what was recognized, for skip.
 func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, requested bool) bool {
 	g.assign()
 	carriesEvents := g.payload != nil && g.hasAggregate()
@@ -171,6 +179,8 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 }
 
 // asEvent finds the parts of an outbox that carries its payload, and reports whether the table has the columns for that.
+// It also returns false for a table that was not requested and does not look like an outbox. After true, g.id and g.payload are not nil, but
+// g.reject may be set.
 func (g *guess) asEvent(requested bool) bool {
 	f := frameworkOf(g.t)
 	ofFramework := f != nil && !g.hasOtherPurpose()

@@ -44,6 +44,7 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 }
 
 // setSnapshot decides what the first start does with existing rows. It publishes them, unless a table's rows have no order.
+// Then it sets skip, or leaves slot.snapshot unset for the user to choose.
 func setSnapshot(d *config.Draft, finds []Find) {
 	unordered := those(finds, func(f Find) bool { return f.HasRows && f.Numbering != "" })
 	if len(unordered) == 0 {
@@ -68,7 +69,8 @@ func setSnapshot(d *config.Draft, finds []Find) {
 	}
 }
 
-// deletesAll reports whether polling is to delete the rows of all finds. A file for a slot says so only if their relays do.
+// deletesAll reports whether the file gets poll.published: delete, which applies to all outboxes. One find that is marked or cannot be polled
+// rules that out. A file for a slot gets the key only if the old relay of every find deletes its rows.
 func deletesAll(finds []Find, polls bool) bool {
 	for _, f := range finds {
 		mustKeep := f.Marks || f.NotPolled != ""
@@ -90,6 +92,7 @@ func stopOldRelay(polls bool) string {
 }
 
 // mayHaveSentRows returns the tables in which the first start cannot tell pending rows from those that another relay has sent.
+// It leaves out those with hasPositionTable, which have a note of their own.
 func mayHaveSentRows(finds []Find) (tables []string) {
 	for _, f := range finds {
 		publishesAll := f.HasRows && f.Numbering == "" && !f.selects()

@@ -48,6 +48,7 @@ func (g *guess) findDue() *column {
 }
 
 // findWaitingRows records why the table's rows may have to wait, which only polling can make them do.
+// It runs after decidePublishing, whose mark and questions it reads.
 func (g *guess) findWaitingRows() {
 	markIsAsked := g.mark.Column == "" && slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
 	epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) })
@@ -65,6 +66,8 @@ func (g *guess) findWaitingRows() {
 }
 
 // For returns the outbox as a source kind publishes it, with the questions that this kind needs answered.
+// The keys of open questions are removed. Keys and Notes are copies, so f is unchanged. Do not call For on its own result, which would repeat
+// notes.
 func (f Find) For(polls bool) Find {
 	f.Keys, f.Notes = maps.Clone(f.Keys), slices.Clone(f.Notes)
 	f.Questions = f.forSlot
@@ -87,6 +90,7 @@ func (f Find) For(polls bool) Find {
 }
 
 // waitForDue sets the key due, if the table has such a column. It must come first in the order.
+// An order_by that is not set stays so, because its default begins with the due column.
 func (f *Find) waitForDue() {
 	if f.Due == "" {
 		return

@@ -29,6 +29,7 @@ type envelope struct {
 
 // envelope returns the envelope that all objects are. ok is false if they may be ordinary events. Names alone do not decide: an
 // event can have a topic and a body too, but then its body is a plain text, or it has members of its business beside them.
+// Even if ok is false, e has the members that were found, which possibleBody uses.
 func (all objects) envelope() (e envelope, ok bool) {
 	e = envelope{
 		topic:   all.find(topicMembers+" "+vagueTopicMembers, isTopic),
@@ -188,7 +189,7 @@ func (g *guess) noteNoRowSampled() {
 		return
 	}
 	why, when := "the table is empty", "it has a row"
-	if g.t.unread != nil {
+	if g.t.readErr != nil {
 		why, when = "no row could be read", "one can"
 	}
 	g.note("No column gives a topic or an event type, and " + why + ". If " + g.payload.Name + " holds envelopes with a topic and a body, " +

@@ -12,6 +12,7 @@ import (
 )
 
 // asFeature maps an outbox that refers to rows of a table with a geometry, by id and version. It reports whether the table is one.
+// After false, g is unchanged. The first column that fits decides.
 func (g *guess) asFeature(all []*relation) bool {
 	t := g.t
 	for _, id := range t.columns {
@@ -59,6 +60,7 @@ func (g *guess) suggestFeatures(all []*relation) {
 func (c *column) stem() (string, bool) { return strings.CutSuffix(words(c.Name), " id") }
 
 // setFeature sets the keys of an outbox of features. It unmaps the columns that would otherwise be expected under their default name.
+// features.ID must not be empty.
 func (f *Find) setFeature(c event.Columns, features config.Feature) {
 	f.Kind, f.Feature = "feature", features
 	put := func(key, value, usual string) {
@@ -81,8 +83,8 @@ func (f *Find) setFeature(c event.Columns, features config.Feature) {
 	}
 }
 
-// featureColumns guesses the columns of an outbox that refers to features by the column id. Optional ones keep their default names,
-// which a table may lack.
+// featureColumns guesses the columns of an outbox that refers to features by the column id. stem is parcel for parcel_id. A column that is
+// searched here and not found is "". The others keep their default names, which the table may lack.
 func (g *guess) featureColumns(id, stem string) event.Columns {
 	t := g.t
 	c := event.DefaultColumns(event.KindFeature)
@@ -114,6 +116,7 @@ func (g *guess) featureVersion(stem string) string {
 
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
 // by its name, else the only candidate.
+// It returns nil if none fits, or if several do and nothing decides. stem is parcel for the column parcel_id.
 func featuresFor(t *relation, id *column, stem string, all []*relation) *config.Feature {
 	var fit []*config.Feature   // the tables with a geometry, a version and a key that fits id
 	var plain []*config.Feature // those of them whose version is more than the lock counter of an ORM
@@ -221,6 +224,7 @@ const unknownTable = "SCHEMA.TABLE"
 
 // someFeatures guesses the features of a table that has the columns feature_id and feature_version, and names no table. It returns feature_id
 // and the only table with a geometry, or unknownTable if there are several.
+// Both results are nil if t lacks one of those columns, or if no other table has a geometry.
 func someFeatures(t *relation, all []*relation) (id *column, features *relation) {
 	id = t.column(t.first("feature_id"))
 	if id == nil || t.first("feature_version") == "" {

@@ -26,6 +26,8 @@ func (g *guess) decidePublishing(all []*relation) {
 }
 
 // decideUnmarked is for a table in which no mark was recognized. Polling would delete its rows.
+// So it first looks for signs that the rows must stay, and then asks for the mark, sets one, or sets NotPolled. If it does none of that, polling
+// may delete.
 func (g *guess) decideUnmarked(all []*relation) {
 	if unknown := those(g.t.columns, g.mayMark); len(unknown) > 0 && g.NotPolled == "" { // such as gesendet_am
 		g.askColumn(unknown)

@@ -16,6 +16,7 @@ type framework struct {
 }
 
 // frameworkOf returns the framework that has created a table, or nil.
+// The first entry whose columns all exist wins, so its adjust can rely on them.
 func frameworkOf(t *relation) *framework {
 	for _, f := range []framework{
 		{"Axon", "globalindex eventidentifier aggregateidentifier payloadtype type", axon},
@@ -159,8 +160,9 @@ func watermill(g *guess) {
 	}
 }
 
-// share selects the rows of a table that the application also uses for its own work: those whose column matches a pattern. If no row
-// does, it takes the framework's own values, or else asks.
+// share sets the filter of a table that the application also uses for its own work. folded names the column, which must exist. The filter gets
+// the sampled values whose folded form matches pattern, except those like failed or dead letter. Without any, it gets own, the framework's usual
+// values. If own is nil too, the user is asked.
 func (g *guess) share(folded, pattern string, own []string) {
 	c, wanted := g.t.called(folded), regexp.MustCompile(pattern)
 	isOurs := func(v string) bool { return wanted.MatchString(fold(v)) && !neverTable.MatchString(words(v)) }

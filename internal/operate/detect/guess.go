@@ -17,12 +17,12 @@ type guess struct {
 
 	id, payload, eventType, aggregateType, aggregateID, topic, headers, created, version *column
 
-	due      *column
+	due      *column // holds a row until its time
 	status   *status // nil: the table has none
 	mark     mark
-	only     filter
-	doubtful filter         // more conditions, which the user has to confirm
-	doubts   []string       // describe the rows that they leave out
+	only     filter         // the conditions of the key only that need no question
+	doubtful filter         // further conditions for only, which the user has to confirm
+	doubts   []string       // describe the pending rows that the old relay may leave out, for askDoubts
 	extra    map[string]any // the value of the key headers
 	native   bool           // the names need no configuration: they are tidegate's or Debezium's
 	store    bool           // it is an event store
@@ -94,6 +94,7 @@ func (g *guess) isStore() bool {
 }
 
 // noteLimitations notes what tidegate cannot do with the table.
+// It also sets Unlogged and HasRows. It runs after all other sampling, because it reports g.t.readErr.
 func (g *guess) noteLimitations() {
 	t := g.t
 	g.Unlogged = t.Unlogged
@@ -107,9 +108,9 @@ func (g *guess) noteLimitations() {
 		g.note("Column " + g.id.Name + " has no unique index, but events are identified by it.")
 	}
 
-	g.HasRows = len(g.sample(g.id, 1)) > 0 // a failed read sets t.unread
-	if t.unread != nil {
+	g.HasRows = len(g.sample(g.id, 1)) > 0 // a failed read sets t.readErr
+	if t.readErr != nil {
 		g.HasRows = t.HasRows
-		g.note("Its rows could not be read, so only the catalog was used: " + t.unread.Error())
+		g.note("Its rows could not be read, so only the catalog was used: " + t.readErr.Error())
 	}
 }

@@ -20,6 +20,7 @@ func isHeaderName(name string) bool {
 }
 
 // rowHeaders checks that the column of headers contains JSON objects, and looks there for the parts that have no column.
+// If it does not, the column is unmapped. Objects with refused names stay mapped here: tryHeaders handles them.
 func (g *guess) rowHeaders() {
 	if g.headers == nil {
 		return
@@ -77,7 +78,7 @@ func headersFit(values []string) bool {
 	return bad <= good
 }
 
-// headersSource returns where the mapping takes the rows' headers from.
+// headersSource returns where the mapping takes the rows' headers from. Its Column is "" if there are none, or if they are unmapped.
 func (g *guess) headersSource() field {
 	switch chosen := g.Keys["columns.headers"].(type) {
 	case field:
@@ -89,6 +90,7 @@ func (g *guess) headersSource() field {
 }
 
 // tryHeaders is for rows with headers that would get them parked, such as Nats-Msg-Id. It maps the usable headers one by one.
+// It runs after the other steps of mapMessage that fill g.extra, whose headers it keeps.
 func (g *guess) tryHeaders() {
 	from := g.headersSource()
 	c := g.t.column(from.Column)

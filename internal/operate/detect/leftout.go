@@ -15,6 +15,7 @@ import (
 type filter map[string][]string
 
 // value returns the filter as it is written into the file.
+// NULL alone becomes null, and integers lose their quotes. An empty filter becomes {}, for which Find.Answer removes the key.
 func (f filter) value() map[string]any {
 	all := map[string]any{}
 	for name, values := range f {
@@ -106,6 +107,7 @@ func (g *guess) doubt(c *column, values []string, others string) {
 }
 
 // askDoubts asks one question for all doubts, unless a framework has asked about the key only.
+// An answer replaces the whole key, so both answers include g.only. Without g.doubtful no filter can say "no", and "yes" is the only answer.
 func (g *guess) askDoubts() {
 	isAsked := slices.ContainsFunc(g.forSlot, func(q config.Question) bool { return q.Key == "only" })
 	if len(g.doubts) == 0 || isAsked {

@@ -8,6 +8,7 @@ import (
 // findMark returns how the table's own relay marks published rows. Its column is "" if none was recognized.
 //
 // A status outranks a flag and a time, because many relays set the time at every attempt, also at one that fails.
+// It also sets g.status if the table has a status, and g.Deletes if that allows no value for published rows. g.due must be set before.
 func (g *guess) findMark() mark {
 	at, flag := g.timeMark(), g.flag()
 	if g.onlyFilters(flag, at) { // such as paused, in an index with sent_at
@@ -135,6 +136,7 @@ func (g *guess) hasThirdValue(flag mark) bool {
 }
 
 // markColumn returns a column that fits, and that is named like a mark or is in the condition of a partial index.
+// It returns nil if there is none. The strongest sign comes first.
 func (g *guess) markColumn(fits func(*column) bool) *column {
 	named := func(c *column) bool { return fits(c) && markName.MatchString(c.folded) }
 	outward := func(c *column) bool { return named(c) && outwardName.MatchString(c.folded) }

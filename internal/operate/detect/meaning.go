@@ -32,6 +32,7 @@ func (s *status) findPending(delays bool) []string {
 }
 
 // pendingWithNull is for a status whose partial indexes all select NULL. For any other, it returns nil.
+// The result has the default and the values of those indexes, without those of abandoned rows. It is nil without any such index.
 func (s *status) pendingWithNull() (pending []string) {
 	for _, t := range s.terms {
 		if !t.selects(event.Null) {
@@ -43,6 +44,7 @@ func (s *status) pendingWithNull() (pending []string) {
 }
 
 // pendingByName is for a status with a default, or with a value such as pending or new.
+// It returns the pending values, or none. delays is as for findPending.
 func (s *status) pendingByName(delays bool) []string {
 	pending := distinct(s.initial, among(s.known, pendingLabels))
 	pending = without(pending, among(s.initial, doneLabels)...) // DEFAULT 'sent'
@@ -114,7 +116,7 @@ func (s *status) mayBePending(value string) bool {
 	return !allSent
 }
 
-// findDone returns the value of published rows, or "" if nothing shows it.
+// findDone returns the value of published rows, or "" if nothing shows it. s.pending must be set before.
 func (s *status) findDone() string {
 	rest := without(s.known, s.pending...)
 	named := among(rest, doneLabels)

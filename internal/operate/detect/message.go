@@ -102,6 +102,7 @@ func inMillis(v string) bool {
 }
 
 // columns sets the keys under columns, except those with their default.
+// Keys that are set already stay. If it maps a table without an event type, it also makes the topic g.eventType.
 func (g *guess) columns() {
 	trace := g.t.named(traceNames, (*column).isText)
 	g.mapColumn("version", g.version, "aggregate_version")

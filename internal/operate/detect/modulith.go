@@ -17,6 +17,8 @@ var modulithListeners = []string{
 
 var idMember = regexp.MustCompile(`^\w+(Id|ID|_id)$`)
 
+// modulith adjusts the guess for Spring Modulith's table, which has a row for each event and listener. Only the rows of the listener that
+// externalizes events are published.
 func modulith(g *guess) {
 	g.share("listenerid", "externaliz", modulithListeners)
 	// The rows show only the releases that have run so far. The filter must outlast an upgrade.
@@ -57,7 +59,7 @@ func (g *guess) modulithMark() mark {
 	disagree := exists("((" + isOneOf(state, m.Pending) + ") IS TRUE) = (" + isSet(date) + ")")
 	advice := "run this, and then init again: " + alignStatus(g.Table, state, date)
 	switch {
-	case g.t.unread != nil:
+	case g.t.readErr != nil:
 		advice = "run init again when the rows can be read."
 	case !disagree:
 		return m

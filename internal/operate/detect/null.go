@@ -45,7 +45,7 @@ func (g *guess) settleNull() {
 // the time of publication, or nil.
 //
 // Rows with NULL may be new, or older than the column. If they are new, a value such as "pending" may mean that a row was
-// sent. So there are several readings.
+// sent. So there are several readings. Each reading is a complete list of pending values. There is at least one; with more, the user is asked.
 func (g *guess) readings(c, at *column, pending []string) [][]string {
 	if c.NotNull || slices.Contains(pending, event.Null) {
 		return [][]string{pending}

@@ -28,6 +28,7 @@ func (g *guess) setOrder() {
 }
 
 // hasDefaultOrder reports whether the column that orders rows without order_by is the best: seq, or else an integer id.
+// A table with a column seq is judged by that alone, because the default then ignores the id.
 func (g *guess) hasDefaultOrder() bool {
 	counter := g.counter()
 	noOtherCounter := func(c *column) bool { return counter == nil || counter == c }
@@ -39,7 +40,7 @@ func (g *guess) hasDefaultOrder() bool {
 	return g.idOrders() && noOtherCounter(g.id)
 }
 
-// counter returns the column that numbers all rows, or nil.
+// counter returns the column that numbers all rows, or nil. An id counts only if idOrders.
 func (g *guess) counter() *column {
 	uniqueNumber := func(c *column) bool { return c.isInteger() && c.Unique }
 	c := cmp.Or(g.t.find((*column).isCounter), g.t.named(sequenceNames, uniqueNumber))

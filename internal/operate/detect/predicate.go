@@ -42,7 +42,7 @@ var (
 	typeLength = regexp.MustCompile(`(::[a-z ]+)\(\d+\)`)
 )
 
-// literals returns the strings, integers and booleans in an SQL expression.
+// literals returns the strings, integers and booleans in an SQL expression. It leaves out empty strings, and returns nil if there are no values.
 func literals(sql string) (values []string) {
 	for _, m := range literal.FindAllStringSubmatch(typeLength.ReplaceAllString(sql, "$1"), -1) {
 		if v := strings.ReplaceAll(m[1], "''", "'") + m[2]; v != "" {
@@ -53,6 +53,7 @@ func literals(sql string) (values []string) {
 }
 
 // indexes returns the terms of each partial index. It leaves out the terms that it does not understand.
+// So an index may select fewer rows than its terms say, and its list may be empty.
 func (t *relation) indexes() (all [][]term) {
 	if t.Predicates == "" {
 		return nil
@@ -127,6 +128,7 @@ func (t *relation) compared(sql string) term {
 }
 
 // bounded reads a comparison such as attempts < 5 as a list of values.
+// The list begins at 0. The term has no column if the column or the bound is no integer, or if the list would be longer than mostListed.
 func bounded(c *column, operator, operand string) term {
 	bound, err := strconv.Atoi(strings.TrimSpace(operand))
 	if operator == "<=" {
@@ -147,6 +149,7 @@ func unquoted(identifier string) string {
 }
 
 // operands splits an expression at an operator outside parentheses and quotes. Parentheses around the whole are removed.
+// There is at least one part. Each keeps its own parentheses, which the next call on that part removes.
 func operands(sql, operator string) (parts []string) {
 	var (
 		quote  byte // the one that is open; 0: none

@@ -8,7 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// mark is the value of the key published.
+// mark is the value of the key published. Column is "" if the table has none. Pending is nil for a time or a boolean that marks by being set,
+// and for an open status whose pending values are unknown.
 type mark struct {
 	Column  string `json:"column,omitempty" yaml:"column,omitempty"`
 	Pending labels `json:"pending,omitempty" yaml:"pending,omitempty"`
@@ -16,7 +17,7 @@ type mark struct {
 	At      string `json:"at,omitempty" yaml:"at,omitempty"`
 
 	others []string // values that are neither pending nor done
-	open   *status  // the table does not show what all of its values mean
+	open   *status  // the status to ask the user about; nil if there is no such question
 }
 
 // lacksDone reports whether the mark has pending values, and none for published rows.
@@ -45,6 +46,7 @@ func (l labels) MarshalYAML() (any, error) { return l.items(), nil }
 func (l labels) MarshalJSON() ([]byte, error) { return json.Marshal(l.items()) }
 
 // setMark sets the keys under published, and notes what they leave out or assume.
+// g.mark must have a column. An epoch in another unit than milliseconds also sets NotPolled.
 func (g *guess) setMark() {
 	m := g.mark
 	g.putMark(m)
@@ -94,7 +96,7 @@ func (g *guess) checkUnit(c *column) {
 	}
 }
 
-// pending returns the condition for the rows that the mark shows as pending.
+// pending returns the condition for the rows that the mark shows as pending. Without a mark, that is every row.
 func (g *guess) pending() string {
 	c := g.t.column(g.mark.Column)
 	switch {

@@ -15,7 +15,7 @@ func (g *guess) ask(q config.Question) {
 	g.forPolling = append(g.forPolling, q)
 }
 
-// Answer sets the key of the first open question.
+// Answer sets the key of the first open question. It removes that question, which must exist, so call For first. a must be one of its Answers.
 func (f *Find) Answer(a config.Answer) {
 	key := f.Questions[0].Key
 	f.Questions = f.Questions[1:]

@@ -6,6 +6,7 @@ import (
 )
 
 // withoutChildren drops the outboxes that inherit from another one, whose queries return their rows too.
+// It sets Inherited and adds a note on each outbox that has children. It reuses the memory of taken.
 func withoutChildren(taken []*guess, all []*relation) []*guess {
 	children, below := map[string][]string{}, map[string]bool{}
 	for _, t := range all {

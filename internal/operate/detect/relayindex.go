@@ -19,6 +19,7 @@ func (g *guess) relayIndexes() [][]term {
 func (g *guess) hasRelayIndex() bool { return g.mark.Column != "" && len(g.relayIndexes()) > 0 }
 
 // followIndex takes over the conditions that all of the old relay's indexes have besides the mark.
+// One that may only serve a query becomes a doubt. Without a mark, it takes only those about failures.
 func (g *guess) followIndex() {
 	for _, t := range commonTerms(g.relayIndexes()) {
 		if !g.mayFilter(t) {

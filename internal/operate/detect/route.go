@@ -8,7 +8,7 @@ import (
 )
 
 // subject sets the key subject, unless the default is right. The first token is fixed, so that the stream takes topics that
-// no row has yet.
+// no row has yet. It also sets lacksAggregate and FormerSubject.
 func (g *guess) subject() {
 	g.lacksAggregate = g.aggregateType == nil || g.aggregateID == nil
 	if g.Keys["subject"] != nil { // by a framework or an envelope
@@ -90,6 +90,7 @@ func (g *guess) routeByTopic(token string) {
 }
 
 // routeByMember routes by a topic in the payload. A subject cannot name a member, so a part that has no column carries it.
+// If both the event type and the aggregate type have a column, the topic only becomes a header.
 func (g *guess) routeByMember(name string) {
 	switch {
 	case g.eventType == nil:

@@ -18,18 +18,20 @@ import (
 
 // Bounds of a sample.
 const (
-	documentRows = 200     // rows that are read for bodies and headers
+	documentRows = 200     // rows that are read for bodies and headers; also the most values of a sampler, and groups of a tally
 	labelRows    = 100_000 // rows that are read for a status or a filter
 	maxValue     = 1 << 16 // bytes; larger values are left out
 )
 
 // sampler returns the distinct values of a column in at most the given number of rows, the most frequent first, without NULL.
+// These are any rows, not the newest. It returns at most documentRows values, and none above maxValue. Those of a bytea are its raw bytes.
 type sampler func(c *column, rows int) []string
 
-// sampler returns a sampler of the table. After an error it returns no values, and t.unread is set.
+// sampler returns a sampler of the table. Each call runs a query with ctx and conn. A failure sets t.readErr, and all later calls return no
+// values.
 func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 	return func(c *column, limit int) (values []string) {
-		if t.unread != nil {
+		if t.readErr != nil {
 			return nil
 		}
 		value := outboxsql.Column(c.Name)
@@ -38,7 +40,7 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		}
 		sql := fmt.Sprintf(`SELECT v FROM (SELECT %s AS v FROM %s AS t LIMIT %d) s WHERE octet_length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
 			value, outboxsql.Quote(t.Name), limit, maxValue, documentRows)
-		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+		t.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			v := stray.Replace(row[0].Data)
 			if c.Type == "bytea" {
 				v, _ = hex.AppendDecode(nil, v[len(`\x`):]) // as PostgreSQL has written it
@@ -49,11 +51,12 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 	}
 }
 
+// every reports whether all values fit. It is true without values.
 func every(values []string, is func(string) bool) bool {
 	return !slices.ContainsFunc(values, func(v string) bool { return !is(v) })
 }
 
-// most reports whether at most a quarter of the values are exceptions, so that a few bad rows do not decide.
+// most reports whether at most a quarter of the values are exceptions, so that a few bad rows do not decide. It is true without values.
 func most(values []string, is func(string) bool) bool {
 	return 4*len(slices.DeleteFunc(slices.Clone(values), is)) <= len(values)
 }
@@ -61,6 +64,7 @@ func most(values []string, is func(string) bool) bool {
 func isJSON(text string) bool { return event.IsJSON([]byte(text)) }
 
 // commonMembers returns the sorted names of the strings and numbers that all JSON objects among the documents contain.
+// A JSON null counts as an object without members.
 func commonMembers(documents []string) (names []string) {
 	count, objects := map[string]int{}, 0
 	for _, text := range documents {

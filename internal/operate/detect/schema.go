@@ -123,6 +123,7 @@ func schemasOf(ctx context.Context, conn *pgx.Conn, names []string) (schemas []s
 func (m member) table() string { return m.schema + "." + m.name }
 
 // add proposes a table that a pattern matches, or omits it. It omits whatever would stop the SQL of init --sql, or the bridge.
+// The first reason that applies is given. Omitting is no error, and a table that was dropped meanwhile is in neither list.
 func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m member) error {
 	omit := func(reason, fix string) error {
 		p.Omitted = append(p.Omitted, Omitted{m.table(), reason, fix})

@@ -41,6 +41,8 @@ var (
 var holdsNoSecret = []uint32{pgtype.BoolOID, pgtype.DateOID, pgtype.TimestampOID, pgtype.TimestamptzOID, pgtype.IntervalOID}
 
 // SecrecyOf judges a column by its name, its type, and the name of its table, which is given as schema.table.
+// typ is the OID of the type. init leaves a Secret column out, and publishes a Doubtful one. The first case that fits decides, so token_type is
+// harmless although it names a token.
 func SecrecyOf(table, column string, typ uint32) Secrecy {
 	_, bare, _ := strings.Cut(table, ".")
 	of, name := strings.TrimSpace(words(bare)), strings.TrimSpace(words(column))

@@ -32,7 +32,7 @@ func (l *checklist) need(column, key string) string {
 	return column
 }
 
-// skip drafts the configuration of a table that was not taken, with the reason.
+// skip drafts the configuration of a table that was not taken, with the reason. It runs after recognize, and adds the placeholders to g.Keys.
 func (g *guess) skip(all []*relation) Skipped {
 	l := &checklist{known: []string{
 		g.eventType.name(), g.aggregateType.name(), g.aggregateID.name(), g.created.name(), g.headers.name(), g.topic.name(),
@@ -92,6 +92,7 @@ func (t *relation) columnNames() (names []string) {
 }
 
 // refersTo returns the column that refers to a table with a geometry, by foreign key or by name, and that table.
+// Without such a column, it returns the guess of someFeatures, which may be nil twice.
 func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 	for _, id := range t.columns {
 		stem, ok := id.stem()

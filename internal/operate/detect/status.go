@@ -14,7 +14,7 @@ type status struct {
 	at      *column  // the time of publication, or nil
 	initial []string // the default
 	allowed []string // by an enum or a constraint; nil: any value
-	known   []string // every value that the catalog or a row has
+	known   []string // every value that the catalog or a sampled row has, except NULL
 	rows    []group
 	terms   []term // what the partial indexes require of it
 

@@ -25,7 +25,7 @@ type Table struct {
 	Full, GetsFull bool
 
 	secretKey []string // the columns of the key that look like secrets
-	conflict  string   // what keeps it from getting the replica identity that it needs
+	conflict  string   // what keeps it from getting the replica identity that it needs; "" if nothing does
 }
 
 // Item returns the table as an item of the configuration's list.
@@ -49,7 +49,7 @@ type Proposal struct {
 }
 
 // Tables proposes how the changes of tables are published. A named table that needs more than the SQL of init --sql is a
-// *slot.RefusedError. One that only a pattern matches is omitted.
+// *slot.RefusedError. One that only a pattern matches is omitted. Without r.Tables, the proposal has only Layers.
 func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err error) {
 	all, err := read(ctx, conn)
 	if err != nil {
@@ -152,6 +152,7 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 }
 
 // chooseKey takes the first key that identifies every row at all times. The primary key needs no entry in the file.
+// Without such a key, t.Key stays nil.
 func (t *Table) chooseKey(r *catalog.Relation) {
 	allowsNull := func(c string) bool { return !r.Column(c).NotNull }
 	for _, k := range r.Keys {
@@ -182,6 +183,7 @@ func (t *Table) chooseGeometry(r *catalog.Relation) string {
 }
 
 // chooseColumns takes the columns that a slot sends, except geometries and secrets, and returns their names.
+// It also sets t.secretKey, so chooseKey must have run.
 func (t *Table) chooseColumns(r *catalog.Relation) []string {
 	secrecy := func(a catalog.Attribute) Secrecy { return SecrecyOf(t.Name, a.Name, a.Type) }
 	secrets := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Secret })
@@ -207,6 +209,7 @@ func (t *Table) noteColumns(text string, names ...string) {
 }
 
 // foreseeIdentity records what the SQL of init --sql will do with the table's replica identity.
+// It must agree with publishTable in package grants. r.Parts[0] is the table itself.
 func (t *Table) foreseeIdentity(r *catalog.Relation, needsFull bool) {
 	lacksFull := func(p catalog.Part) bool { return !p.Full }
 	t.Full = needsFull || r.Parts[0].Full

@@ -31,28 +31,32 @@ func (r group) hasSent() bool { return r.clean > 0 }
 func (r group) hasUntimed() bool { return r.timed < r.rows }
 
 // tally groups the sampled rows that meet a condition by an expression, the most frequent first. at is the time of publication, or nil.
+// by and where are SQL in which the table is t. where is applied after the sample is taken. Without at, timed and clean are 0.
+//
+// The result is bounded: only the documentRows largest groups are returned. Values are cut to 200 characters before they are grouped,
+// so longer ones with the same beginning share a group. That 200 is a length, and independent of documentRows.
 type tally func(by, where string, at *column) []group
 
-// tally returns a tally of the table's newest rows, or of any if no index finds those. After an error it returns no groups, and
-// t.unread is set.
+// tally returns a tally whose sample is labelRows rows: the newest if the table has a unique counter, and otherwise any.
+// Each call runs a query with ctx and conn. A failure sets t.readErr, and all later calls return no groups.
 func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 	rows := "SELECT * FROM " + outboxsql.Quote(t.Name)
 	if c := t.find(func(c *column) bool { return c.isCounter() && c.Unique }); c != nil {
 		rows += " AS t ORDER BY " + outboxsql.Column(c.Name) + " DESC"
 	}
 	return func(by, where string, at *column) (groups []group) {
-		if t.unread != nil {
+		if t.readErr != nil {
 			return nil
 		}
 		sql := fmt.Sprintf(`SELECT v, count(*), count(*) FILTER (WHERE timed), count(*) FILTER (WHERE failed), count(*) FILTER (WHERE timed AND NOT failed)
  FROM (SELECT left((%s)::text, 200) AS v, %s IS NOT NULL AS timed, (%s) IS TRUE AS failed FROM (%s LIMIT %d) AS t WHERE %s) AS s
  GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, outboxsql.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
-		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+		t.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			g := group{value: event.Null}
 			if row[0].Data != nil {
 				g.value = string(row[0].Data)
 			}
-			for i, n := range []*int{&g.rows, &g.timed, &g.failed, &g.clean} {
+			for i, n := range []*int{&g.rows, &g.timed, &g.failed, &g.clean} { // in the order of the select list
 				*n, _ = strconv.Atoi(string(row[i+1].Data)) // a count
 			}
 			groups = append(groups, g)
@@ -62,6 +66,7 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 }
 
 // failed returns the condition that a row shows a failed attempt.
+// It can be NULL, and has no parentheses around its ORs, so write (…) IS TRUE or (…) IS NOT TRUE.
 func (t *relation) failed() string {
 	signs := []string{"false"}
 	for _, c := range t.columns {
@@ -92,7 +97,7 @@ func (g *guess) total(where string, at *column) group {
 	return group{}
 }
 
-// count returns the number of sampled rows that meet a condition.
+// count returns the number of sampled rows that meet a condition. It is also 0 if the rows cannot be read.
 func (g *guess) count(where string) int { return g.total(where, nil).rows }
 
 // readRows runs a query with a time limit, in a transaction that cannot write.

@@ -21,6 +21,7 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 }
 
 // whyUnusable returns why the table cannot be in one configuration with all finds, or "".
+// If all finds are unlogged, they stay, with the note of noteLimitations.
 func (f *Find) whyUnusable(all []Find, polls bool) string {
 	isLogged := func(f Find) bool { return !f.Unlogged }
 	marks := func(f Find) bool { return f.Marks }

@@ -45,6 +45,8 @@ type timeColumns struct {
 }
 
 // Doubt returns why the zone of the times may be wrong, or nil. It reads a bounded sample of rows, if the role may.
+// The strongest sign decides: a default that names a zone, then rows that contradict the zone. Weaker signs count only if t.Zone is not set and
+// the server is not in UTC. Only a failed read of the catalog is an error.
 func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 	const query = `WITH c AS (SELECT a.attname::text AS name, b.typname::text AS type, coalesce(pg_get_expr(d.adbin, 0), '') AS given,
 		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = r.oid AND i.indisprimary AND i.indkey[0] = a.attnum) AS key
@@ -166,6 +168,7 @@ func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns)
 }
 
 // sameZone reports whether two zones have the same offset in each month of the coming year.
+// If Go does not know one of them, the names must be equal.
 func sameZone(a, b string) bool {
 	x, errA := time.LoadLocation(a)
 	y, errB := time.LoadLocation(b)

@@ -16,13 +16,14 @@ import (
 
 // store is a stream or a bucket that the bridge needs.
 type store struct {
-	name, key string // key configures size
-	size      int64
+	name, key string                // key configures size
+	size      int64                 // max_bytes; 0 or less: none
 	replicas  int                   // that it has, or should have if it is a bucket
 	info      *jetstream.StreamInfo // nil if it does not exist
 }
 
 // readAccount reads the account's limits, and lists the streams and buckets that can be read or do not exist.
+// The list is f.stores. It needs f.streams and f.bucket, so it runs last.
 func (f *Facts) readAccount(ctx context.Context) {
 	f.accountErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
 		f.account, err = f.nats.JetStream().AccountInfo(ctx)
@@ -70,6 +71,7 @@ func checkAccount(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
+// fits judges a store that does not exist yet. It reserves its room in account, so that later stores see less: call it once for each.
 func (s store) fits(account *fitness.Account) Finding {
 	_, tier := account.Tier(s.replicas)
 	switch limit, why := account.Reserve(s.replicas, s.size); {
@@ -87,6 +89,7 @@ func (s store) fits(account *fitness.Account) Finding {
 	return ok("the account has room for it")
 }
 
+// room judges the limits and replicas of a store that exists. Only the first problem is reported.
 func (s store) room() Finding {
 	c := s.info.Config
 	used := int64(s.info.State.Bytes)
@@ -118,6 +121,7 @@ func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 }
 
 // readsFinding checks that the end of a stream can be read, and that the stream has room for the consumer that reads it.
+// The stream must exist. Behind a leaf node, a large event needs a direct get or a consumer. The read is not tried if neither is certain.
 func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 	c := s.info.Config
 	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)

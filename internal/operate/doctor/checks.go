@@ -3,6 +3,8 @@ package doctor
 import "slices"
 
 // checks returns all checks, in the order in which they run and are printed.
+// The fields of each are: name, what it checks, why that matters, its needs, and its function. The first need that is not met decides, so
+// withSlot and withPolling come first. A function uses what its needs guarantee without a test, such as f.sql or f.server.
 func checks() []check {
 	return slices.Concat(serverChecks(), slotChecks(), tableChecks(), natsChecks())
 }

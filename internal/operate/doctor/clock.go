@@ -9,6 +9,8 @@ import (
 // maxSkew is the clock difference above which comparing times misleads: ages, windows, Tidegate-Committed-At.
 const maxSkew = 2 * time.Second
 
+// checkClocks compares the local clock with those of PostgreSQL and NATS. NATS shows its time only with a stream that exists; without one it gets
+// no finding.
 func checkClocks(_ context.Context, f *Facts) []Finding {
 	all := []Finding{clockFinding(f.skew).of("postgres")}
 	for _, s := range f.streams {

@@ -33,6 +33,7 @@ func checkConnection(_ context.Context, f *Facts) []Finding {
 	return one(ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User))
 }
 
+// checkReplication reports the outcome of readReplication.
 func checkReplication(_ context.Context, f *Facts) []Finding {
 	if f.replicationErr == nil {
 		return one(ok("connected to system %s, timeline %d", f.walsender.Identity.SystemID, f.walsender.Timeline))
@@ -123,7 +124,7 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 }
 
 // findBalancer returns the refusal of a further connection whose reads go to a standby. Pgpool-II draws a server for each session, so
-// the first one may have been lucky.
+// the first one may have been lucky. Any other failure to connect ends the search with nil.
 func (f *Facts) findBalancer(ctx context.Context) error {
 	if !pgsession.Proxied(f.sql.PgConn()) || len(f.database.standbys) == 0 {
 		return nil
@@ -162,6 +163,8 @@ func cause(err error) string {
 }
 
 // fixConnection returns the steps that let the bridge connect.
+// err is the failure of a connection to url, and key is the configuration key of url. An error that is not recognized, also because the server's
+// messages are not in English, gets general advice.
 func (f *Facts) fixConnection(err error, url, key string) []Step {
 	at, parseErr := pgx.ParseConfig(url)
 	var pg *pgconn.PgError

@@ -118,7 +118,8 @@ func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) 
 	return all, nil
 }
 
-// runIfReady runs the check. If a precondition is not met, it returns a finding that names it.
+// runIfReady runs the check within checkTimeout. The first need that is not met ends it: with a finding that names the need, or with none if its
+// what is "".
 func (c check) runIfReady(ctx context.Context, f *Facts) []Finding {
 	for _, n := range c.needs {
 		if n.met(f) {
@@ -183,7 +184,8 @@ func notChecked(why string) Finding {
 	return Finding{Level: Unknown, Seen: "not checked: " + why, skipped: true}
 }
 
-// couldNotCheck returns a finding for something that the connection may not read. The steps in right grant access to it.
+// couldNotCheck returns a finding of level unknown. err may be nil. The steps in right are its fix, usually a grant. If err is a timeout, they
+// are dropped, and the finding is TimedOut, which changes the exit code.
 func couldNotCheck(what string, err error, right ...Step) Finding {
 	if err != nil {
 		what += " (" + oneLine(err) + ")"
@@ -201,6 +203,7 @@ func (f Finding) of(object string) Finding {
 	return f
 }
 
+// step returns a step. Without args, format is taken literally.
 func step(kind Kind, format string, args ...any) Step {
 	s := Step{kind, format}
 	if len(args) > 0 {

@@ -11,6 +11,7 @@ import (
 )
 
 // uncoveredEvents returns a finding if a stream with retention interest may lack a consumer for some events.
+// The result is true with every finding, also with one that says that the consumers could not be read.
 func (f *Facts) uncoveredEvents(ctx context.Context, s *stream) (Finding, bool) {
 	if s.info.Config.Retention != jetstream.InterestPolicy {
 		return Finding{}, false
@@ -42,6 +43,7 @@ func (f *Facts) uncoveredEvents(ctx context.Context, s *stream) (Finding, bool) 
 
 // inLocalDomain returns a stream that acknowledges the subjects of s in the domain of the connected server, if the bridge uses
 // another domain. It returns "" if there is none, or if the user may not ask.
+// Any failed request also counts as none. Of several, it returns the last.
 func (f *Facts) inLocalDomain(ctx context.Context, s *stream) (other string) {
 	js := f.nats.JetStream()
 	if js.Options().Domain == "" || f.grants == nil || !f.grants.Publish.Allows("$JS.API.INFO") {

@@ -11,6 +11,7 @@ import (
 var sqlInAdvice = regexp.MustCompile(`(?s)\b(?:ALTER|CREATE|DROP|GRANT|DO|COMMENT) [A-Z$].*?(?:$|tidegate migrate )`)
 
 // escape writes the SQL of a step so that it stays on one line, and runs whatever the client_encoding of psql is.
+// Without a connection, or with SQL_ASCII, it escapes only unprintable characters. Steps of kinds other than SQL and Do stay as they are.
 func (f *Facts) escape(s *Step) {
 	escape := pgquote.Printable
 	if f.sql != nil && f.sql.PgConn().ParameterStatus("server_encoding") != "SQL_ASCII" {

@@ -38,6 +38,7 @@ func checkEvidence(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
+// findings opens m.evidence, and runs the checks. An error or a lack of time ends them: the findings so far stay, and an unknown one follows.
 func (m *mappingCheck) findings(ctx context.Context) (all []Finding) {
 	unknown := func(err error) []Finding { return append(all, couldNotSample("whether its rows fit the mapping", err)) }
 	if !hasTime(ctx) {
@@ -97,6 +98,7 @@ func (m *mappingCheck) payload(ctx context.Context) ([]Finding, error) {
 }
 
 // numbering samples a column, if it is an integer and the aggregate has columns of its own.
+// Otherwise the result is zero, which has no doubt. column may be "".
 func (m *mappingCheck) numbering(ctx context.Context, column string) (evidence.Numbering, error) {
 	isInteger := slices.Contains([]uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}, m.table.TypeOf(column))
 	if m.table.Kind != event.KindEvent || !isInteger {
@@ -127,7 +129,7 @@ func (m *mappingCheck) version(ctx context.Context) ([]Finding, error) {
 	return one(finding), nil
 }
 
-// order judges a first order column that the application fills.
+// order judges a first order column that the application fills. It leaves a column that is the version to m.version.
 func (m *mappingCheck) order(ctx context.Context) ([]Finding, error) {
 	order, _ := m.table.Order() // the best guess is used too
 	lead := order.Lead()
@@ -142,6 +144,7 @@ func (m *mappingCheck) order(ctx context.Context) ([]Finding, error) {
 		step(Do, "apply the fix of the check order, or set %s.order_by to a column that grows", m.key))), nil
 }
 
+// referrers warns of foreign keys to an outbox whose rows polling deletes.
 func (m *mappingCheck) referrers(ctx context.Context) ([]Finding, error) {
 	if !m.table.Deletes {
 		return nil, nil
@@ -154,6 +157,7 @@ func (m *mappingCheck) referrers(ctx context.Context) ([]Finding, error) {
 		step(Do, "unless that is meant, add a column published_at timestamptz, and set poll.published: mark"))), nil
 }
 
+// turnover warns if the statistics suggest that the application deletes the rows of a polled outbox at once.
 func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
 	if !m.polls() {
 		return nil, nil

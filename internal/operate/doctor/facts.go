@@ -24,32 +24,32 @@ type Facts struct {
 	config   *config.Config
 	options  Options
 	bridge   *relay.Relay
-	outboxes []*source.Outbox
+	outboxes []*source.Outbox // in the order of config.Outboxes; "outbox i" is an index of both
 	slot     slot.Config
 	provider string
 
 	sql         *pgx.Conn // nil if sqlErr is set
 	sqlErr      error
-	sqlLate     error // the time ended while the facts were read
-	server      *slot.Server
+	sqlLate     error        // the time ended while the facts were read
+	server      *slot.Server // nil if it could not be read; its Slot is nil if there is none, and with polling
 	serverErr   error
 	database    database
 	databaseErr error
 	skew        clock // of PostgreSQL
 	publication publication
 	pubErr      error
-	tables      map[string]*tableFacts // outboxes and feature tables
+	tables      map[string]*tableFacts // outboxes, feature tables and tables[]; may be incomplete if tablesErr is set
 	tablesErr   error
 
 	replicationErr error
-	walsender      *history.Server // nil if replicationErr is set
+	walsender      *history.Server // nil if replicationErr is set, and with polling
 
 	nats          *publish.Conn // nil if natsErr is set
 	natsErr       error
 	refusals      refusals
 	grants        *publish.Grants // nil if grantsErr is set
 	grantsErr     error
-	checkpoint    *publish.Checkpoint
+	checkpoint    *publish.Checkpoint // nil if there is none, if it cannot be read, and with polling
 	checkpointErr error
 	kindErr       error                 // of CheckKind
 	sourceNameErr error                 // the slot was published under another source name, or this could not be checked
@@ -72,7 +72,7 @@ const (
 )
 
 // readFacts reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
-// running bridge does not look like a divergence.
+// running bridge does not look like a divergence. Its only error is an invalid configuration. The caller must close the result.
 func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
 	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -109,6 +109,8 @@ func (f *Facts) close() {
 	}
 }
 
+// readReplication sets f.walsender or f.replicationErr from a replication connection, which it closes again. It may set f.sourceNameErr. It runs
+// after readNATSFacts: lacksCheckpoint then implies that f.nats is connected.
 func (f *Facts) readReplication(ctx context.Context) {
 	if f.server == nil {
 		f.replicationErr = errNotAsked

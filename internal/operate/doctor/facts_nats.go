@@ -29,6 +29,7 @@ type refusals struct {
 	refused []error
 }
 
+// record is called by the NATS connection, on its own goroutine, with each permission error or refused reconnect.
 func (r *refusals) record(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -39,6 +40,7 @@ func (r *refusals) record(err error) {
 }
 
 // ask makes one request. It returns the permission error if the server reports one instead of an answer.
+// The request gets at most gatherTimeout. Calls must not overlap: any permission error that arrives meanwhile is taken for this request's.
 func (r *refusals) ask(ctx context.Context, question func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
@@ -61,6 +63,8 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 	return err
 }
 
+// readNATSFacts connects to NATS, and reads the permissions, the checkpoint, the streams and the account. Each failure is stored in f. It runs
+// after readPostgresFacts, because the subjects of a table depend on its definition. Without a connection, f.streams stays empty.
 func (f *Facts) readNATSFacts(ctx context.Context) {
 	connect, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -131,6 +135,7 @@ func (f *Facts) addStream(name, subject string) {
 	f.streams = append(f.streams, &stream{name: name, subjects: []string{subject}})
 }
 
+// readStream fills in s, which has its name. If s.err stays nil, s.review is set.
 func (f *Facts) readStream(ctx context.Context, s *stream) {
 	before := time.Now()
 	s.err = f.refusals.ask(ctx, func(ctx context.Context) (err error) {

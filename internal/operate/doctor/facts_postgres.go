@@ -69,6 +69,8 @@ func (f *Facts) otherReaders() []string {
 	return slices.DeleteFunc(f.pluginSlots(), func(name string) bool { return name == f.slot.Slot && f.ownsSlot() })
 }
 
+// readPostgresFacts connects, and reads all facts of PostgreSQL within one time limit, which does not include the password command. A read that
+// fails stores its error in f, and the others go on.
 func (f *Facts) readPostgresFacts(ctx context.Context) {
 	f.config.AwaitPassword(ctx)
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
@@ -104,6 +106,7 @@ func (f *Facts) readServer(ctx context.Context) (*slot.Server, error) {
 	return &s, nil
 }
 
+// readDatabase fills in f.database. After an error, the fields that were not read yet stay zero.
 func (f *Facts) readDatabase(ctx context.Context) error {
 	d := &f.database
 	const role = `SELECT current_user::text, r.rolsuper, r.rolbypassrls, has_database_privilege(current_database(), 'CREATE'),
@@ -134,6 +137,8 @@ func (f *Facts) readSigns(ctx context.Context) error {
 	return nil
 }
 
+// readSlots reads the slots and the walsenders into f.database. A walsender without a logical slot counts as a standby if it streams, or if the
+// role cannot see its state.
 func (f *Facts) readSlots(ctx context.Context) error {
 	d := &f.database
 	rows, err := f.sql.Query(ctx, `SELECT to_jsonb(s)::text FROM pg_replication_slots s ORDER BY slot_name`)
@@ -179,6 +184,7 @@ type publication struct {
 	tables                                map[string][]string // columns by table; empty before PostgreSQL 15 added column lists
 }
 
+// readPublication reads a publication. A missing one is no error: exists is then false.
 func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publication, err error) {
 	const query = `SELECT puballtables, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = $1`
 	rows, err := sql.Query(ctx, query, name)
@@ -215,13 +221,13 @@ type tableFacts struct {
 	identity            string // relreplident
 	primaryKey          bool
 	rowSecurity         bool // row security applies to the role
-	read, usage, owner  bool
+	read, usage, owner  bool // the role has SELECT, USAGE on the schema, and the owner's privileges
 	ownerName           string
 	rows                float64 // the planner's estimate; -1 before the first ANALYZE
 	columns             []event.Column
 	leading             []string // the first column of each index that covers all rows
 
-	outbox    *outboxsql.Table // nil for a table of features, and if outboxErr is set
+	outbox    *outboxsql.Table // nil for a table that is no outbox, and if outboxErr is set
 	outboxErr error
 }
 
@@ -242,6 +248,8 @@ func (t *tableFacts) has(column string) bool {
 	return slices.ContainsFunc(t.columns, func(c event.Column) bool { return c.Name == column })
 }
 
+// readTables fills in f.tables, and then has the source describe those of tables[]. After an error, f.tables may lack entries. An outbox that is
+// missing, or does not fit its mapping, is no error here: it has outboxErr.
 func (f *Facts) readTables(ctx context.Context) error {
 	f.tables = map[string]*tableFacts{}
 	for _, o := range f.outboxes {
@@ -273,6 +281,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 	return f.bridge.Resources.Source.DescribeTables(ctx, f.sql)
 }
 
+// readTable reads the facts of schema.table, except outbox and outboxErr. exists is true only for an ordinary or partitioned table.
 func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, error) {
 	const query = `SELECT c.relkind = 'p', c.relreplident::text,
 		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),

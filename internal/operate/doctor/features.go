@@ -27,6 +27,7 @@ func checkFeatures(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
+// features judges the look-ups of outbox i by a trial. The facts of the table only add a warning, or explain why the trial has failed.
 func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	name := o.Features.Table
 	t := f.tables[name]

@@ -49,6 +49,7 @@ func planFinding(p *firststart.Plan, outbox int, own bool) Finding {
 }
 
 // isBeforeFirstStart reports whether nothing shows that the source has been published.
+// So it is true in doubt, as when NATS cannot be read. With polling, each call asks NATS.
 func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	if !f.polls() {
 		return f.checkpoint == nil && f.server.Slot == nil

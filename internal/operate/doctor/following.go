@@ -20,7 +20,7 @@ func checkFollowing(ctx context.Context, f *Facts) []Finding {
 }
 
 // following runs the check that run makes: the features' changes must be published, and in a way that does not
-// break the application's own statements.
+// break the application's own statements. It creates and changes nothing.
 func (f *Facts) following(ctx context.Context) []Finding {
 	name := f.slot.Features
 	if name == "" {

@@ -57,6 +57,7 @@ func storageFindings(whose string, used, limit int64, fix string) []Finding {
 }
 
 // reservedStorage reports a server that cannot create the missing streams and buckets, because other streams have reserved its storage.
+// One without a size counts as one byte. server is zero if the monitoring port was not read, which gives no finding.
 func (f *Facts) reservedStorage(server monitored) []Finding {
 	var needed int64
 	for _, s := range f.stores {

@@ -87,7 +87,7 @@ func (f *Facts) recover() []Step {
 	return []Step{step(Command, "%s --yes", incident.Command)}
 }
 
-// openGap reports a gap that is open.
+// openGap warns if NATS has the record of an open gap: rows that the streams may lack after an incident. A damaged record fails the check.
 func (f *Facts) openGap(ctx context.Context) []Finding {
 	if f.natsErr != nil {
 		return nil

@@ -92,6 +92,8 @@ func (f *Facts) leastKeep() time.Duration {
 	return least
 }
 
+// growthFinding warns if the statistics show that the outbox only grows. In doubt the finding is ok, but an outbox without created_at is judged
+// without the age of its rows.
 func (f *Facts) growthFinding(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
 	keep := f.config.Retention.Keep
 	least := f.leastKeep()

@@ -35,6 +35,7 @@ func setColumns(outbox int, lines []string) (steps []Step) {
 	return steps
 }
 
+// orderFinding turns a report into a finding whose fix is the report's cure. outbox is the index in outboxes[].
 func orderFinding(r *capability.Report, outbox int) Finding {
 	if r.Cure == nil {
 		return ok("%s", r)

@@ -38,6 +38,7 @@ func checkPatroni(ctx context.Context, f *Facts) []Finding {
 }
 
 // patroniLists reads Patroni's copy of its settings in the data folder.
+// listed reports whether they have the slot. known is false if they cannot be read, and listed is then false too.
 func (f *Facts) patroniLists(ctx context.Context) (listed, known bool) {
 	if !f.database.super {
 		return false, false
@@ -112,6 +113,7 @@ func (f *Facts) awaitPatroni(ctx context.Context) {
 	f.server, f.serverErr = f.readServer(ctx)
 }
 
+// awaitNamedReplica reads synchronous_standby_names into f.server until it is no longer *, for at most patroniRound. An error only ends the wait.
 func (f *Facts) awaitNamedReplica(ctx context.Context) {
 	end := time.Now().Add(patroniRound)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(gatherTimeout)) // a cancelled statement would close the connection

@@ -32,6 +32,7 @@ func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
 }
 
 // previousPlace returns the finding for outbox i. captured is set if capture triggers write it.
+// The outbox must have features, and its entry in f.tables must have outbox set.
 func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, captured bool) Finding {
 	t := f.tables[o.Table.Name]
 	features := f.tables[o.Features.Table]
@@ -113,6 +114,7 @@ func countRemovals(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, gone 
 }
 
 // isGone returns the condition that the feature of an outbox row does not exist. If the tables cannot be joined, the event's type decides.
+// features may be nil.
 func isGone(o *source.Outbox, outbox, features *tableFacts) string {
 	binding := outbox.outbox.Binding
 	byType := outboxsql.Column(binding.Field("event_type").Column) + "::text ~* '(delete|remove|destroy)(d|ed)?$'"

@@ -24,6 +24,7 @@ func checkPolling(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
+// polling returns the findings for outbox i, at least one. The caller sets their object.
 func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding {
 	name := o.Table.Name
 	t := f.tables[name]
@@ -102,6 +103,7 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 
 // publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
 // and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
+// If the query fails while its rows are read, there is no finding.
 func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 	slots := f.pluginSlots()
 	if len(slots) == 0 {

@@ -14,6 +14,7 @@ const selfHosted = "self"
 // Providers returns the valid values of Options.Provider.
 func Providers() []string { return grants.Providers() }
 
+// checkProvider names the provider. One that is listed without slots fails, unless the source polls or this server is seen to replicate.
 func checkProvider(_ context.Context, f *Facts) []Finding {
 	title, slots := grants.Title(f.provider)
 	replicates := f.walsender != nil && f.server.WALLevel == "logical"
@@ -32,7 +33,7 @@ func checkProvider(_ context.Context, f *Facts) []Finding {
 	return one(ok("%s", seen))
 }
 
-// setting returns the steps that change a server setting.
+// setting returns the steps that change a server setting. restart is set if it takes effect only after a restart of PostgreSQL.
 func (f *Facts) setting(name, value string, restart bool) []Step {
 	if f.database.patroni && f.provider == selfHosted {
 		return patroniSetting(name, value, restart)

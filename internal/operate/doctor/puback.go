@@ -169,6 +169,7 @@ var (
 	errOldMonitor = errors.New("the monitoring port of this server version does not show it")
 )
 
+// askMonitor requests /jsz from nats-server's monitoring port, at each call. With errOldMonitor, the figures of the storage in m are still valid.
 func (f *Facts) askMonitor(ctx context.Context) (m monitored, err error) {
 	if f.options.Monitor == "" {
 		return m, errNoMonitor

@@ -37,9 +37,9 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 	return append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
 }
 
-// withDriftRecovery adds the steps that accept a gap: rows may have been left out since the checkpoint, and run refuses to
-// start until an operator accepts that. The steps come last, because accepting is possible only after every row is
-// published again.
+// withDriftRecovery adds the steps of a recovery if run would refuse to start because the publication may have left out rows since the
+// checkpoint. A recovery needs a correct publication, so they follow the fix of the last failed finding in tables, which is changed in place. If
+// none has failed, they get a finding of their own. A missing or lost slot is left to other checks.
 func (f *Facts) withDriftRecovery(ctx context.Context, tables []Finding) []Finding {
 	drifted := f.bridge.DriftError(ctx, f.sql, f.server, f.checkpoint)
 	if drifted == nil || f.server.Slot == nil || f.lostSlot() != nil {
@@ -161,6 +161,7 @@ func (f *Facts) unlessShared(key string, fix []Step) []Step {
 }
 
 // unpublishedColumns returns the mapped columns that the publication omits, and whether the outbox needs one of them.
+// needed means that the mapping cannot be bound without them. The table must be in f.tables.
 func (f *Facts) unpublishedColumns(name string) (missing []string, needed bool) {
 	columns, t := f.publication.tables[name], f.tables[name]
 	if len(columns) == 0 {
@@ -215,7 +216,7 @@ func (f *Facts) unneededChanges(ctx context.Context) (all []Finding) {
 	return all
 }
 
-// moreThanOutboxes returns the finding for a publication that has other tables too.
+// moreThanOutboxes returns the finding for a publication that has other tables too. It sorts tables in place.
 func (f *Facts) moreThanOutboxes(ctx context.Context, tables []string) Finding {
 	slices.Sort(tables)
 	n := len(tables)
@@ -258,6 +259,7 @@ func (f *Facts) ownPublication() []Step {
 
 // moreThanInserts returns the finding for a publication that sends updates, deletes or truncates. PostgreSQL then
 // refuses the application's UPDATE and DELETE on tables without a replica identity.
+// Only the identity of tables in the configuration is known here.
 func (f *Facts) moreThanInserts() Finding {
 	var breaks []string
 	for table := range f.publication.tables {

@@ -52,6 +52,7 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
+// finding returns the worst problem of the sample. outbox is the index in outboxes[]. Only a sample of the newest rows can fail the check.
 func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 	sampled := units.Count(s.rows, "sampled row", "sampled rows")
 	switch {
@@ -79,6 +80,8 @@ func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 
 func (s sample) reasonText() string { return parking.Readable(oneLine(s.reason)) }
 
+// sample makes the messages of up to sampleRows rows: the newest, or any if newest is false. It publishes nothing. It returns
+// context.DeadlineExceeded without a query if the check has too little time left.
 func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table, newest bool) (s sample, err error) {
 	if !hasTime(ctx) {
 		return s, context.DeadlineExceeded
@@ -121,6 +124,7 @@ func (s *sample) add(r outboxsql.Row, refusal error) {
 }
 
 // refusal returns why a row cannot be published, or nil. It looks no geometry up.
+// So for a feature it builds no message, and checks neither subject nor size. large is set if the row exceeds publish.max_row.
 func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Row, large bool) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
 	if large {
@@ -150,6 +154,7 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 }
 
 // limitsOf returns a stream as run would find or create it. Without NATS, it has only the configured subjects.
+// maxPayload is the server's limit in bytes, or 0 if the stream is not known.
 func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
 	limits = &publish.Stream{Name: name, Subjects: f.bridge.Resources.Source.Subjects(name), MaxMsgSize: -1}
 	for _, s := range f.streams {

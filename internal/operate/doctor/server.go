@@ -17,6 +17,7 @@ import (
 )
 
 // safeMinor returns the first minor release of a major version that does not remove WAL which a slot needs.
+// It is 0 for a version that is not listed, so all its releases pass.
 func safeMinor(major int) int {
 	return map[int]int{13: 22, 14: 19, 15: 14, 16: 10, 17: 6}[major]
 }
@@ -77,6 +78,7 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 }
 
 // otherStandbys returns synchronous_standby_names without the bridge. The standbys that stream now replace "*".
+// The number before the list stays as it is. The result is "" if no name remains.
 func (f *Facts) otherStandbys() string {
 	setting := f.server.SynchronousNames
 	var head, tail string // around the list, as in ANY 1 (a, b)
@@ -194,6 +196,7 @@ func checkCapacity(_ context.Context, f *Facts) []Finding {
 }
 
 // room checks that one more slot or walsender fits. If the bridge already has its own, no other is needed.
+// setting is the name of the limit, and have says that the bridge has its own.
 func (f *Facts) room(setting string, used int, have bool) Finding {
 	limit, err := strconv.Atoi(f.database.settings[setting])
 	if err != nil {
@@ -234,7 +237,7 @@ func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {
 }
 
 // checkFailover checks, if standbys exist, that the slot would survive a failover and that the bridge cannot be ahead
-// of the promoted standby.
+// of the promoted standby. Even without standbys, it warns of an inactive slot in synchronized_standby_slots. Only the first problem is reported.
 func checkFailover(_ context.Context, f *Facts) []Finding {
 	const guide = "docs/incidents/failover-without-slot.md"
 	ours := f.database.slot(f.slot.Slot)

@@ -77,7 +77,8 @@ func (l login) finding() Finding {
 	return ok("clients need a login")
 }
 
-// checkJetStream detects a server without JetStream by the error of the first request for a stream.
+// checkJetStream detects a server without JetStream by the errors of the earlier requests for streams. The first conclusive one decides. It makes
+// no request, so withJetStream can call it for every check. With a connection, f.streams is not empty.
 func checkJetStream(_ context.Context, f *Facts) []Finding {
 	for _, s := range f.streams {
 		switch {

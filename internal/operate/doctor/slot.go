@@ -60,6 +60,7 @@ func (f *Facts) usableSlot() bool {
 }
 
 // ownsSlot reports whether the source's checkpoint names the configured slot in this database. Nothing else proves whose a slot is.
+// It is false in doubt, so that no fix harms the slot of another reader.
 func (f *Facts) ownsSlot() bool {
 	switch {
 	case f.checkpoint == nil || f.server == nil:
@@ -79,7 +80,7 @@ func (f *Facts) otherSlot() []Step {
 	return []Step{step(Config, "slot.name: %s", detect.FreeSlotName(f.slot.Slot, f.server.Database, taken))}
 }
 
-// holder returns the finding for the process that reads the slot: a bridge or another program.
+// holder returns the finding for the process that reads the slot: a bridge or another program. The slot must exist, and be active.
 func (f *Facts) holder(ctx context.Context) Finding {
 	pid := f.server.Slot.ActivePID
 	var app *string

@@ -18,7 +18,8 @@ func checkStart(ctx context.Context, f *Facts) []Finding {
 	return append(f.start(ctx), f.openGap(ctx)...)
 }
 
-// start uses run's own code.
+// start returns one finding about how run would start, from run's own code. A cause that another check reports gives "not checked", with the name
+// of that check in parentheses.
 func (f *Facts) start(ctx context.Context) []Finding {
 	if f.lostSlot() != nil {
 		return one(notChecked("the slot is lost (slot)"))
@@ -44,6 +45,8 @@ func (f *Facts) start(ctx context.Context) []Finding {
 }
 
 // refusedStart returns the finding for the error with which run would not start.
+// Particular errors come first. For the others, the exit code chooses the fix: Usage is taken for existing rows without slot.snapshot, and
+// Postgres for an outbox that the role may not read.
 func (f *Facts) refusedStart(err error) []Finding {
 	var missing *slot.MissingSlotError
 	switch {

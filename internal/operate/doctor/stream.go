@@ -18,6 +18,7 @@ import (
 )
 
 // eachStream runs a check on every stream, as it is or as run would create it.
+// findingOf is called only if s.info and s.review are set. Any other stream is "not checked".
 func (f *Facts) eachStream(findingOf func(*stream) Finding) (all []Finding) {
 	for _, s := range f.streams {
 		switch {
@@ -40,6 +41,8 @@ func checkStream(ctx context.Context, f *Facts) (all []Finding) {
 	return all
 }
 
+// stream returns the first reason for which run could not use the stream, or else what run would do with it. A lost stream and unknown subjects
+// come before other refusals, because they have fixes of their own.
 func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	if s.err != nil {
 		return couldNotCheck("the stream", s.err)
@@ -136,6 +139,7 @@ func (f *Facts) overlappingStream(ctx context.Context, s *stream) (other string)
 	return ""
 }
 
+// streamAt returns the index of a stream in streams[]. config.Load ensures that the stream of each outbox is listed.
 func (f *Facts) streamAt(name string) int {
 	for i, s := range f.config.Streams {
 		if s.Name == name {

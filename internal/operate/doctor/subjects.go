@@ -96,6 +96,7 @@ func partitionsWithin(existing, limit int) int {
 	return max(min(advisedPartitions, limit-existing-spare), 1)
 }
 
+// subjects estimates how many subjects the present rows of outbox i produce. t.outbox must be set.
 func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	template := f.config.Outboxes[i].Subject
 	columns, partitions := columnsOf(template, t.outbox.Binding)
@@ -127,6 +128,7 @@ func partitionedSubject(template, collection string, partitions int) string {
 }
 
 // columnsOf returns the columns that a template's tokens stand for, and the N of {partition:N}, or 0.
+// The columns are in no fixed order. A token that SQL cannot count is left out, so it counts as one value.
 func columnsOf(template string, b *event.Binding) (columns []string, partitions float64) {
 	columns = router.Columns(template)
 	for token, key := range map[string]string{
@@ -152,7 +154,7 @@ func columnsOf(template string, b *event.Binding) (columns []string, partitions 
 }
 
 // countDistinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
-// most two seconds.
+// most two seconds. With several columns, these are their combinations. Without columns it returns 1.
 func (f *Facts) countDistinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
 	if len(columns) == 0 {
 		return 1, nil

@@ -34,6 +34,7 @@ func checkTables(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
+// publishable fails only if run would refuse the table itself. Any other error counts as ok here, and is left to checkPublication.
 func (f *Facts) publishable(ctx context.Context, name string) Finding {
 	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{name}, false)
 	var refused *slot.RefusedError
@@ -76,6 +77,7 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
+// columnsFinding judges the mapping of outbox i by t.outboxErr, and by the table's constraints if the role may use its schema.
 func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	err := t.outboxErr
 	if err == nil && t.usage {
@@ -130,7 +132,8 @@ func missingPart(err *event.SchemaError) string {
 	return reflect.ValueOf(err).Elem().FieldByName("missingPart").String()
 }
 
-// mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.
+// mapColumn returns the fix for outbox i, whose mapping does not fit the table: map a column with a similar name, unmap an optional part, or else
+// correct it by hand. key is the result of missingPart, and column is the name in the error.
 // It never changes the table, because the application would not fill a new column.
 func mapColumn(i int, o *source.Outbox, key, column string, t *tableFacts) Step {
 	byHand := step(Do, "correct the mapping in outboxes[%d], or set outboxes[%[1]d].table to an outbox; tidegate init --url proposes both", i)

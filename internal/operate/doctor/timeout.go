@@ -57,6 +57,7 @@ func couldNotSample(what string, err error, right ...Step) Finding {
 }
 
 // hasTime reports whether a statement can reach evidence.SampleTimeout before the check ends, which would close the connection of later checks.
+// ctx must be that of a check: without a deadline, the result is false.
 func hasTime(ctx context.Context) bool {
 	end, _ := ctx.Deadline()
 	return time.Until(end) >= evidence.SampleTimeout+time.Second

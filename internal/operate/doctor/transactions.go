@@ -9,8 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkTransactions returns the open transactions that have written. A slot cannot be created before they end, and an
-// existing slot retains all WAL since they began.
+// checkTransactions warns of open transactions that have written, and are at least Options.LongTransaction old. A slot cannot be created before
+// they end, and an existing slot retains all WAL since they began. Those whose age the role cannot see have Age 0, and share one unknown finding.
 func checkTransactions(ctx context.Context, f *Facts) []Finding {
 	open, err := slot.Blockers(ctx, f.sql, 0)
 	if err != nil {

@@ -26,6 +26,7 @@ const ownerHint = `(SELECT CASE
       WHERE parse_ident(t) = ARRAY[nspname, relname]::text[])`
 
 // privileged is do for a block that needs the tables' owner. Any other role is told who that is.
+// The block must end with END, and have no EXCEPTION clause.
 func (s *script) privileged(format string, args ...any) {
 	body := strings.TrimSuffix(fmt.Sprintf(format, args...), "END")
 	s.do("%s"+refusal, body, fmt.Sprintf(ownerHint, !s.cfg.Polls(), s.published()))
@@ -40,7 +41,8 @@ func (s *script) published() string {
 	return "ARRAY[" + each(names, func(name string) string { return pgquote.Literal(pgquote.Table(name)) }) + "]::text[]"
 }
 
-// checkOwner fails for a role whose GRANT would only warn. It follows the roles, so that an administrator who owns no table can create them.
+// checkOwner writes a block that stops the script for a role whose GRANT would only warn. It comes after the roles are created, so that an
+// administrator who owns no table can run that part.
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
 	if s.provider.name != "self" {
@@ -57,6 +59,7 @@ END`, s.published())
 }
 
 // tryGrant judges by the effect of a GRANT, since the administrators of managed services may have rights that the catalog lacks.
+// It tries only the outboxes, and the GRANT stays in effect.
 func (s *script) tryGrant() {
 	for _, name := range s.outboxes {
 		table := pgquote.Table(name)

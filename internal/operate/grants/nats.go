@@ -117,6 +117,7 @@ const sharedInbox = "_INBOX"
 
 // denyOthers lists the subjects that would let another client forge an event, a checkpoint or an acknowledgement, delete what
 // is stored, or read parked rows.
+// It reads p.Publish and p.Subscribe, which must be complete. The shared inbox is not denied, because other clients need it.
 func (p *Permissions) denyOthers(c *config.Config, api string) {
 	deny := func(subject, what string) {
 		p.OthersPublish = append(p.OthersPublish, Subject{Name: subject, For: what})
@@ -162,6 +163,8 @@ func (p *Permissions) denyOthers(c *config.Config, api string) {
 	}
 }
 
+// stream allows the subjects of the outboxes and tables that go to s, and the requests about s. A table whose geometry the configuration leaves
+// open gets the subjects of both kinds.
 func (p *Permissions) stream(c *config.Config, s config.Stream, api string) error {
 	var subjects []string
 	for _, o := range c.Routed() {
@@ -229,7 +232,7 @@ func (p *Permissions) parked(c *config.Config, api string) {
 // IsOptional reports whether tidegate works without the permission.
 func (s Subject) IsOptional() bool { return s.optional }
 
-// optional allows the requests that spare consumers.
+// optional adds the optional requests for each stream and for the bucket of parked rows: deleting a consumer, and direct gets.
 func (u *User) optional(c *config.Config, api string) {
 	for _, s := range append(slices.Clone(c.Streams), config.Stream{Name: publish.ParkedStream}) {
 		u.publishOptional(api+"CONSUMER.DELETE."+s.Name+".*", "removes its ephemeral consumer at once")

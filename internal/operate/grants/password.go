@@ -23,6 +23,7 @@ func NewPassword() string { return rand.Text() }
 
 // passwordClause returns the PASSWORD of CREATE ROLE as a SCRAM verifier (RFC 5803), like psql's \password. It returns "" unless the
 // role's password is from NewPassword: scripts are passed around, and servers log statements.
+// The role must also be that of postgres.url. The clause begins with a space, and has a new salt each time.
 func passwordClause(c *config.Config, role string) (string, error) {
 	if role != roleOf(c.Postgres.URL) || !generated.MatchString(c.Postgres.Password) {
 		return "", nil

@@ -17,7 +17,7 @@ import (
 const DefaultName = "tidegate"
 
 // roleOf returns the role that the configuration logs in as. Clients fall back on the operating system's user, which is not
-// meant as a role.
+// meant as a role. It returns DefaultName for that user unless PGUSER is set, even if the URL names it. RoleFlag is for that case.
 func roleOf(url string) string {
 	c, err := pgconn.ParseConfig(url)
 	if err != nil || c.User == "" {
@@ -40,6 +40,7 @@ func RoleFlag(url string) string {
 }
 
 // databaseOf returns the database that the configuration connects to.
+// Without one in the URL, that is named after the user. It returns "" if the URL cannot be read.
 func databaseOf(url string) string {
 	c, err := pgconn.ParseConfig(url)
 	switch {

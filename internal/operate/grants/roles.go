@@ -64,7 +64,8 @@ func (s *script) requireRole(role, message string) {
 	s.do("BEGIN\n  IF %s THEN\n    RAISE EXCEPTION %s, %s;\n  END IF;\nEND", missing(role), pgquote.Literal(message), pgquote.Literal(role))
 }
 
-// administer runs a statement about a role if a condition holds. Whoever may not run it gets the statement, to pass it on to who.
+// administer writes a block that runs a statement about role if an SQL condition holds. If a privilege is missing, the script stops. Its hint
+// then has the statement, and names who as the one to run it. For the bridge's own role it also offers polling, unless tables need a slot.
 func (s *script) administer(role, who, condition, statement string) {
 	if s.provider.name != "self" {
 		who = "the service's administrator"

@@ -187,6 +187,8 @@ END`, slot.UnidentifiedSQL(pgquote.Literal(name), "ARRAY["+quoted+"]"), pgquote.
 }
 
 // sendGenerated keeps the application's updates working on PostgreSQL 18 and later, or takes the publication back.
+// Its arguments are the publication as a literal (1) and as an identifier (2), the publish_generated_columns that it has (3) and should
+// have (4), a query for its tables (5), and an unpublished generated column in the replica identity of table t, or NULL (6).
 const sendGenerated = `
   IF (SELECT %[3]s = 'n' FROM pg_publication p WHERE pubname = %[1]s) AND (%[4]s) = 's' THEN
     ALTER PUBLICATION %[2]s SET (publish_generated_columns = stored);
@@ -196,6 +198,7 @@ const sendGenerated = `
   END LOOP;`
 
 // publish creates a publication, or adds tables to an existing one. The statements of then run in the same transaction.
+// create returns the CREATE PUBLICATION for a name and tables. then is PL/pgSQL that may use the variable wanted, or "".
 func (s *script) publish(name string, tables []string, create func(string, []string) string, then string) {
 	s.privileged(`DECLARE
   wanted regclass;
@@ -247,6 +250,7 @@ func (s *script) maintenance() {
 }
 
 // messages recommends that only the bridge may write logical messages. This takes a superuser.
+// The block is written as a comment, so the script does not run it. Managed services get none.
 func (s *script) messages() {
 	if s.provider.name != "self" {
 		return

@@ -66,6 +66,15 @@ func needsFull(t config.Table) string {
 //
 // From PostgreSQL 18 on, a virtual generated column makes UPDATE fail under FULL, so the key is preferred. A table that has FULL keeps it,
 // also for new partitions. An identity is not replaced by an index if another publication may rely on its columns.
+//
+// Its arguments are:
+//   - 1, 2: the table, as a literal and as an identifier; 3: its schema
+//   - 4, 9: the role, as an identifier and as a literal
+//   - 5, 6: the publication of tables, as a literal and as an identifier
+//   - 7: a query for the table and its parts; 8: what speaks against FULL, or NULL
+//   - 10: the publications of outboxes and features; 11: the condition that publication p sends other columns of the table
+//   - 12: keyOf; 13: needsFull
+//   - 14: the condition that p has the part in member; 15: that the EXCEPT clause of p leaves the table out
 const publishTable = `DECLARE
   wanted regclass := %[1]s;
   member record;

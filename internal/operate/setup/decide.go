@@ -31,6 +31,8 @@ type Result struct {
 }
 
 // Questions returns the outboxes about which the user has to decide something, each with its Questions.
+// It makes the same choices as Decide, so that the answers fit there. It returns nil without a database, and if checkFinds fails, which Decide
+// reports.
 func Questions(f Facts, o Options) []detect.Find {
 	d := newDecision(f, o)
 	if f.Database == nil || d.checkFinds() != nil {
@@ -42,6 +44,7 @@ func Questions(f Facts, o Options) []detect.Find {
 }
 
 // Decide returns the new configuration and its report. It does no I/O, and changes none of its arguments.
+// With SearchIsOptional, a failure to search or to draft for the database becomes a note in a draft without one.
 func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 	d := newDecision(f, o)
 	searchError := f.SearchError
@@ -129,6 +132,7 @@ func (d *decision) draftWithoutDatabase() error {
 }
 
 // draftForDatabase drafts a configuration for what the search has found. If it fails, the report stays empty.
+// d.url then stays "", and d.Draft may be incomplete.
 func (d *decision) draftForDatabase(answers Answers) error {
 	url, hadPassword, err := loginAs(d.options.URL, d.options.Role)
 	if err != nil {

@@ -22,6 +22,7 @@ func (d *decision) pollsWithoutDatabase() bool {
 }
 
 // chooseKind chooses between a slot and polling. The user comes first, then the provider, then the outboxes.
+// It also sets d.provider. If it chooses a slot without being asked to, it skips the outboxes whose rows must wait.
 func (d *decision) chooseKind() {
 	signs := d.facts.Database.Signs
 	d.provider = cmp.Or(d.provider, signs.Provider())
@@ -62,8 +63,10 @@ func (d *decision) whyOutboxesPoll() string {
 	return detect.NeedPolling(d.withAssumedSlot())
 }
 
-// withAssumedSlot returns the outboxes. With Force they count as streamed, unless they are polled already: a script may write its file at
-// each start, and must not begin to mark or delete rows by itself.
+// withAssumedSlot returns the outboxes for the choice of the source kind. With Force, it returns copies with Streamed set, which keeps them on a
+// slot: a script may write its file at each start, and must not begin to mark or delete rows by itself.
+// The exception is an outbox that is polled already and has rows that wait. If there is one, and no former file, nothing is assumed for any
+// outbox.
 func (d *decision) withAssumedSlot() []detect.Find {
 	polled := func(outbox detect.Find) bool { return outbox.Polled && outbox.Waits != "" }
 	polledBefore := d.facts.Former.Kind == "" && slices.ContainsFunc(d.outboxes, polled)

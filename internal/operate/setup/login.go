@@ -37,6 +37,7 @@ func (d *decision) notePassword(urlHadPassword bool) {
 }
 
 // addPasswordFile refers to the password file in the draft. Only a new role can get a new password.
+// It writes nothing: for a missing file it sets NewPasswordFile. Without a searched database, the role is taken for new.
 func (d *decision) addPasswordFile() error {
 	file := d.facts.Password
 	if file.Path == "" {

@@ -10,7 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// checkFinds fails if the search has found nothing from which a draft should be made.
+// checkFinds fails if only tables were asked for and none can be published, or if an optional search has taken a job queue. Finding no outbox is
+// no error.
 func (d *decision) checkFinds() error {
 	db := d.facts.Database
 
@@ -29,6 +30,7 @@ func (d *decision) checkFinds() error {
 }
 
 // chooseOutboxes chooses the outboxes, their subjects and the source kind. Each outbox then has the questions of that kind.
+// It works on copies, so the facts stay unchanged. Call it once for each decision.
 func (d *decision) chooseOutboxes() {
 	db := d.facts.Database
 	d.skipped = slices.Clone(db.Skipped)

@@ -21,6 +21,7 @@ import (
 )
 
 // Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
+// A table that a pattern has chosen gets no message. An outbox with open questions gets neither.
 func (r *Result) Preview(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -73,7 +74,7 @@ func (r *Result) load() (*source.Source, error) {
 	return src, nil
 }
 
-// readNewest sets Message and Problem.
+// readNewest sets Message, Problem and Empty from the table's newest row. A row that would be parked can have both a Message and a Problem.
 func (f *Found) readNewest(ctx context.Context, src *source.Source) {
 	newest, err := explain.Newest(ctx, src, f.Table)
 	if err != nil {

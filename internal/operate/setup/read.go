@@ -60,6 +60,7 @@ func Read(ctx context.Context, o Options, flags *pflag.FlagSet) (Facts, error) {
 	return f, err
 }
 
+// readPasswordFile describes the password file without opening it. Only one that is known not to exist is Missing.
 func readPasswordFile(o Options) (PasswordFile, error) {
 	if o.PasswordFile == "" {
 		return PasswordFile{}, nil

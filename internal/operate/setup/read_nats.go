@@ -37,6 +37,8 @@ type NATS struct {
 	AccountHasRoom bool
 }
 
+// readNATS looks at the stream that a new file gets. It has no error: what cannot be read stays zero. The account and the servers are read only
+// for a missing stream on a server that does not stand alone.
 func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()

@@ -39,7 +39,7 @@ type Found struct {
 	Allows    *capability.Report `json:"allows,omitempty"`
 	Questions []config.Question  `json:"questions,omitempty"` // those that are open
 	Message   *render.Message    `json:"message"`             // of the newest row that would be published, or else of the newest row
-	Problem   string             `json:"problem,omitempty"`   // why it has none
+	Problem   string             `json:"problem,omitempty"`   // why it has none, or why that row would be parked
 
 	// Empty means that it has no row, which is its only Problem.
 	Empty bool `json:"-"`
@@ -126,6 +126,7 @@ func summaryOf(t detect.Table) []string {
 }
 
 // finishReport adds what follows from the complete draft.
+// It also adds the tables that were left out to the notes of the draft, after the report has copied them.
 func (d *decision) finishReport() {
 	r := d.Report
 	r.SourceKind = cmp.Or(d.Draft.Values["source.kind"], "wal")

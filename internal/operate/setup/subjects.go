@@ -33,6 +33,7 @@ func (d *decision) chooseSubjects() {
 }
 
 // subjectOf returns the template with which an outbox may be published already, or else the default. note may be "".
+// The outbox must have a FormerSubject. The former file counts first, then the database together with the stream's subjects.
 func (d *decision) subjectOf(outbox *detect.Find) (subject, note string) {
 	inFile := d.facts.Former.Subjects[outbox.Table]
 	newInFile := d.facts.Former.Kind != "" && !outbox.Published

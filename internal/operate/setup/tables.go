@@ -31,6 +31,7 @@ func noTable(p detect.Proposal) error {
 }
 
 // addTables adds the tables whose changes are published, and the notes about them.
+// It runs after detect.Draft, which sets slot.snapshot only if there are outboxes.
 func (d *decision) addTables() error {
 	db := d.facts.Database
 	if len(db.Tables) > 0 && d.polls {
