@@ -78,6 +78,8 @@ func orderedparseAck(data []byte) (a orderedpubAck, ok bool) {
 	}
 }
 
+// field reads the value of a key into a. It returns false for a bad value and for any other key, such as "error", which decodeAck then
+// reads.
 func (c *orderedackCursor) field(a *orderedpubAck, key []byte) (ok bool) {
 	switch string(key) {
 	case "stream":
@@ -158,6 +160,8 @@ func (c *orderedackCursor) boolean() (v, ok bool) {
 	return false, false
 }
 
+// decodeAck is the slow path of readAck, for any JSON. A stream's refusal is a *publish.AckError, and every other error wraps
+// publish.ErrNotAck.
 func ordereddecodeAck(data []byte) (orderedpubAck, error) {
 	var a struct {
 		Error *struct {
@@ -318,6 +322,7 @@ func (t *orderedackTracker) skip(s *Stream, p event.Position) {
 	t.advance()
 }
 
+// push gives e the next row number. An entry that has a resume mark already counts as sent.
 func (t *orderedackTracker) push(e orderedtrackedRow) {
 	if t.end-t.base == uint64(len(t.ring)) {
 		t.grow()
@@ -357,7 +362,7 @@ func (t *orderedackTracker) countSent(ord uint64) {
 	t.uncovered++
 }
 
-// acked records that a message of r is stored at a stream sequence.
+// acked records that a message of r is stored at a stream sequence. seq is 0 if it is not known. r must have a resume mark.
 func (t *orderedackTracker) acked(r *orderedRow, seq uint64, id string) {
 	if b := r.acks; seq > b.high {
 		b.high, b.highID = seq, id
@@ -531,7 +536,8 @@ func (p *orderedPublisher) mustWait(first *orderedaggregateQueue) bool {
 	return p.canBatch(first.head, d.stream) && d.ready.rows < d.pace.fullBatch()
 }
 
-// backlogOf returns about how many rows wait for a stream.
+// backlogOf returns about how many rows wait for a stream, as input for its pace. Usually that is the waiting rows of all streams. While
+// some rows are Stalled, only the stream's own ready rows count.
 func (p *orderedPublisher) backlogOf(d *orderedstreamAcks) int {
 	if p.Stalled() {
 		return d.ready.rows
@@ -540,7 +546,8 @@ func (p *orderedPublisher) backlogOf(d *orderedstreamAcks) int {
 }
 
 // collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
-// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
+// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers. The caller must send all
+// of them: their queues are no longer ready, and only the outcome of the batch brings them back.
 func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	first := q.head
 	d := first.acks
@@ -604,7 +611,8 @@ func (p *orderedPublisher) canBatch(r *orderedRow, s *Stream) bool {
 	return r.Sent.IsZero() && r.Size <= orderedmaxBatchedRow
 }
 
-// sendBatch sends rows as an atomic batch, or a single one alone.
+// sendBatch sends rows as an atomic batch, or a single one alone. Only the last message asks for an answer. After any error of the client,
+// all of the rows stay in flight until Resolve, also those that were not written.
 func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	last := rows[len(rows)-1]
 	if len(rows) == 1 {
@@ -639,7 +647,7 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 }
 
 // ackBatch handles the answer to a batch, and returns its rows if all of them are stored: the last at ack's stream sequence, and the others
-// right before it.
+// right before it. After any other answer a part may be stored, so it returns nil, and the rows stay in flight until Resolve.
 func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err error, now time.Time) []*orderedRow {
 	rows := last.batch
 	if err != nil || string(ack.stream) != last.Stream.Name || ack.count != len(rows) {
@@ -700,7 +708,8 @@ func (p *orderedPublisher) resumeWithConsumer(now time.Time) {
 
 // mayExceedUncovered reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
-// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
+// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own. For that, the call raises exemptBelow, even
+// if r is not sent then.
 func (p *orderedPublisher) mayExceedUncovered(r *orderedRow) bool {
 	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
 		p.exemptBelow = max(p.exemptBelow, r.ord+1)
@@ -1146,8 +1155,13 @@ func (p *orderedPublisher) InFlight() (messages int, bytes int64) {
 // Waiting returns the number of rows that were added and are neither in flight nor done.
 func (p *orderedPublisher) Waiting() int { return p.waiting }
 
-// Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
-// refuses messages do not count. Nor do those that are still too few for a batch.
+// Ready returns the number of aggregates whose next row only waits for room to be sent. The caller stops reading new rows while it is high.
+// So it leaves out the aggregates that are no reason to stop:
+//   - those whose next row is Bulk, because new rows may pass them;
+//   - those of a stream that refuses messages, if Options.MaxAhead lets the other streams continue meanwhile;
+//   - one full batch of a stream that gathers rows into batches, so that the next batch can fill.
+//
+// Rows that wait for a retry or for a consumer never count.
 func (p *orderedPublisher) Ready() (n int) {
 	for _, d := range p.tracker.streams {
 		switch {
@@ -1161,7 +1175,7 @@ func (p *orderedPublisher) Ready() (n int) {
 	return n
 }
 
-// ReadyBulk returns the number of Bulk rows that only wait for room to be sent.
+// ReadyBulk returns the number of aggregates whose next row is Bulk, and only waits for room to be sent.
 func (p *orderedPublisher) ReadyBulk() (n int) {
 	for _, d := range p.tracker.streams {
 		n += d.ready.bulk
@@ -1177,7 +1191,8 @@ func (p *orderedPublisher) Stalled() bool {
 // Idle reports whether every row that was added is done.
 func (p *orderedPublisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 }
 
-// Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
+// Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded. It describes the first
+// such stream that still has rows. Ignore reason and since unless yes is set.
 func (p *orderedPublisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
 		if !yes && d.window.reason != "" {
@@ -1385,6 +1400,9 @@ func (p *orderedPublisher) Skip(s *Stream, at event.Position) {
 // or those of a batch. It returns none if the answer came too late, if the rows will be sent again, or if only a row's First is
 // stored. If an error concerns a row, Ack returns that row, which is not Done, and its queue stops. Classify returns what the
 // error means. After a *DuplicateError, call Confirm, Again or Rename. The slice is valid until the next call.
+//
+// Two errors come without a row: a *publish.ForeignAckError for another JetStream domain, and a *publish.ForgedAckError for a second,
+// different answer. Both are checked also for a message that is no longer in flight.
 func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error) {
 	a := p.inFlight.find(m.Subject)
 	if a == nil {
@@ -1555,7 +1573,8 @@ func (p *orderedPublisher) takeOutOfFlight(r *orderedRow) {
 	p.waiting++
 }
 
-// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
+// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue. r must be the head of the
+// queue, and the queue must be in no list or heap. r.queue and r.acks are nil afterwards.
 func (p *orderedPublisher) complete(r *orderedRow, seq uint64) {
 	if r.inFlight {
 		p.takeOutOfFlight(r)
@@ -1635,6 +1654,7 @@ func (q *orderedaggregateQueue) push(r *orderedRow) {
 	q.tail = r
 }
 
+// pop removes the first row and returns it. The queue must not be empty, nor be in the queueHeap, which has counted that row.
 func (q *orderedaggregateQueue) pop() *orderedRow {
 	r := q.head
 	q.head = r.behind
@@ -1649,6 +1669,7 @@ func (q *orderedaggregateQueue) pop() *orderedRow {
 // queueList is a linked list of queues, from which any can be removed.
 type orderedqueueList struct{ first, last *orderedaggregateQueue }
 
+// pushBack appends q, which must be in no list.
 func (l *orderedqueueList) pushBack(q *orderedaggregateQueue) {
 	q.in = l
 	q.prev = l.last
@@ -1661,6 +1682,7 @@ func (l *orderedqueueList) pushBack(q *orderedaggregateQueue) {
 	l.last = q
 }
 
+// remove takes out q, which must be in l. It clears q.next, so a loop has to read that first.
 func (l *orderedqueueList) remove(q *orderedaggregateQueue) {
 	if q.prev == nil {
 		l.first = q.next
@@ -1688,8 +1710,9 @@ type orderedqueueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the queue's first row and its rank next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type orderedreadyQueue struct {
+	// ord is the row's rank, which differs from Row.ord for a Bulk row.
 	ord uint64
 	row *orderedRow
 	*orderedaggregateQueue
@@ -1714,6 +1737,7 @@ func (h *orderedqueueHeap) first() *orderedaggregateQueue {
 	return h.queues[0].orderedaggregateQueue
 }
 
+// push adds a queue that has rows. Its head must not change until remove. A caller that appends a row meanwhile must count it in h.rows.
 func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	q.ready, q.index = true, len(h.queues)
 	if q.head.Bulk {
@@ -1724,6 +1748,7 @@ func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	h.up(q.index)
 }
 
+// remove takes out q, which must be in h with the head that it had at push.
 func (h *orderedqueueHeap) remove(q *orderedaggregateQueue) {
 	i, last := q.index, len(h.queues)-1
 	if i != last {
@@ -1862,7 +1887,7 @@ func orderedstoredIn(tails []*Tail, r *orderedRow, asked func(*Tail, *Row) (uint
 	return 0, false
 }
 
-// becomeUncertain stops all sending until Resolve.
+// becomeUncertain stops all sending until Resolve. The first reason is kept.
 func (p *orderedPublisher) becomeUncertain(reason string) {
 	if p.uncertain == "" {
 		p.uncertain = reason
@@ -1875,7 +1900,7 @@ func (p *orderedPublisher) needsNewLookUp(r *orderedRow, now time.Time) bool {
 	return r.outcomeUnknown && now.Sub(r.lookedUp) > r.Stream.DuplicateWindow/2
 }
 
-// unknown yields the rows whose outcome is unknown.
+// unknown yields the rows that are in flight or have outcomeUnknown set. The aggregates come in no fixed order.
 func (p *orderedPublisher) unknown(yield func(*orderedRow) bool) {
 	for _, q := range p.queues {
 		for r := q.head; r != nil; r = r.behind {
@@ -1905,7 +1930,7 @@ func (p *orderedPublisher) MarkDone(r *orderedRow) {
 }
 
 // Remove removes the row for which Ack or Tick returned an error from its queue, and all rows that wait behind it. It returns
-// them in order. They are then reserved.
+// them in order. They are then reserved. Call Enqueue or MarkDone for each, or the checkpoint stops at them.
 func (p *orderedPublisher) Remove(r *orderedRow) []*orderedRow {
 	if p.broken != nil && p.broken.Row == r {
 		p.broken = nil
@@ -1989,7 +2014,8 @@ func (e *orderedSendError) Error() string { return "send message: " + e.Err.Erro
 
 func (e *orderedSendError) Unwrap() error { return e.Err }
 
-// pump sends rows until nothing more may be sent.
+// pump sends rows until nothing more may be sent. It is safe to call after any change of state. A queue whose first row the stream would
+// drop moves to noConsumer instead.
 func (p *orderedPublisher) pump(now time.Time) {
 	for !p.halted && p.uncertain == "" && p.broken == nil {
 		q := p.pick(now)
@@ -2031,7 +2057,9 @@ func (p *orderedPublisher) batchable(q *orderedaggregateQueue) int {
 	return q.rows
 }
 
-// pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
+// pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first. The queue stays in its list
+// or heap. A retry that needs a new look-up stops all streams: pick returns nil, and makes the publisher uncertain once nothing is in
+// flight.
 func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
@@ -2074,7 +2102,7 @@ func (p *orderedPublisher) exceedsBytes(r *orderedRow) bool {
 
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
-// would let the checkpoint advance.
+// would let the checkpoint advance. The result is nil if d has no such queue.
 func (p *orderedPublisher) admitted(d *orderedstreamAcks) *orderedaggregateQueue {
 	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayExceedUncovered(first.head) {
 		return first
@@ -2102,7 +2130,8 @@ func (d *ordereddestination) anyOutOfOrder() *orderedaggregateQueue {
 	return nil
 }
 
-// begin records that a row is about to be sent.
+// begin records that a row is about to be sent. The row is in flight from here on. The caller has taken its queue out of the ready heap or
+// the retry list.
 func (p *orderedPublisher) begin(r *orderedRow, now time.Time) {
 	p.waiting--
 	if r.Sent.IsZero() {
