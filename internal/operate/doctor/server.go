@@ -74,12 +74,17 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 	if f.patroniNamesNoReplica() {
 		return one(found(Fail, r.Seen, f.nameReplica()))
 	}
-	return one(found(Fail, r.Seen, f.setting("synchronous_standby_names", f.otherStandbys(), false)...))
+	others, lowered := f.otherStandbys()
+	fix := f.setting("synchronous_standby_names", others, false)
+	if lowered {
+		fix = append(fix, step(Do, "this lowers the number of standbys that a commit waits for: raise it again once enough standbys match the list"))
+	}
+	return one(found(Fail, r.Seen, fix...))
 }
 
 // otherStandbys returns synchronous_standby_names without the bridge. The standbys that stream now replace "*".
-// The number before the list stays as it is. The result is "" if no name remains.
-func (f *Facts) otherStandbys() string {
+// The number before the list is lowered if fewer names remain, because commits could wait forever. The result is "" if no name remains.
+func (f *Facts) otherStandbys() (others string, lowered bool) {
 	setting := f.server.SynchronousNames
 	var head, tail string // around the list, as in ANY 1 (a, b)
 	if at := strings.IndexByte(setting, '('); at >= 0 {
@@ -97,14 +102,20 @@ func (f *Facts) otherStandbys() string {
 	}
 	if strings.Contains(setting, "*") {
 		for _, s := range f.database.standbys {
-			names = append(names, pgquote.Ident(s))
+			if !slot.MatchesSynchronous(strings.Join(names, ","), s) {
+				names = append(names, pgquote.Ident(s))
+			}
 		}
 	}
 
 	if len(names) == 0 {
-		return ""
+		return "", false
 	}
-	return head + strings.Join(names, ", ") + tail
+	number := strings.TrimFunc(head, func(r rune) bool { return r < '0' || r > '9' })
+	if n, err := strconv.Atoi(number); err == nil && n > len(names) {
+		head, lowered = strings.Replace(head, number, strconv.Itoa(len(names)), 1), true
+	}
+	return head + strings.Join(names, ", ") + tail, lowered
 }
 
 // keptAtLeast is the smallest max_slot_wal_keep_size that causes no warning. Less WAL than that can be written within minutes.

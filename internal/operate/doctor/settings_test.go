@@ -58,6 +58,25 @@ func TestSettingsOfOtherPostgresVersionsAreChecked(t *testing.T) {
 	}
 }
 
+func TestAdvisedStandbysCanConfirmACommit(t *testing.T) {
+	for setting, want := range map[string]string{
+		"ANY 2 (a, tidegate_s)":      "ANY 1 (a)",
+		"FIRST 2 (a, b, tidegate_s)": "FIRST 2 (a, b)",
+		"3(a, b, tidegate_s)":        "2(a, b)",
+		"ANY 2 (a, *)":               "ANY 1 (a)",
+		"ANY 1 (tidegate_s)":         "",
+		"b, tidegate_s":              "b",
+	} {
+		f := &Facts{
+			provider: selfHosted, server: &slot.Server{SynchronousNames: setting},
+			database: database{standbys: []string{"a"}}, slot: slot.Config{Slot: "s", Publication: "p", Tables: []string{"public.outbox"}},
+		}
+		if fix := checkSynchronous(t.Context(), f)[0].Fix; len(fix) == 0 || !strings.HasSuffix(fix[0].Text, "'"+want+"'") {
+			t.Errorf("%s: fix %+v, want %q", setting, fix, want)
+		}
+	}
+}
+
 func TestUnencryptedPasswordIsReportedUnlessLocal(t *testing.T) {
 	for _, tc := range []struct {
 		l    login
