@@ -254,9 +254,9 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 	ours := f.database.slot(f.slot.Slot)
 	names := f.database.settings["synchronized_standby_slots"]
 	if names != "" && (ours == nil || ours.Failover) {
-		if missing := f.notActive(names); len(missing) > 0 {
+		if active, missing := f.splitActive(names); len(missing) > 0 {
 			return one(found(Warn, fmt.Sprintf("synchronized_standby_slots names %s, which is not active: until it is, slots with failover do not advance", strings.Join(missing, ", ")),
-				f.setting("synchronized_standby_slots", "", false)...))
+				f.setting("synchronized_standby_slots", strings.Join(active, ", "), false)...))
 		}
 	}
 
@@ -284,12 +284,15 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 	return one(ok("the slot is synchronized, and waits for %s", names))
 }
 
-func (f *Facts) notActive(names string) (missing []string) {
+// splitActive divides a comma-separated list of slots into the active ones, and those that are inactive or do not exist.
+func (f *Facts) splitActive(names string) (active, missing []string) {
 	for name := range strings.SplitSeq(names, ",") {
 		name = strings.Trim(strings.TrimSpace(name), `"`)
 		if s := f.database.slot(name); s == nil || !s.Active {
 			missing = append(missing, name)
+		} else {
+			active = append(active, name)
 		}
 	}
-	return missing
+	return active, missing
 }

@@ -46,6 +46,7 @@ func TestSettingsOfOtherPostgresVersionsAreChecked(t *testing.T) {
 		"no standby copies it":   {found: checkFailover(t.Context(), synchronized(false, "far")), level: Warn, fix: "sync_replication_slots = on"},
 		"standby not waited for": {found: checkFailover(t.Context(), synchronized(true, "")), level: Warn, fix: "set synchronized_standby_slots"},
 		"synchronized":           {found: checkFailover(t.Context(), synchronized(true, "far")), level: OK},
+		"one of two removed":     {found: checkFailover(t.Context(), synchronized(true, "gone, far")), level: Warn, fix: "synchronized_standby_slots = 'far'"},
 		"standby removed":        {found: checkFailover(t.Context(), waits), level: Warn, fix: "synchronized_standby_slots = ''"},
 	} {
 		f := tc.found[0]
