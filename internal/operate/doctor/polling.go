@@ -103,7 +103,6 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 
 // publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
 // and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
-// If the query fails while its rows are read, there is no finding.
 func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 	slots := f.pluginSlots()
 	if len(slots) == 0 {
@@ -115,7 +114,10 @@ func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 		return one(couldNotCheck("publications", err))
 	}
 	publications, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil || len(publications) == 0 {
+	if err != nil {
+		return one(couldNotCheck("publications", err))
+	}
+	if len(publications) == 0 {
 		return nil
 	}
 

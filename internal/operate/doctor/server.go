@@ -167,6 +167,9 @@ func checkSenderTimeout(_ context.Context, f *Facts) []Finding {
 
 func checkPlugins(_ context.Context, f *Facts) []Finding {
 	list, known := f.database.settings["output_plugin_libraries"]
+	if !known && f.databaseErr != nil {
+		return one(couldNotCheck("output_plugin_libraries", f.databaseErr))
+	}
 	if !known {
 		return one(ok("not restricted by this release"))
 	}
@@ -191,6 +194,8 @@ func checkPlugins(_ context.Context, f *Facts) []Finding {
 func checkIdleTimeout(_ context.Context, f *Facts) []Finding {
 	value, known := f.database.settings["idle_replication_slot_timeout"]
 	switch {
+	case !known && f.databaseErr != nil:
+		return one(couldNotCheck("idle_replication_slot_timeout", f.databaseErr))
 	case !known:
 		return one(ok("PostgreSQL has no such limit before version 18"))
 	case value == "0":
@@ -250,6 +255,10 @@ func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {
 // checkFailover checks, if standbys exist, that the slot would survive a failover and that the bridge cannot be ahead
 // of the promoted standby. Even without standbys, it warns of an inactive slot in synchronized_standby_slots. Only the first problem is reported.
 func checkFailover(_ context.Context, f *Facts) []Finding {
+	if f.databaseErr != nil {
+		return one(couldNotCheck("the standbys", f.databaseErr))
+	}
+
 	const guide = "docs/incidents/failover-without-slot.md"
 	ours := f.database.slot(f.slot.Slot)
 	names := f.database.settings["synchronized_standby_slots"]

@@ -1,11 +1,13 @@
 package doctor
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -74,6 +76,29 @@ func TestAdvisedStandbysCanConfirmACommit(t *testing.T) {
 		}
 		if fix := checkSynchronous(t.Context(), f)[0].Fix; len(fix) == 0 || !strings.HasSuffix(fix[0].Text, "'"+want+"'") {
 			t.Errorf("%s: fix %+v, want %q", setting, fix, want)
+		}
+	}
+}
+
+func TestFailedReadDoesNotPass(t *testing.T) {
+	f := &Facts{
+		sql: testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t)), server: &slot.Server{},
+		database: database{slots: []slotRow{{Plugin: slot.Plugin}}}, databaseErr: context.Canceled,
+	}
+	if _, err := f.sql.Exec(t.Context(), "REVOKE SELECT ON pg_publication_tables FROM PUBLIC; SET ROLE pg_monitor"); err != nil {
+		t.Fatal(err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, all := range map[string][]Finding{
+		"plug-ins":     checkPlugins(t.Context(), f),
+		"idle timeout": checkIdleTimeout(t.Context(), f),
+		"failover":     checkFailover(t.Context(), f),
+		"publications": f.publishedToo(t.Context(), "public.outbox"),
+		"table":        one(f.publishable(ended, "public.outbox")),
+	} {
+		if len(all) != 1 || all[0].Level != Unknown {
+			t.Errorf("%s: %+v", name, all)
 		}
 	}
 }

@@ -34,12 +34,16 @@ func checkTables(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-// publishable fails only if run would refuse the table itself. Any other error counts as ok here, and is left to checkPublication.
+// publishable fails only if run would refuse the table itself. A wrong or missing publication is left to checkPublication.
 func (f *Facts) publishable(ctx context.Context, name string) Finding {
 	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{name}, false)
+	var drift *slot.DriftError
+	if err == nil || errors.As(err, &drift) {
+		return ok("its rows reach the WAL")
+	}
 	var refused *slot.RefusedError
 	if !errors.As(err, &refused) {
-		return ok("its rows reach the WAL")
+		return couldNotCheck("whether its rows reach the WAL", err)
 	}
 	if t := f.tables[name]; t == nil || len(t.columns) == 0 {
 		return noTable(name, refused.Seen, "outboxes[].table")
