@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,13 @@ func (r *refusals) record(err error) {
 	if r.asking != nil {
 		r.asking(err)
 	}
+}
+
+// all returns the errors recorded so far.
+func (r *refusals) all() []error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.refused)
 }
 
 // ask makes one request. It returns the permission error if the server reports one instead of an answer.

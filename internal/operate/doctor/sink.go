@@ -111,7 +111,7 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 		return one(f.compareGrants(need))
 	}
 
-	for _, refused := range f.refusals.refused {
+	for _, refused := range f.refusals.all() {
 		if strings.Contains(refused.Error(), publish.InfoSubject) {
 			continue
 		}
