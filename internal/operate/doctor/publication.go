@@ -257,14 +257,15 @@ func (f *Facts) ownPublication() []Step {
 	return []Step{step(Config, "slot.publication: %s_outbox", f.slot.Publication), step(Do, "use a publication for the outboxes only, and create the slot after it")}
 }
 
-// moreThanInserts returns the finding for a publication that sends updates, deletes or truncates. PostgreSQL then
+// moreThanInserts returns the finding for a publication that sends updates, deletes or truncates. With updates or deletes, PostgreSQL
 // refuses the application's UPDATE and DELETE on tables without a replica identity.
 // Only the identity of tables in the configuration is known here.
 func (f *Facts) moreThanInserts() Finding {
+	needsIdentity := f.publication.update || f.publication.delete
 	var breaks []string
 	for table := range f.publication.tables {
 		t := f.tables[table]
-		if t != nil && t.exists && t.lacksIdentity() {
+		if needsIdentity && t != nil && t.exists && t.lacksIdentity() {
 			breaks = append(breaks, table)
 		}
 	}

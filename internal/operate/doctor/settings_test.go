@@ -103,6 +103,16 @@ func TestFailedReadDoesNotPass(t *testing.T) {
 	}
 }
 
+func TestOnlyUpdatesAndDeletesNeedAReplicaIdentity(t *testing.T) {
+	for want, p := range map[Level]publication{Warn: {truncate: true}, Fail: {delete: true}} {
+		p.tables = map[string][]string{"public.outbox": nil}
+		f := &Facts{publication: p, tables: map[string]*tableFacts{"public.outbox": {exists: true, identity: "n"}}}
+		if got := f.moreThanInserts(); got.Level != want {
+			t.Errorf("%+v: %+v", p, got)
+		}
+	}
+}
+
 func TestUnencryptedPasswordIsReportedUnlessLocal(t *testing.T) {
 	for _, tc := range []struct {
 		l    login
