@@ -259,7 +259,7 @@ func (s *script) messages() {
 		"pg_logical_emit_message. Up to PostgreSQL 15, a message of nearly 1 GiB stops all logical slots and crash recovery.",
 		"The bridge needs it for its heartbeat. Any other program that uses it needs the GRANT too.")
 	roles := pgquote.Literal(s.role)
-	if s.cfg.Retention.Keep > 0 {
+	if len(s.maintained()) > 0 {
 		roles += ", " + pgquote.Literal(s.role+"_maintain")
 	}
 	s.comment(strings.Split(block(fmt.Sprintf(`DECLARE

@@ -259,7 +259,8 @@ outboxes:
 func TestRecommendedRevokeKeepsTheHeartbeatWorking(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, "CREATE TABLE outbox (id int); CREATE ROLE onlooker")
-	sql := script(t, load(t, "postgres: {url: '"+url+"'}\nsource: {name: app}\n"), grants.SQLOptions{Role: "beats"})
+	const nothingToMaintain = "retention: {keep: 192h}\noutboxes: [{table: public.outbox, subject: a.x, rows: deleted}]\n"
+	sql := script(t, load(t, "postgres: {url: '"+url+"'}\nsource: {name: app}\n"+nothingToMaintain), grants.SQLOptions{Role: "beats"})
 	testkit.Exec(t, url, sql)
 	_, recommended, _ := strings.Cut(sql, "\n-- 5. ")
 	_, recommended, found := strings.Cut(recommended, "\n-- DO")
