@@ -93,6 +93,10 @@ func TestCapturesThatCollideOrEndAreReported(t *testing.T) {
 		t.Error("no warning of a shared outbox")
 	}
 	c.wantFault("published as changes of public.towns")
+	c.exec("CREATE TABLE piers (id int PRIMARY KEY, version int, geom geometry)")
+	if r := c.create(migrations.Capture{Table: "piers"}); strings.Count(r.Warning, "already gets") != 2 {
+		t.Errorf("warning %q, want one for each other table", r.Warning)
+	}
 }
 
 func TestReleasedCaptureIsRecognizedAsOutdated(t *testing.T) {

@@ -50,7 +50,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		if !repeated && (used || err != nil) { // a table that cannot be read may have rows
 			return refuse(hint, "%s", reason)
 		}
-		s.warnings = []string{reason + ": " + hint}
+		s.warnings = append(s.warnings, reason+": "+hint)
 	}
 
 	if oldPlace && s.writesPlaces() {
