@@ -45,10 +45,12 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 
 		reason := fmt.Sprintf("%s already gets the changes of %s, and those of %s cannot be told from them", c.Outbox, c.Table, name)
 		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + shquote.Word(c.Table) + " --remove"
-		var used bool
-		err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+pgquote.Table(c.Table)+")").Scan(&used)
-		if !repeated && (used || err != nil) { // a table that cannot be read may have rows
-			return refuse(hint, "%s", reason)
+		if !repeated { // behind a pooler, nothing can follow a failed read: it aborts the lock's transaction
+			var used bool
+			err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+pgquote.Table(c.Table)+")").Scan(&used)
+			if used || err != nil { // a table that cannot be read may have rows
+				return refuse(hint, "%s", reason)
+			}
 		}
 		s.warnings = append(s.warnings, reason+": "+hint)
 	}
