@@ -1,6 +1,11 @@
 package parking
 
-import "testing"
+import (
+	"slices"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
 
 func TestWhichRequestsAreUnderstood(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -38,5 +43,14 @@ func TestWhichRowBlocksAnother(t *testing.T) {
 		if got := Blocker([]*Row{parked, marker}, c.row); got != c.want {
 			t.Errorf("%s: got %d", name, got)
 		}
+	}
+}
+
+func TestRowKeepsItsPartsIfItsHeadersAloneAreTooLarge(t *testing.T) {
+	r := Row{State: Parked, Parts: 3}
+	var m event.Message
+	parts := r.Fill(&m, func(key string) string { return key }, perEntry)
+	if parts != nil || !slices.Contains(m.Headers, event.Header{Name: headerParts, Value: "3"}) {
+		t.Errorf("%d new parts, and the headers %v", len(parts), m.Headers)
 	}
 }

@@ -228,7 +228,7 @@ func (r *Row) Fill(m *event.Message, subject func(key string) string, most int) 
 	for _, h := range m.Headers {
 		size += len(h.Name) + len(h.Value)
 	}
-	if size > most {
+	if r.Parts == 0 && size > most {
 		for chunk := range slices.Chunk(m.Body, max(most-perEntry, most/4, 1)) {
 			part := event.Message{Subject: subject(partOf(r.Source, r.Name, len(parts))), Headers: []event.Header{{Name: event.HeaderMsgID}}, Body: chunk}
 			part.SetID(r.writeID())
