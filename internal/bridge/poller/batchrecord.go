@@ -358,18 +358,18 @@ func (u *unpublished) endsAfter(n *batchRecord) bool {
 	return u.secondOrderValues[last] > n.LastSecondOrderValue
 }
 
-// earliest returns the lowest order value of a row that may have been marked before, by a commit that the database has lost. It
+// earliest returns the order values of the first row that may have been marked before, by a commit that the database has lost. It
 // skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked. If it skips
-// all rows, it returns math.MaxInt64.
-func (u *unpublished) earliest(revision uint64) int64 {
+// all rows, both are math.MaxInt64.
+func (u *unpublished) earliest(revision uint64) (first, second int64) {
 	for i, orderValue := range u.orderValues {
 		// If the read was cut short, its last row stands for those that were not read.
 		precedesUnread := u.full && i == len(u.orderValues)-1
 		if u.released[i] < revision || precedesUnread {
-			return orderValue
+			return orderValue, u.secondOrderValues[i]
 		}
 	}
-	return math.MaxInt64
+	return math.MaxInt64, math.MaxInt64
 }
 
 // isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished. That shows an interruption. It queries the
@@ -408,7 +408,8 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
 			if !interrupted && fresh {
-				interrupted = rows.earliest(known.Revision) <= before.Last
+				earliest, _ := rows.earliest(known.Revision)
+				interrupted = earliest <= before.Last
 			}
 		}
 

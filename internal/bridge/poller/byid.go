@@ -120,13 +120,11 @@ func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 	if len(n.Rows) == 0 {
 		return false
 	}
-	earliest := rows.earliest(n.Revision)
+	earliest, second := rows.earliest(n.Revision)
 	if earliest != n.First {
 		return earliest < n.First
 	}
-	// This is the first row, even if earliest has skipped it as released. If both have one order value, that can only turn false into true.
-	// If the released row has a lower one, the result can be wrong either way.
-	return rows.secondOrderValues[0] < n.TopSecondOrderValue
+	return second < n.TopSecondOrderValue
 }
 
 // areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it. The stream is

@@ -63,6 +63,13 @@ func TestWhenRowsSuggestLostCommits(t *testing.T) {
 		if got := record.suggestsLostCommits(&rows); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
+
+		rows = unpublished{}
+		rows.add(&row{orderValue: 5, secondOrderValue: 50, releasedAt: 8})
+		rows.add(&c.first)
+		if got := record.suggestsLostCommits(&rows); got != c.want {
+			t.Errorf("%s, behind a released row: got %v", name, got)
+		}
 	}
 }
 
