@@ -66,7 +66,8 @@ func (p Position) Unannounced(n uint32) Position {
 	return p
 }
 
-// IsUnannounced reports whether p is the position of a change without an outbox row.
+// IsUnannounced reports whether p is the position of a change without an outbox row. It is also true for an outbox row that the bridge has
+// renumbered because the tables' publication was dropped. Only the change has its position as its id.
 //
 // Deprecated: See [HeaderUnannounced].
 func (p Position) IsUnannounced() bool { return p.Index >= unannounced }

@@ -282,8 +282,17 @@ func TestMessagesOlderThanTheTableAreNotExtra(t *testing.T) {
 func TestMessagesOfALostHistoryAreExtraWhateverTheirPosition(t *testing.T) {
 	s := newSetup(t, 8, jetstream.StreamConfig{})
 	s.putRows(1, 10)
+
+	// A renumbered row has the same index as a change of format 1 that never had a row. The id of that change is its position.
+	renumbered, rowless := message(11), message(12)
+	position := event.Position{Timeline: 1, Commit: 1008, Index: 1 << 31}.String()
+	renumbered.Header.Set(event.HeaderPosition, "app/"+position)
+	rowless.Header.Set(event.HeaderPosition, "app/"+position)
+	rowless.Header.Set(event.HeaderID, position)
+	s.put(renumbered, rowless)
+
 	_, findings := s.compare(func(c *missing.Comparison) { c.Upto, c.Sides[0].ForeignUpTo = 1009, 9 })
-	if got := strings.Join(findings, ", "); got != "extra 9" {
+	if got := strings.Join(findings, ", "); got != "extra 11, extra 9" {
 		t.Errorf("found %q", got)
 	}
 }
