@@ -72,6 +72,9 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	// Once messages are removed, each further pass would read to the end of the stream in vain.
 	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
 	shortfall := r.countUncompared(o)
+	o.flawed = o.flawed || len(v.missing) > 0 || v.lapse != ""
+	o.lapse = cmp.Or(v.lapse, o.lapse)
+	o.found += int64(len(o.rows.foundAt))
 
 	outdated := false
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
@@ -105,14 +108,12 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 }
 
 // advance returns the record after a pass. mostIDs limits the list of missing rows.
-// o.done must say whether the pass was the last: only then do the cuts move. Each call also adds the pass to o.found, o.flawed and o.lapse.
+// o.done must say whether the pass was the last: only then do the cuts move. o.found, o.flawed and o.lapse must include the pass.
+// It does not change o, because it is called again if another writer has changed the record.
 func (o *outbox) advance(record records.Verified, v passResult, mostIDs int) records.Verified {
 	if len(v.missing) > 0 {
 		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)
 	}
-	o.flawed = o.flawed || len(v.missing) > 0 || v.lapse != ""
-	o.lapse = cmp.Or(v.lapse, o.lapse)
-	o.found += int64(len(o.rows.foundAt))
 	if o.flawed { // the evidence begins anew
 		record.Found = 0
 		record.Since = o.cut.At

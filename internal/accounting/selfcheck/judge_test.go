@@ -52,3 +52,11 @@ func TestVerificationBeginsAnewAfterARestore(t *testing.T) {
 		}
 	}
 }
+
+func TestAPassCountsOnceIfItsRecordIsWrittenAgain(t *testing.T) {
+	o := outbox{done: true, found: 2, rows: rows{foundAt: []uint64{1, 2}}}
+	first := o.advance(records.Verified{}, passResult{}, 1)
+	if again := o.advance(records.Verified{}, passResult{}, 1); again.Found != first.Found {
+		t.Errorf("found %d rows, and then %d", first.Found, again.Found)
+	}
+}
