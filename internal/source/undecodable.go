@@ -39,10 +39,8 @@ func Undecodable(ctx context.Context, cfg *config.Config, limit time.Duration) s
 	}
 	defer CloseSQL(ctx, sql)
 
+	// The features' publication is left out. A failure that only it causes needs no new slot, because geometry: lookup does without it.
 	publications := []string{c.Publication}
-	if c.Features != "" {
-		publications = append(publications, c.Features)
-	}
 	if len(cfg.Tables) > 0 {
 		publications = append(publications, cfg.Slot.TablesPublication)
 	}
