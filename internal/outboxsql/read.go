@@ -71,7 +71,8 @@ func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Ro
 }
 
 // Newest returns the last row that would be published now, in the table's order or in the best guess at it. If there is none, it returns
-// the last of our rows.
+// the last of our rows. Unlike in LastRows, NULL in the order column counts as last, as it does in an index. So the row may be older than that
+// column, but sorting NULL first would read the whole table.
 func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
 	r, err := last(ctx, conn, s, func(t *Table) string { return And(t.Unpublished(), t.IsDue()) })
 	if err != nil || r.Values != nil {
