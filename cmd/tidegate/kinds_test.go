@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -11,7 +13,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
@@ -72,6 +77,28 @@ func TestIncompleteRecoveryEndsWithItsReason(t *testing.T) {
 	left := recoveryExitError(plan, &recovery.Result{})
 	printOutcome(out, r, left)
 	wantAll(t, text.String(), []string{"ORDERS", strings.TrimPrefix(left.Error(), "recover: ")})
+}
+
+func TestInterruptedReplaySaysSo(t *testing.T) {
+	cfg, _, err := config.Load(config.Options{Text: "postgres: {url: 'postgres://127.0.0.1:1/app'}\nnats: {url: 'nats://127.0.0.1:1'}", Environ: []string{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var text bytes.Buffer
+	s := &settings{}
+	s.out, s.errs, s.progress = screen.New(io.Discard, &text)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	f := &replayFlags{verifyFlags: verifyFlags{settings: s}}
+	if err := f.replace(ctx, nil, b, nil, missing.Window{}, true); err != nil {
+		t.Error(err)
+	}
+	wantAll(t, text.String(), []string{"stopped by a signal", "run this command again"})
 }
 
 // The literals are what releases have stored.

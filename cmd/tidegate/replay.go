@@ -153,6 +153,9 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		end := f.settings.working("creating the slot")
 		err = b.RunSessions(ctx)
 		end()
+		if err == nil && ctx.Err() != nil { // exit code 0 also means "stopped on request"
+			f.settings.errs.Warn("stopped by a signal, so the replay may be unfinished: run this command again")
+		}
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
