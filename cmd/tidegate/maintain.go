@@ -88,10 +88,13 @@ func retentionZones(ctx context.Context, src *source.Source) []string {
 
 // printMaintained prints what was done with each outbox. The verdict of a run that is not complete is its error.
 func printMaintained(out *screen.Screen, results []*maintain.Result, zones []string, dryRun, complete bool) {
-	var total int64
+	var rows, partitions int64
 	for _, r := range results {
-		total += r.Deleted
+		rows += r.Deleted
+		partitions += int64(len(r.Dropped))
 	}
+	total := rows + partitions
+	what := rowsAndPartitions(rows, "published row", partitions)
 	denied := slices.ContainsFunc(results, func(r *maintain.Result) bool { return r.Denied != "" })
 
 	deleted, created, dropped := "deleted", "created", "dropped"
@@ -100,20 +103,19 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	case len(results) == 0:
 		out.Verdict(screen.Good, "", "There is nothing to maintain: the configuration has no outbox.")
 	case denied:
-		out.Verdict(screen.Doubtful, "", units.Count(total, "published row", "published rows")+
-			" would be deleted, but a real run with this role fails. Nothing was changed.")
+		out.Verdict(screen.Doubtful, "", what+" would be deleted, but a real run with this role fails. Nothing was changed.")
 	case dryRun:
-		out.Verdict(screen.Plain, "", units.Count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
+		out.Verdict(screen.Plain, "", what+" would be deleted. Nothing was changed.")
 	case total == 0:
 		out.Verdict(screen.Plain, "", "No row was deleted.")
 	default:
-		out.Verdict(screen.Good, "", "Deleted "+units.Count(total, "published row", "published rows")+", older than retention.keep.")
+		out.Verdict(screen.Good, "", "Deleted "+what+", older than retention.keep.")
 	}
 	if dryRun {
 		deleted, created, dropped = "would delete", "would create", "would drop"
 	}
 	for _, r := range results {
-		heading := r.Table + ": " + deleted + " " + units.Rows(r.Deleted)
+		heading := r.Table + ": " + deleted + " " + rowsAndPartitions(r.Deleted, "row", int64(len(r.Dropped)))
 		if r.Kept != "" {
 			heading = r.Table + ": no row is deleted: " + r.Kept
 		}
@@ -124,7 +126,11 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 		facts.AddAll(created, strings.Join(r.Created, ", "))
 		facts.AddAll(dropped, strings.Join(r.Dropped, ", "))
 		facts.AddAll("denied", r.Denied)
-		facts.Add("size", "table %s, indexes %s", units.Size(r.Bytes), units.Size(r.IndexBytes))
+		if r.SizeUnknown {
+			facts.Add("size", "unknown")
+		} else {
+			facts.Add("size", "table %s, indexes %s", units.Size(r.Bytes), units.Size(r.IndexBytes))
+		}
 		if r.DeadRows >= manyDeadRows {
 			facts.Add("vacuum", "PostgreSQL has yet to free the space of %d old row versions", r.DeadRows)
 		}
@@ -137,6 +143,18 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, zones []str
 	if dryRun && realRunWorks && total > 0 {
 		out.Next("this command without --dry-run deletes " + units.Agree(total, "it", "them"))
 	}
+}
+
+// rowsAndPartitions says what a run deletes. The rows of dropped partitions are not counted, so it never says "0 rows" beside one.
+func rowsAndPartitions(rows int64, noun string, partitions int64) string {
+	var parts []string
+	if rows > 0 || partitions == 0 {
+		parts = append(parts, units.Count(rows, noun, noun+"s"))
+	}
+	if partitions > 0 {
+		parts = append(parts, units.Count(partitions, "partition", "partitions"))
+	}
+	return strings.Join(parts, " and ")
 }
 
 // manyDeadRows is the number of dead tuples from which they are worth a line.
