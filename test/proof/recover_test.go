@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -152,6 +153,9 @@ func TestRecoverPublishesTheRowsOfADeletedStream(t *testing.T) {
 		s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
 		s.readUpTo = 0
 		s.wantPlan(incident.StreamLost, 1, 1)
+		if kind == withSlot {
+			s.wantRefusalToKeepDismissal()
+		}
 		s.recover(flags{})
 		s.wantStored("a b")
 		s.wantGap(false)
@@ -159,6 +163,21 @@ func TestRecoverPublishesTheRowsOfADeletedStream(t *testing.T) {
 			t.Errorf("the dismissal of %v outlives the stream: %v", at, err)
 		}
 	})
+}
+
+// wantRefusalToKeepDismissal writes the checkpoint after an acceptance was planned, as a bridge would.
+func (s *scene) wantRefusalToKeepDismissal() {
+	s.Helper()
+	a, err := accept.Check(s.Context(), s.config(), s.log())
+	s.must(err)
+	defer a.Close()
+	s.editCheckpoint(func(cp *publish.Checkpoint) { cp.WrittenAt = time.Now() })
+	if err := a.Apply(s.Context()); !accept.IsOvertaken(err) {
+		s.Fatalf("want a refusal, got %v", err)
+	}
+	if at, err := s.records().DismissedAt(s.Context()); err != nil || at.IsZero() {
+		s.Errorf("a refused acceptance has erased the dismissal: %v", err)
+	}
 }
 
 func TestARedeliveryRepeatsOnlyThePublishedRowsOfItsWindow(t *testing.T) {

@@ -32,15 +32,13 @@ func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
 }
 
 // apply records a gap, which may be nil, and then writes what lets a bridge start. With a slot and no findings, it does neither.
+// If openUnchanged refuses, no record has changed.
 func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
-	if err := a.forgetDismissal(ctx); err != nil {
-		return err
-	}
 	if a.source.Polls() {
 		return a.applyPolled(ctx, gap)
 	}
 	if len(a.Findings) == 0 {
-		return nil
+		return a.forgetDismissal(ctx)
 	}
 
 	checkpoints, err := a.openUnchanged(ctx)
@@ -49,6 +47,9 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	}
 
 	// The checkpoint comes last. If the command ends before it, the next one finds the same incident.
+	if err := a.forgetDismissal(ctx); err != nil {
+		return err
+	}
 	if err := a.recordGap(ctx, gap); err != nil {
 		return err
 	}
@@ -63,6 +64,9 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 
 // applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting.
 func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) error {
+	if err := a.forgetDismissal(ctx); err != nil {
+		return err
+	}
 	if err := a.recordGap(ctx, gap); err != nil {
 		return err
 	}
