@@ -175,7 +175,7 @@ func (j *Judge) isCritical(found *status.Finding, f *status.Facts) bool {
 	case status.Starting:
 		return j.lasts("starting", f.Bridge.Role != string(health.RoleActive), startMayTake)
 	case status.SlotRetains:
-		return j.standsStill(f) || j.isCriticalSlot(f.Slot, found.Level, j.limits)
+		return j.isCriticalSlot(f.Slot, found.Level, j.limits) || j.standsStill(f)
 	case status.Backlog: // Rows may be old when they arrive, as at a first start. So the backlog must also have lasted.
 		hasLasted := j.lasts("backlog", true, j.limits.Critical.Age-j.limits.Warn.Age)
 		return j.standsStill(f) || (found.IsGrave() && hasLasted)
