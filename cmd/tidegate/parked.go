@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
@@ -54,13 +55,17 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 	if err != nil {
 		return err
 	}
+	return withParkedOf(cmd.Context(), cfg, do)
+}
+
+// withParkedOf is withParked for a configuration that is loaded already. It changes cfg.NATS.InboxPrefix.
+func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Context, *parked) error) error {
 	cfg.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
 	b, err := relay.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned errors
 	if err != nil {
 		return err
 	}
 	defer b.Resources.Close()
-	ctx := cmd.Context()
 	conn, err := b.Resources.Source.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return natsError(err)

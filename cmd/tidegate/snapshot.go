@@ -65,7 +65,7 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 		if q.table, err = tableToCopy(cfg, args[0]); err != nil {
 			return err
 		}
-		return s.withParked(cmd, func(ctx context.Context, p *parked) error { return q.run(ctx, cmd, p) })
+		return withParkedOf(cmd.Context(), cfg, func(ctx context.Context, p *parked) error { return q.run(ctx, cmd, p) })
 	}
 	return cmd
 }
