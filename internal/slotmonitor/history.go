@@ -88,7 +88,8 @@ func (h *History) stuck(now time.Time) bool {
 // slot, the smallest retained sizes of the window's two halves are compared: restart_lsn moves in steps, and growth between two
 // steps is no trend.
 //
-// The result is unknown with fewer than two points in time, or if the slot has no restart_lsn now.
+// The result is unknown with fewer than two points in time, or if the slot has no restart_lsn now. A moving slot also needs one in the
+// first half.
 func (h *History) Growth(window time.Duration) Number {
 	points := h.within(window)
 	if len(points) < 2 {
@@ -104,6 +105,9 @@ func (h *History) Growth(window time.Duration) Number {
 	}
 	middle := first.at.Add(last.at.Sub(first.at) / 2)
 	before := leastRetained(points, func(p point) bool { return p.at.Before(middle) })
+	if math.IsInf(before, 1) {
+		return Unknown()
+	}
 	after := leastRetained(points, func(p point) bool { return !p.at.Before(middle) })
 	if grown := after - before; math.Abs(grown) >= normalLagBytes { // a smaller change is no trend
 		return Number(grown / (span / 2))

@@ -61,6 +61,15 @@ func TestGrowthIsUnknownBeforeTheSecondSample(t *testing.T) {
 	}
 }
 
+func TestGrowthIsUnknownJustAfterALostSlotIsReplaced(t *testing.T) {
+	h := &History{}
+	h.Add(noon, mib, &Slot{})
+	h.Add(noon.Add(time.Minute), mib, &Slot{Restart: mib, Holder: &Holder{PID: 7}})
+	if samples := known(h.Growth(shortWindow)); len(samples) > 0 {
+		t.Errorf("the metric has %v", samples)
+	}
+}
+
 func TestHistoryIsLimitedToAnHour(t *testing.T) {
 	h := trace(5*time.Hour, func(s float64) (float64, float64) { return s, 0 }, nil)
 	if n := len(h.points); n < 360 || n > 361 {
