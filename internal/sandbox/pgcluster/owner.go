@@ -1,6 +1,7 @@
 package pgcluster
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/user"
@@ -51,14 +52,15 @@ func (o *owner) chown(path string) error {
 
 // makeDir creates a folder that the owner can reach and other users cannot read.
 func (o *owner) makeDir(pattern string) (string, error) {
-	var reasons error
+	var reasons []error
 	for _, parent := range []string{os.TempDir(), "/tmp", "/var/tmp"} {
 		if o != nil && !openToAll(parent) {
+			reasons = append(reasons, fmt.Errorf("%s is missing, or not open to all users", parent))
 			continue
 		}
 		dir, err := os.MkdirTemp(parent, pattern)
 		if err != nil {
-			reasons = err
+			reasons = append(reasons, err)
 			continue
 		}
 		if err := o.chown(dir); err != nil {
@@ -67,7 +69,7 @@ func (o *owner) makeDir(pattern string) (string, error) {
 		}
 		return dir, nil
 	}
-	return "", fmt.Errorf("make a folder for PostgreSQL: no temporary folder that its user can enter: %w", reasons)
+	return "", fmt.Errorf("make a folder for PostgreSQL: no temporary folder that its user can enter: %w", errors.Join(reasons...))
 }
 
 // openToAll reports whether every user may enter dir and all its parent folders.
