@@ -140,6 +140,7 @@ func alternatives(values []string) string {
 // completeColumns.
 func (l *loader) derive(cfg *Config) {
 	l.deriveSourceName(cfg)
+	// Unlike setDefault, this also replaces a value that was set to "".
 	if cfg.NATS.InboxPrefix == "" && cfg.NATS.Context == "" && isSourceName(cfg.Source.Name) { // a context may have its own
 		cfg.NATS.InboxPrefix = "_INBOX_tidegate." + cfg.Source.Name
 		l.values["nats.inbox_prefix"] = value{raw: cfg.NATS.InboxPrefix, origin: "default, from source.name"}

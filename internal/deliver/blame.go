@@ -56,7 +56,10 @@ func (c *controller) fail(r *request, now time.Time) (result receiver.Result) {
 }
 
 // blameRejection counts an attempt if the application was up from before the request until the probe after it.
-// The event then moves to the retries, even if it was a suspect, and of its earlier failures only own is kept.
+// "Not down" is too little for that: a probe that has never worked proves nothing, and then the comparison with other events decides.
+//
+// The outcome Failed is what uses up the attempt. The application has survived the event, so the event is no longer a suspect, and its
+// history begins anew. Only own is kept, which lengthens its next delay.
 func (c *controller) blameRejection(r *request, f *failures, now time.Time) receiver.Result {
 	stayedUp := r.upBefore && r.after.isUp() && r.after.downAt.Before(r.began)
 	if !stayedUp {

@@ -35,7 +35,7 @@ type failures struct {
 	// last is when the last one ended. refusedWith is its status if it was a refusal.
 	last        time.Time
 	refusedWith int
-	// count counts all of them, and own those that were probably the event's fault.
+	// count counts those since the history last began anew (see blameRejection), and own all that were probably the event's fault.
 	count, own int
 	// breaksWhileUp counts its broken requests that no outage explains.
 	breaksWhileUp int

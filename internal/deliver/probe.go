@@ -35,7 +35,7 @@ type health struct {
 	seemsDown bool
 }
 
-// isUp reports whether the last probe has found the application up.
+// isUp reports whether the last probe has found the application up. It is not the opposite of isDown: both can be false.
 func (h *health) isUp() bool {
 	if h.usual.status == 0 {
 		return h.last.alive() && !h.hasPath

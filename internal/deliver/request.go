@@ -29,7 +29,7 @@ type request struct {
 	isTrial, upBefore bool
 	// overtaken means that another request began later, and was accepted sooner. So this one has not waited in a queue.
 	overtaken bool
-	// after is what the probe after a failure has found. It is nil if there was none.
+	// after is what the probe after a failure has found. It is nil if there was none, but never for a rejected or broken request.
 	after *health
 	// blamed means that the failure was found to be the event's own.
 	blamed bool
@@ -150,6 +150,7 @@ func (c *controller) accept(r *request, now time.Time) {
 }
 
 // noteHandled records that a request has reached the application's handler, and so has passed every limit.
+// That concerns all events: it ends a stall, and may grow the window and shorten the pause.
 func (c *controller) noteHandled(r *request, now time.Time) {
 	c.history.markTransient(r)
 	c.endStall(now)

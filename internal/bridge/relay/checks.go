@@ -22,11 +22,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkCheckpointNotLost returns an error if the slot exists and a stream holds events of the source: then this is not a first start,
-// but the checkpoint was lost. The start begins again if a second read finds it.
+// checkCheckpointNotLost is for a slot that exists, at, without a checkpoint. If a stream holds events of the source, this is not a first start,
+// and it returns that the checkpoint was lost. One read is no proof of that, so it reads again a second later. If that finds it, the start begins again.
 func (b *Relay) checkCheckpointNotLost(ctx context.Context, at *slot.State) error {
 	lost := b.checkNoEvents(ctx, at)
-	if !errorpolicy.IsCoded(lost) {
+	if !errorpolicy.IsCoded(lost) { // nil, or a failed request
 		return lost
 	}
 	if err := retry.Sleep(ctx, time.Second); err != nil {

@@ -49,9 +49,9 @@ type startState struct {
 func (s startState) decide() (pipeline.StartMode, error) {
 	next, err := s.choose()
 	if err == nil && isFirst(next) && s.tables != nil {
-		err = s.tables()
+		err = s.tables() // the published tables of tables[]
 	}
-	if err == nil && next.ReadsTables() {
+	if err == nil && next.ReadsTables() { // it reads the outboxes
 		err = s.ordered(next)
 	}
 	return next, err

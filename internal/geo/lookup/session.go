@@ -247,6 +247,7 @@ func (s *session) ask(ctx context.Context, rows []*Row, exec func(context.Contex
 	return nil
 }
 
+// read fills the row that one result row answers. If that carries the statement's snapshot, it also replaces s.snapshot.
 func (s *session) read(rows []*Row, values [][]byte) error {
 	if len(values) != columns || len(values[colOrdinal]) != 4 {
 		return errors.New("unexpected columns in the result")

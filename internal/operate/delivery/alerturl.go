@@ -32,7 +32,7 @@ func readURL(given string) (url string, err error) {
 	url = given
 	if path, isFile := strings.CutPrefix(given, "@"); isFile {
 		if url, err = config.ReadSecret(path); err != nil {
-			return "", fmt.Errorf("read its file: %w", errors.Unwrap(err))
+			return "", fmt.Errorf("read its file: %w", errors.Unwrap(err)) // the cause within the *fs.PathError, without the path
 		}
 	}
 

@@ -31,7 +31,7 @@ type Find struct {
 	Own      bool           // tidegate migrate has created it
 	Unlogged bool
 	HasRows  bool
-	Marks    bool // a column marks published rows
+	Marks    bool // a column marks published rows; after For, also if that question is open
 	Deletes  bool // the table shows that its own relay deletes published rows
 	// Streamed and Polled show how tidegate publishes the table already, as far as a publication or an index tells.
 	Streamed, Polled bool
@@ -61,8 +61,9 @@ type Find struct {
 	keeps               bool     // see keepsEvents
 }
 
-// Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. A table that inherits
-// from a find is in neither list.
+// Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name.
+// An outbox that inherits from another find is in neither list, even if it is named: its parent's queries return its rows.
+//
 // If tables are named, it looks only at those, and skips only one that lacks the necessary columns. An unknown or ambiguous name is an
 // *exitcode.Error. Rows that cannot be read are no error: the find gets a note.
 func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Find, skipped []Skipped, err error) {
@@ -84,7 +85,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 		switch {
 		case g.recognize(ctx, conn, all, len(named) > 0):
 			taken = append(taken, g)
-		case len(named) > 0, !g.hasOtherPurpose() && (t.holdsEvents() || g.Framework != ""):
+		case len(named) > 0 || g.resemblesOutbox():
 			skipped = append(skipped, g.skip(all))
 		}
 	}
@@ -93,7 +94,8 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 		taken, queues = withoutQueues(taken)
 	}
 	for _, g := range queues {
-		g.reject, g.Notes = jobQueue, nil
+		g.reject = jobQueue
+		g.Notes = nil // they describe it as an outbox
 		skipped = append(skipped, g.skip(all))
 	}
 	taken = withoutChildren(taken, all)
@@ -101,12 +103,17 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 
 	for _, g := range taken {
 		g.findZone(ctx, conn)
-		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // if that is unknown, init says more
-		g.keeps = g.keepsEvents()
+		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
+		g.keeps = g.keepsEvents()                              // reads Own, which is false in all earlier steps
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
 	return finds, skipped, ctx.Err()
+}
+
+// resemblesOutbox reports whether a table that was not recognized is worth a mention.
+func (g *guess) resemblesOutbox() bool {
+	return !g.hasOtherPurpose() && (g.t.holdsEvents() || g.Framework != "")
 }
 
 func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {

@@ -36,7 +36,8 @@ func (l LeftOut) String() string {
 	return text
 }
 
-// CountLeftOut fills in LeftOut. It connects only for outboxes that have a filter.
+// CountLeftOut appends to LeftOut each outbox whose filter leaves rows out, or that cannot be read. It connects only for those with a filter.
+// It does nothing if PostgreSQL was not reached, or the configuration describes no valid source.
 func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil || s.Facts.PostgresErr != nil {

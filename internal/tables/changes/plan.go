@@ -130,15 +130,15 @@ func (s *State) accept(seen Seen, open bool) {
 }
 
 // whyCopy returns why a table that can be published from now on must be copied, or "". s is its state in the last session, and is zero
-// for a new table. Without a new reason, a copy that is still Wanted stays so.
-func (s *State) whyCopy(now Signature, open bool) string {
+// for a new table. Without a new reason, a copy that is still Wanted stays so. Next may just have set Problem, to force a copy.
+func (s *State) whyCopy(now Signature, hadOpenRange bool) string {
 	if s.Signature == (Signature{}) {
 		return "the table was added"
 	}
 	if drift := s.Signature.Drift(now); drift != "" {
 		return drift
 	}
-	if !open || s.Problem != "" {
+	if !hadOpenRange || s.Problem != "" {
 		return "its changes were not published for a time"
 	}
 	return s.Wanted

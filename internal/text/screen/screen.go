@@ -135,7 +135,7 @@ func (s *Screen) Done(format string, args ...any) {
 // Warn prints a warning.
 func (s *Screen) Warn(text string) { s.Labelled(Doubtful, "warning: ", text) }
 
-// Labelled prints a text after a label, and wraps it beside the label.
+// Labelled prints a text after a label, and wraps it beside the label. It escapes the text.
 func (s *Screen) Labelled(tone Tone, label, text string) {
 	s.write(s.paint(tone, label) + s.wrap(text, uniseg.StringWidth(label)) + "\n")
 }

@@ -136,17 +136,24 @@ func (r *ReplayOptions) IsPushedOut(later *missing.Found) bool {
 	return false
 }
 
-// CountParked sets Parked. It is called after the replay.
+// CountParked sets Parked to the number of rows that were read from an outbox, and whose entries were written during the replay. That includes
+// an older entry that was written again, because it compares Revision and not Queue. It is called after the replay.
 func (r *ReplayOptions) CountParked(ctx context.Context, res *instance.Resources) error {
 	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+
+	r.Parked = 0
 	for _, row := range rows {
-		readFromOutbox := row.Position.IsZero() && row.Run == ""
-		parkedByReplay := readFromOutbox && row.Revision > r.bucketEnd
+		readFromOutbox := row.Position.IsZero()
+		isRedelivery := row.Run != ""
+		parkedByReplay := readFromOutbox && !isRedelivery && row.Revision > r.bucketEnd
 		if row.State.Unresolved() && parkedByReplay {
 			r.Parked++
 		}
 	}
-	return errorpolicy.FromNATS(err)
+	return nil
 }
 
 // keepOpen records a gap that the replay does not close.
