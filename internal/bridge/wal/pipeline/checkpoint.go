@@ -122,7 +122,7 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 		}
 	}
 	c.ends = s.streamChecker.Ends()
-	c.checkpoint.Fingerprints = s.streamChecker.Fingerprints()
+	c.checkpoint.Fingerprints = s.streamChecker.FingerprintsUpTo(c.newest, c.checkpoint.Streams)
 	return errorpolicy.FromNATS(s.checkpoints().Save(ctx, &c.checkpoint))
 }
 

@@ -17,6 +17,12 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 // A checkpoint confirms three messages while its mark is at the first. The bridge is killed, and the stream loses the third.
 func TestAStartNoticesALossAfterTheMarkOfTheCheckpoint(t *testing.T) {
+	t.Run("the newest message is stored", func(t *testing.T) { checkLossAfterMark(t, jetstream.LimitsPolicy) })
+	t.Run("a work queue has removed it", func(t *testing.T) { checkLossAfterMark(t, jetstream.WorkQueuePolicy) })
+}
+
+func checkLossAfterMark(t *testing.T, retention jetstream.RetentionPolicy) {
+	t.Helper()
 	ctx := t.Context()
 	must := func(err error) {
 		t.Helper()
@@ -26,11 +32,17 @@ func TestAStartNoticesALossAfterTheMarkOfTheCheckpoint(t *testing.T) {
 	}
 	streamWith := func(messages int) *publish.Stream {
 		server := testkit.NATS(t)
-		server.Stream(t, jetstream.StreamConfig{Name: "OUT", Subjects: []string{"out"}})
+		server.Stream(t, jetstream.StreamConfig{Name: "OUT", Subjects: []string{"out"}, Retention: retention})
 		for n := range messages {
 			_, err := server.JetStream(t).Publish(ctx, "out", nil, jetstream.WithMsgID(fmt.Sprint(n+1)))
 			must(err)
 		}
+		if retention == jetstream.WorkQueuePolicy {
+			queue, err := server.JetStream(t).Stream(ctx, "OUT")
+			must(err)
+			must(queue.DeleteMsg(ctx, uint64(messages)))
+		}
+
 		conn, err := publish.Connect(ctx, publish.Config{Name: "test", URL: server.URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
 		must(err)
 		t.Cleanup(conn.Close)
@@ -42,8 +54,12 @@ func TestAStartNoticesALossAfterTheMarkOfTheCheckpoint(t *testing.T) {
 	whole, mark := streamWith(3), publish.Mark{Seq: 1, MsgID: "1"}
 	running := streamcheck.New()
 	must(running.Add(ctx, whole, publish.Fingerprint{}, mark))
-	must(running.BeforeCheckpoint(ctx, streamcheck.Newest{whole: {Seq: 3, MsgID: "3"}}, map[string]publish.Mark{"OUT": mark}))
-	saved := running.Fingerprints()["OUT"]
+	newest, marks := streamcheck.Newest{whole: {Seq: 3, MsgID: "3"}}, map[string]publish.Mark{"OUT": mark}
+	must(running.BeforeCheckpoint(ctx, newest, marks))
+	saved := running.FingerprintsUpTo(newest, marks)["OUT"]
+	if retention == jetstream.LimitsPolicy && saved != running.Fingerprints()["OUT"] {
+		t.Errorf("the newest message was not read before the checkpoint: %+v", running.Fingerprints())
+	}
 	must(streamcheck.New().Add(ctx, whole, saved, mark))
 
 	restored := streamWith(2)

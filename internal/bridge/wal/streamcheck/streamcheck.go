@@ -49,6 +49,24 @@ func (c *Checker) Fingerprints() map[string]publish.Fingerprint {
 	return seen
 }
 
+// FingerprintsUpTo returns the fingerprints for a checkpoint with these marks. If a mark is behind the stream's newest message, the fingerprint
+// names that message, even if a work queue has removed it. Nothing else tells the next start how far the stream must reach.
+func (c *Checker) FingerprintsUpTo(newest Newest, marks map[string]publish.Mark) map[string]publish.Fingerprint {
+	all := c.Fingerprints()
+	for stream, last := range newest {
+		seen := all[stream.Name]
+		isRecorded := max(marks[stream.Name].Seq, seen.Seq) >= last.Seq
+		if isRecorded || last.MsgID == "" {
+			continue
+		}
+
+		// StoredAt stays too early or unknown, so that an expired message is never taken for a purged one.
+		seen.Seq, seen.MsgID = last.Seq, last.MsgID
+		all[stream.Name] = seen
+	}
+	return all
+}
+
 // Outdated reports whether the last check has found other settings than the stream was opened with.
 func (c *Checker) Outdated(st *publish.Stream) bool {
 	c.lock <- struct{}{}
