@@ -76,11 +76,37 @@ func wantPostgresStopped(t *testing.T, progress *output) {
 	}
 }
 
+// awaitOutboxRows returns when the demo's first outbox has so many rows, or cannot be read.
+func awaitOutboxRows(ctx context.Context, cfg *config.Config, want int) {
+	conn, err := pgx.Connect(ctx, cfg.Postgres.URL)
+	if err != nil {
+		return
+	}
+	defer conn.Close(ctx)
+
+	for range time.Tick(100 * time.Millisecond) {
+		var rows int
+		if err := conn.QueryRow(ctx, "SELECT count(*) FROM outbox").Scan(&rows); err != nil || rows >= want {
+			return
+		}
+	}
+}
+
 func TestDemoPublishesEveryCommittedRowOnce(t *testing.T) {
 	for _, source := range []string{"wal", "poll"} {
 		t.Run(source, func(t *testing.T) {
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			bridge := func(running context.Context, cfg *config.Config, log *slog.Logger) error {
+				go func() {
+					defer interrupt()
+					awaitOutboxRows(ctx, cfg, 200)
+				}()
+				return runBridge(running, cfg, log)
+			}
+
 			var out, progress output
-			err := demo.Run(t.Context(), demo.Options{Duration: 3 * time.Second, Rate: 200, Source: source, JSON: true, Out: &out, Progress: &progress, Bridge: runBridge})
+			err := demo.Run(ctx, demo.Options{Rate: 200, Source: source, JSON: true, Out: &out, Progress: &progress, Bridge: bridge})
 			if err != nil {
 				t.Fatalf("%v\n%s\n%s", err, &progress, &out)
 			}
