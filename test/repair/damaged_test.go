@@ -66,7 +66,7 @@ type damage struct {
 	// key returns the key, after it has brought about the state that the record protects. The bridge runs before, and is stopped after.
 	key    func(*damagedSource) string
 	effect effect
-	// command meets the record while no bridge runs.
+	// command meets the record before a bridge starts with it.
 	command []string
 	// parked is the number of rows that stay parked.
 	parked int
@@ -196,7 +196,12 @@ func rowsOf(relation string) audit.Table {
 func (s *damagedSource) meet(d damage, value string) {
 	t := s.t
 	key := d.key(s)
-	s.stop()
+
+	// verify first waits until the slot has confirmed all WAL, and even an idle PostgreSQL writes some now and then.
+	needsBridge := !s.Mode.Polls() && slices.Contains(d.command, "verify") && d.effect != endsBridge
+	if !needsBridge {
+		s.stop()
+	}
 	bucket := publish.ParkedBucket
 	if key == env.Source {
 		bucket = publish.Bucket
@@ -208,6 +213,7 @@ func (s *damagedSource) meet(d damage, value string) {
 			t.Errorf("%v does not name the record:\n%s", d.command, out)
 		}
 	}
+	s.stop()
 
 	if d.effect == stopsOutbox {
 		s.insert(outboxTable)
