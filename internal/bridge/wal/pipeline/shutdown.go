@@ -217,6 +217,12 @@ func (s *Session) recordPurge() {
 
 	cp := s.saved
 	cp.Fingerprints = s.streamChecker.Fingerprints()
+	for stream, saved := range s.saved.Fingerprints {
+		// The saved one may be the only record of how far a work queue must reach.
+		if saved.Seq > 0 && cp.Fingerprints[stream].Seq == 0 {
+			cp.Fingerprints[stream] = saved
+		}
+	}
 	if maps.Equal(cp.Fingerprints, s.saved.Fingerprints) {
 		return
 	}
