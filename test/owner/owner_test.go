@@ -75,8 +75,8 @@ func (p *production) wantEnd(process *testkit.Process, code int, text string) {
 // renewed matches what a running owner changes by itself: its checkpoint or claim, and so the sequences of its buckets.
 var renewed = regexp.MustCompile(`(?m)^.*(\$KV\.tidegate\.app|poll\.app\.|answer\.app\.verified\.|KV_tidegate(_parked)?\b.*sequence).*\n?`)
 
-// wantRefused runs commands at once, and compares a database and production's NATS before and after.
-func (p *production) wantRefused(url, config string, code int, text string, commands ...string) {
+// wantRefused runs commands at once, and compares a database and production's NATS before and after. It returns their output.
+func (p *production) wantRefused(url, config string, code int, text string, commands ...string) (output string) {
 	p.Helper()
 	read := func() string {
 		all := state.Of(p, url, p.JS)
@@ -92,9 +92,20 @@ func (p *production) wantRefused(url, config string, code int, text string, comm
 	}
 	for _, process := range started {
 		p.wantEnd(process, code, text)
+		output += process.Log()
 	}
 	if changed := state.Diff(before, read()); changed != "" {
 		p.Fatalf("%q have changed:\n%s", commands, changed)
+	}
+	return output
+}
+
+// wantUsedSlotRefused requires that a bridge refuses production's slot for the transactions that it has sent.
+func (p *production) wantUsedSlotRefused(config string) {
+	p.Helper()
+	output := p.wantRefused(p.URL, config, 2, "to another reader", "run")
+	if !regexp.MustCompile(`sent (1 transaction|([2-9]|\d\d+) transactions) to another reader`).MatchString(output) {
+		p.Fatalf("the refusal does not count the transactions:\n%s", output)
 	}
 }
 
@@ -178,7 +189,7 @@ func TestSlotOfAnotherSourceIsNotTaken(t *testing.T) {
 
 	env.Stop(t, p.bridge)
 	insert(t, p.URL, "order")
-	p.wantRefused(p.URL, p.elsewhere(other), 2, "to another reader", "run")
+	p.wantUsedSlotRefused(p.elsewhere(other))
 	wantUntouched(t, other)
 	p.bridge = p.Start(t)
 	p.wantPublishing()
@@ -205,7 +216,7 @@ func TestFirstStartThatBeganElsewhereDropsNoSlot(t *testing.T) {
 
 	p.wantEnd(p.start(p.elsewhere(other), "run"), 2, "a bridge holds it")
 	env.Stop(t, p.bridge)
-	p.wantRefused(p.URL, p.elsewhere(other), 2, "to another reader", "run")
+	p.wantUsedSlotRefused(p.elsewhere(other))
 }
 
 func TestSecondPollerOfAnOutboxIsRefusedThroughPgBouncer(t *testing.T) {
@@ -281,7 +292,7 @@ func TestRefusedReplayHasChangedNothing(t *testing.T) {
 			p.wantPublishing()
 			env.Stop(p.T, bridge)
 			p.PG.FailOver(p.T)
-		}, 7, "that this server does not have", "replay"},
+		}, 7, "hold 20 events that this server does not have", "replay"},
 		"purged stream": {func(p *production) {
 			if stream, err := p.JS.Stream(p.Context(), env.Stream); err != nil || stream.Purge(p.Context()) != nil {
 				p.Fatal("cannot purge the stream", err)

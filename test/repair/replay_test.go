@@ -3,6 +3,7 @@ package repair_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -32,8 +33,8 @@ func TestReplayReplacesALostSlotUnderLoad(t *testing.T) {
 	if code := standby.Wait(t, time.Minute); code != 4 {
 		t.Fatalf("run on a lost slot ends with %d", code)
 	}
-	for _, text := range []string{"may be missing", "created since", "tidegate recover"} {
-		if !strings.Contains(standby.Log(), text) {
+	for _, text := range []string{"may be missing", `: (1 row|([02-9]|\d\d+) rows) created since`, "tidegate recover"} {
+		if !regexp.MustCompile(text).MatchString(standby.Log()) {
 			t.Errorf("the log does not contain %q:\n%s", text, standby.Log())
 		}
 	}
