@@ -65,7 +65,7 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired) {
 	}
 }
 
-// describeDoubtful names n rows of a gap of which the stream cannot show whether they were published.
+// describeDoubtful names n rows of a gap. The stream cannot show whether they were published.
 func describeDoubtful(n int64) string {
 	return units.Rows(n) + " that may never have been published, or whose " + units.Agree(n, "message has", "messages have") + " expired"
 }

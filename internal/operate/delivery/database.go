@@ -115,7 +115,7 @@ func sqlState(err error) string {
 	return ""
 }
 
-// explain gives an error of the inbox its exit code and its advice. An error that comes neither from PostgreSQL nor from a closed connection to
+// explain adds an exit code and advice to an error of the inbox. An error that comes neither from PostgreSQL nor from a closed connection to
 // NATS counts as one of the flags.
 func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error {
 	switch {

@@ -53,7 +53,7 @@ func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
 	return nil
 }
 
-// addMessages gives each event its messages, with those of replays. A message that fits no event becomes one of its own. So does one that is
+// addMessages attaches messages to their events, also those of replays. A message that fits no event becomes one of its own. So does one that is
 // marked as reusing an id, if the event has a message already. The extra message for the place that a feature has left is skipped.
 func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 	for _, m := range messages {
@@ -71,7 +71,7 @@ func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 	}
 }
 
-// addParked gives each event its parked row. Such a row may exist nowhere else. It then becomes an event of its own, if it is of the aggregate
+// addParked attaches each parked row to its event. Such a row may exist nowhere else. It then becomes an event of its own, if it is of the aggregate
 // typ/id. rows are those of the whole source. Of several for one event, an unresolved one wins.
 func (f *outboxEvents) addParked(rows []*parking.Row, typ, id string) {
 	table := f.outbox.Table.Name

@@ -205,7 +205,8 @@ func (p *Plan) countOthers(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, s
 	other := Count{Column: p.mark}
 	return charset.ForEachRow(ctx, tx.Conn(), sql, nil, []any{&other.Value, &other.Rows}, func() error {
 		other.Value = string(stray.Replace([]byte(other.Value)))
-		if other.Rows = s.estimate(other.Rows); len(p.Others) <= mostValues {
+		other.Rows = s.estimate(other.Rows)
+		if len(p.Others) <= mostValues {
 			p.Others = append(p.Others, other)
 		} else {
 			p.Others[mostValues].Value = "another value"

@@ -76,7 +76,7 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 	}
 }
 
-// connect gives the inbox a pool of its own for db, whose connection Open closes.
+// connect opens a separate pool for the inbox, because Open closes db's connection.
 func (in *Inbox) connect(ctx context.Context, db *consumers.Database) error {
 	settings, err := pgxpool.ParseConfig("")
 	if err != nil {
@@ -164,7 +164,7 @@ func idsOf(events []Event) (ids []int64) {
 	return ids
 }
 
-// explain gives an error its exit code; nil stays nil. For a missing privilege, action completes "role R may not … consumer C".
+// explain adds an exit code to an error; nil stays nil. For a missing privilege, action completes "role R may not … consumer C".
 func (in *Inbox) explain(err error, action string) error {
 	if pg, is := errors.AsType[*pgconn.PgError](err); !is || pg.Code != "42501" {
 		return errorpolicy.ToExit(err)
