@@ -1,6 +1,7 @@
 package poller_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -41,4 +42,36 @@ func TestRetriedRowStaysInItsTableThroughOtherFailures(t *testing.T) {
 	}
 	e.wantUnpublished("2 3")
 	e.WantEvents("a", "1")
+}
+
+// The limit falls while the retry is on its way, so the stream refuses a message that has passed the bridge's own check.
+func TestRetriedRowThatTheStreamRefusesIsParkedAgain(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.Insert("a", 1, 2000)
+	e.Insert("a", 2, 10)
+
+	link := testkit.NewProxy(t, e.NATS.Address())
+	link.BeforeSending(func(data []byte) {
+		if bytes.Contains(data, []byte("PUB outbox.")) {
+			e.SetMaxMsgSize(1500)
+		}
+	})
+	config := e.fill(pollConfig + "poll: {max_delay: 100ms}\n")
+	e.start(strings.Replace(config, e.NATS.Address(), link.Address(), 1))
+	e.WantStates("parked 1")
+	first := e.Rows()[0].Reason
+
+	e.SetMaxMsgSize(5000)
+	e.Request(parking.Retry, func(*parking.Row) bool { return true })
+	testkit.Eventually(t, 20*time.Second, func() bool {
+		row := e.Rows()[0]
+		return row.State == parking.Parked && row.Reason != first
+	}, "the row is parked for another reason")
+
+	if reason := e.Rows()[0].Reason; !strings.Contains(reason, "exceeds maximum allowed") {
+		t.Errorf("the reason is not the stream's answer: %s", reason)
+	}
+	e.wantUnpublished("1 2")
+	e.WantEvents("a", "")
 }
