@@ -129,7 +129,9 @@ func recoveryExitError(p *incident.Plan, done *recovery.Result) error {
 	}
 	stillDeleted := found("deleted rows cannot be published", dismissDeleted)
 	switch {
-	case p.Blocked(), p.Has(incident.FixTable):
+	case p.Blocked():
+		return found("a step needs you", `do the steps marked "you", read the plan of tidegate recover again, and then run tidegate recover --yes`)
+	case p.Has(incident.FixTable):
 		return found("a step needs you", `do the steps marked "you", and run tidegate recover --yes`)
 	case p.KeepsDeleted() && len(p.Steps) == 0:
 		return stillDeleted

@@ -59,8 +59,13 @@ func (p *Plan) concerns(s *State, stream string) bool {
 	})
 }
 
-// count adds what cannot be restored, and what may arrive twice. p.Happened must be set.
+// count adds what cannot be restored, and what may arrive twice. p.Happened and p.Steps must be set.
 func (p *Plan) count(s *State) {
+	if p.Blocked() && !s.Counted && s.Phase != FirstStart {
+		p.lose("not_compared", "", 0, "no rows are compared yet, so more may be missing or arrive twice than this plan says. "+
+			"Read the plan again after your steps")
+	}
+
 	for i := range s.Outboxes {
 		o := &s.Outboxes[i]
 		incident := p.concerns(s, o.Stream)

@@ -76,3 +76,24 @@ func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
 		}
 	}
 }
+
+// A plan that names no repeat must not be taken for one without repeats.
+func TestABlockedPlanSaysThatItHasCountedNothing(t *testing.T) {
+	purged := []Incident{LossIn("S", "it was purged")}
+	for name, test := range map[string]struct {
+		state State
+		want  bool
+	}{
+		"a bridge holds the slot":  {State{Slot: Held, Divergences: purged}, true},
+		"a rival holds it":         {State{Slot: Held, Rival: "stop it"}, true},
+		"a poller lacks a grant":   {State{Slot: Polled, Divergences: purged, Grants: []string{"GRANT"}}, true},
+		"blocked, but counted":     {State{Slot: Free, Streams: []Stream{{Name: "S", Missing: true}}, Counted: true}, false},
+		"a first start is running": {State{Slot: Held, Rival: "wait for it", Phase: FirstStart}, false},
+		"the bridge is stopped":    {State{Slot: Free}, false},
+	} {
+		_, checks := Make(&test.state).Losses(&test.state)
+		if got := slices.ContainsFunc(checks, func(c Cost) bool { return c.Kind == "not_compared" }); got != test.want {
+			t.Errorf("%s: the plan asks to check %+v", name, checks)
+		}
+	}
+}

@@ -35,6 +35,12 @@ type plan struct {
 	Published   int
 }
 
+// waitsToCount reports whether the plan says that it can count rows only after another process has ended.
+func (p *plan) waitsToCount() bool {
+	waits := len(p.Steps) > 0 && p.Steps[0].Kind == "wait"
+	return waits && len(ofKind(p.Lost, "not_compared")) > 0
+}
+
 type announcement struct {
 	Kind, Table, What string
 	Rows              int
@@ -62,22 +68,42 @@ func (s *system) recover() *recovery {
 	s.markKept()
 	r := newRecovery(s.witnessed, s.hasKey(checkpoints, env.Source))
 	kill, round := s.killAt > 0, 0
+	follow := func(p *plan) {
+		if !s.doByHand(p) {
+			return
+		}
+		if round++; round == rounds {
+			s.Fatalf("the recovery is not done after %d rounds", rounds)
+		}
+	}
+	// An operator does not confirm a plan that says to wait, and to read it again.
+	mayConfirm := func() bool {
+		p := s.announce(r)
+		if p.waitsToCount() {
+			follow(p)
+			return false
+		}
+		return true
+	}
+
 	testkit.Eventually(s, 2*timeout, func() bool {
-		s.announce(r)
+		if !mayConfirm() {
+			return false
+		}
 		s.limit.armed.Store(true)
 		if kill {
 			kill = !s.killRecovery(r)
-			s.announce(r)
+			if !mayConfirm() {
+				return false
+			}
 		}
 		code, p := s.runRecover("--yes")
 		r.addLosses(p) // the last comparison can show more of them
 		if code == 0 && !p.Done {
 			s.Error("recover --yes ends with 0, but is not done")
 		}
-		if code != 0 && s.doByHand(p) {
-			if round++; round == rounds {
-				s.Fatalf("the recovery is not done after %d rounds", rounds)
-			}
+		if code != 0 {
+			follow(p)
 		}
 		return code == 0
 	}, "the recovery is done")
@@ -134,7 +160,7 @@ func (s *system) wantNoGap() {
 }
 
 // announce adds the announcements of a dry run, which must change nothing. That shows only while no bridge runs.
-func (s *system) announce(r *recovery) {
+func (s *system) announce(r *recovery) *plan {
 	before := s.state()
 	code, p := s.runRecover()
 	s.planned = true
@@ -145,6 +171,7 @@ func (s *system) announce(r *recovery) {
 		s.Errorf("recover ends with %d, and has no steps", code)
 	}
 	r.add(p)
+	return p
 }
 
 // add adds the announcements of a dry run. Only that can announce a repeat, because the operator decides before --yes.

@@ -2,6 +2,7 @@ package recoveries_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -167,7 +168,7 @@ func (s *system) awaitReplay() []announcement {
 
 // wantChosenWay checks that the history has tested the way to recover after which it is named.
 func (s *system) wantChosenWay(r *recovery) {
-	gapCameFirst := r.announces("not_compared", s.main.name)
+	gapCameFirst := slices.ContainsFunc(ofKind(r.lost, "not_compared"), func(a announcement) bool { return a.Table == s.main.name })
 	if s.gapFirst && !s.replays && !gapCameFirst {
 		s.Error("recover has compared all rows first")
 	}
