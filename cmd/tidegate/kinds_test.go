@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -77,6 +78,12 @@ func TestIncompleteRecoveryEndsWithItsReason(t *testing.T) {
 	left := recoveryExitError(plan, &recovery.Result{})
 	printOutcome(out, r, left)
 	wantAll(t, text.String(), []string{"ORDERS", strings.TrimPrefix(left.Error(), "recover: ")})
+}
+
+func TestBlockedRecoveryAdvisesToReadThePlanAgain(t *testing.T) {
+	plan := incident.Make(&incident.State{Slot: incident.Held, Rival: "stop the bridge"})
+	hint := exitcode.Hint(recoveryExitError(plan, &recovery.Result{}))
+	wantAll(t, hint, []string{"read the plan of tidegate recover again, and then run tidegate recover --yes"})
 }
 
 func TestInterruptedReplaySaysSo(t *testing.T) {
