@@ -346,3 +346,26 @@ func TestDiscardWarnsOfTheRequestOfAKilledInstance(t *testing.T) {
 		t.Errorf("got %s", discard.Log())
 	}
 }
+
+// A transaction marks the event as being sent, and commits once the command is about to delete it.
+func TestDiscardNoticesARequestThatBeginsAtTheLastMoment(t *testing.T) {
+	s := start(t, env.Options{})
+	s.addRunningInbox()
+	testkit.Exec(t, s.URL, `INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, error)
+		VALUES ('shipping', 'app/t/order/1', 'first', 's', '{}', 'POST answered 500')`)
+	conn := testkit.Connect(t, s.URL)
+	testkit.Exec(t, s.URL, "ALTER DATABASE "+conn.Config().Database+" SET default_transaction_isolation = 'repeatable read'")
+	marking := must(conn.Begin(t.Context()))
+	must(marking.Exec(t.Context(), "UPDATE tidegate_inbox.parked SET retry_at = "+receiver.SendingSQL))
+
+	discard := s.startDiscard()
+	s.await(fmt.Sprintf("count(*) > 0 FROM pg_stat_activity WHERE %d = ANY (pg_blocking_pids(pid))", conn.PgConn().PID()))
+	must(0, marking.Commit(t.Context()))
+	discard.WaitLog(t, timeout, "is being sent to the application. Waiting for the answer")
+
+	testkit.Exec(t, s.URL, "UPDATE tidegate_inbox.reader SET beat = now() - interval '1 hour'") // The instance has died.
+	if code := discard.Wait(t, timeout); code != 0 {
+		t.Fatalf("exit code %d:\n%s", code, discard.Log())
+	}
+	s.wantText(discard.Log(), "Discarded 1 event", "the application may have applied it")
+}

@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // ErrNotFound means that every database was read, and none has the inbox.
@@ -127,34 +126,6 @@ func (in *Inbox) Parked(ctx context.Context) ([]Event, error) {
 func (in *Inbox) ReadBody(ctx context.Context, e *Event) error {
 	const query = "SELECT (SELECT body FROM tidegate_inbox.parked WHERE consumer = $1 AND id = $2)"
 	return in.explain(in.pool.QueryRow(ctx, query, in.Name, e.ID).Scan(&e.Body), "read the parked events of")
-}
-
-// Discard deletes events. One that the consumer has applied meanwhile is Finished. If the request of an event is under way, Discard
-// calls waiting, and waits for its outcome or for the end of its instance.
-// It sets Outcome and MayBeApplied in events. After an error, the earlier events stay deleted.
-func (in *Inbox) Discard(ctx context.Context, events []Event, waiting func(*Event)) error {
-	const sendingSQL = `SELECT EXISTS (SELECT FROM tidegate_inbox.parked
-		WHERE consumer = $1 AND aggregate = $2 AND id = $3 AND retry_at = ` + receiver.SendingSQL + `)`
-	for i := range events {
-		e := &events[i]
-		var sending bool
-		if err := in.pool.QueryRow(ctx, sendingSQL, in.Name, e.Aggregate, e.ID).Scan(&sending); err != nil {
-			return in.explain(err, "read the parked events of")
-		}
-		if sending && in.Running {
-			waiting(e)
-		}
-
-		n, err := in.consumer.Discard(ctx, e.ID)
-		if err != nil {
-			return in.explain(err, "discard the parked events of")
-		}
-		e.Outcome = Finished
-		if n > 0 {
-			e.Outcome, e.MayBeApplied = Discarded, sending
-		}
-	}
-	return nil
 }
 
 func idsOf(events []Event) (ids []int64) {
