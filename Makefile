@@ -60,6 +60,8 @@ release: page ## build archives, packages, an image, the chart and an SBOM into 
 
 # Fewer garbage collections save the compiler a fifth of its time.
 programs test test-all test-nocgo test-chart test-console test-upgrade examples: export GOGC := 400
+# With this, glibc keeps freed memory. Otherwise PostgreSQL returns it after each large query, and pays for the page faults again.
+test test-all: export GLIBC_TUNABLES ?= glibc.malloc.top_pad=16777216
 
 test-all: FORM := -short
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in this folder.
@@ -75,7 +77,7 @@ PLAIN = $(strip $(call unless,slow,$(SLOW)) $(call unless,quick,$(QUICK)))
 test: programs ## run the quick tests, which catch the bugs of make mutants (FLAGS='-run Name -v')
 	@status=0; \
 	$(call unless,slow,$(GOTEST) -p 1 -run $(call any_of,$(filter Test%,$(CATCHING))) $(FLAGS) $(sort $(filter ./%,$(CATCHING))),true) & slow=$$!; \
-	$(GOTEST) -skip $(call any_of,$(COSTLY)) $(FLAGS) $(call unless,race,$(CONCURRENT)) $(QUICK) || status=1; \
+	$(GOTEST) -skip $(call any_of,$(COSTLY)) $(FLAGS) $(LONGEST) $(call unless,race,$(CONCURRENT)) $(filter-out $(LONGEST),$(QUICK)) || status=1; \
 	wait $$slow || status=1; \
 	exit $$status
 
