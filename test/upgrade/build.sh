@@ -8,8 +8,13 @@ if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
 	echo "commit $commit is not in the git history: clone the repository, or run git fetch --unshallow" >&2
 	exit 1
 fi
-work=$(mktemp -d)
+
+# Go's cache knows a package by its folder, so the folder is the same each time. Because of the dot, ./... leaves it out.
+work=$(dirname "$output")/.source-$(basename "$output")
+rm -rf "$work"
+mkdir -p "$work"
 trap 'rm -rf "$work"' EXIT
+
 git archive "$commit" | tar -x -C "$work"
 # The consumers stand for applications: the same code is built with the packages of each release.
 mkdir -p "$work/test/upgrade" "$work/bench"
