@@ -167,10 +167,13 @@ SLOW := \
 	./test/recoveries \
 	./test/retention \
 	./test/outboxes \
+	./deploy \
 	./test/transcripts \
 	./test/maps \
 	./test/names \
 	./test/upgrade \
+	./internal/sandbox/demo \
+	./migrations \
 	./internal/bridge/wal/parker \
 	./internal/operate/accept \
 	./internal/accounting/unsent \
@@ -179,7 +182,6 @@ SLOW := \
 	./internal/operate/console \
 	./internal/bridge/wal/format1 \
 	./internal/bridge/wal/drift \
-	./internal/sandbox/demo \
 	./internal/sandbox/pgcluster \
 	./internal/arch \
 	./test/chaos \
@@ -190,9 +192,7 @@ SLOW := \
 	./internal/testkit \
 	./internal/testkit/leastprivilege \
 	./internal/testkit/state \
-	./test/mutants \
-	./migrations \
-	./deploy
+	./test/mutants
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := \
 	./bridge \
