@@ -92,7 +92,7 @@ func (s *system) grant() {
 func (s *system) start() *testkit.Process {
 	s.Helper()
 	s.grant()
-	const optional = `fix: ALTER TABLE "public"."feature_outbox" ADD previous_place float8[];` // publishing does not need it
+	const optional = `fix: ALTER TABLE "public"."feature_outbox" ADD previous_routing_key text;` // publishing does not need it
 	out := strings.Replace(s.command("doctor"), optional, "", 1)
 	for _, step := range s.allows().Fix { // nor this
 		out = strings.Replace(out, "fix: "+step.Text, "", 1)

@@ -18,6 +18,8 @@ type Aspect struct {
 	// Lacking is set if a change of the table or of its order would make it more reliable. A recovery that is only slow lacks nothing.
 	Lacking bool   `json:"lacking"`
 	Text    string `json:"text"`
+	// Weakness names in about a line what is lacking or slow. It is empty if nothing is.
+	Weakness string `json:"-"`
 }
 
 // Report is what a table allows.
@@ -65,6 +67,9 @@ func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Tabl
 
 	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery()}
 	r.Recovery.Text += o.gapCondition()
+	if !r.Recovery.Lacking && o.whyGapWaits() != "" {
+		r.Recovery.Weakness = "new events may wait until all rows are compared"
+	}
 	if r.Lacking() || o.whyGapWaits() != "" {
 		r.Cure, err = o.cure(ctx, q)
 	}
@@ -73,7 +78,19 @@ func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Tabl
 
 func allowed(text string) Aspect { return Aspect{Text: text} }
 
-func lacking(text string) Aspect { return Aspect{Lacking: true, Text: text} }
+func lacking(text string) Aspect { return Aspect{Lacking: true, Text: text, Weakness: text} }
+
+// because adds a reason to the text, but not to the weakness.
+func (a Aspect) because(reason string) Aspect {
+	a.Text += ", because " + reason
+	return a
+}
+
+// withSlot adds to the text, but not to the weakness, that a slot keeps new rows in order.
+func (a Aspect) withSlot() Aspect {
+	a.Text = "new rows are in commit order, but " + a.Text
+	return a
+}
 
 // ordering judges the order of events. A slot sends new rows in commit order, so the table's order matters only with polling, and for kept rows
 // that a first start or a repair reads.
@@ -83,7 +100,7 @@ func (o *outbox) ordering() Aspect {
 	case !o.polled && !o.kept:
 		return allowed("exact, by commit")
 	case o.unordered:
-		return lacking("new rows are in commit order, but no column orders its rows for a first start or a repair")
+		return lacking("no column orders its rows for a first start or a repair").withSlot()
 	case o.dueDecides && doubt != "":
 		return lacking("events may be out of order, because " + o.dueDoubt() + ", and " + doubt)
 	case o.dueDecides:
@@ -91,9 +108,9 @@ func (o *outbox) ordering() Aspect {
 	case doubt == "":
 		return allowed("exact, by " + o.order.String() + o.dueCondition())
 	case o.polled:
-		return lacking("events may be out of order, because " + doubt)
+		return lacking("events may be out of order").because(doubt)
 	}
-	return lacking("new rows are in commit order, but a first start or a repair may be out of order, because " + doubt)
+	return lacking("a first start or a repair may be out of order").withSlot().because(doubt)
 }
 
 // verification judges whether the running bridge can find all new rows, to compare them with their stream.
@@ -112,11 +129,11 @@ func (o *outbox) verification() Aspect {
 	indexed := slices.IndexFunc(o.finders, func(f outboxsql.Finder) bool { return f.Indexed })
 	switch {
 	case indexed < 0:
-		return lacking("stops when the table exceeds 16 MiB, because no index begins with " + best.Column)
+		return lacking("stops when the table exceeds 16 MiB").because("no index begins with " + best.Column)
 	case !grows:
 		return lacking("can miss rows, because it finds new ones by " + best.Column)
 	case !best.Indexed:
-		return lacking("can miss rows when the table exceeds 16 MiB, because no index begins with " + best.Column)
+		return lacking("can miss rows when the table exceeds 16 MiB").because("no index begins with " + best.Column)
 	}
 	return allowed("of all new rows, by " + best.Column)
 }
@@ -129,7 +146,7 @@ func (o *outbox) recovery() Aspect {
 	case !o.unordered && o.alwaysGrows(o.order.Lead()):
 		return allowed("tells lost events from expired ones")
 	case created != "":
-		return lacking("has only the time in " + created + " to tell lost events from expired ones")
+		return lacking("has only " + created + " to tell lost events from expired ones")
 	}
 	return lacking("cannot tell lost events from expired ones")
 }

@@ -3,6 +3,7 @@ package capability
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -21,23 +22,53 @@ type Cure struct {
 	Columns []string `json:"columns,omitempty"`
 	// Notes are further steps, costs, conditions and alternatives.
 	Notes []string `json:"notes,omitempty"`
+
+	// Summary says what the SQL does. It is empty if there is none.
+	Summary string `json:"-"`
+	// Advice holds the Notes in their parts.
+	Advice []Note `json:"-"`
 }
+
+// Note is a sentence of a cure.
+type Note struct {
+	Text string
+	// SQL follows the sentence. It may be empty.
+	SQL string
+	// Aside is set for a cost or an alternative that the manual has too.
+	Aside bool
+}
+
+func (c *Cure) note(notes ...Note) {
+	for _, n := range notes {
+		c.Advice = append(c.Advice, n)
+		if n.SQL != "" {
+			n.Text += ": " + n.SQL
+		}
+		c.Notes = append(c.Notes, n.Text)
+	}
+}
+
+const guide = "docs/your-outbox.md#what-your-table-allows"
 
 // cure prefers a column that grows, then one that a small change makes grow, and adds one only if there is neither.
 // It only reads the catalog, and runs none of the SQL.
 func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	t, c := o.table, &Cure{}
 	column := o.curableColumn()
+	var changes []string
 	switch {
 	case column == "":
 		column = t.FreeSeq()
 		c.SQL = []string{outboxsql.AddColumn(t.Name, column)}
-		c.Notes = []string{column + " costs 8 bytes and an index entry for each new row; the table is not rewritten"}
+		changes = append(changes, "add the counter "+column)
+		c.note(Note{Text: column + " costs 8 bytes and an index entry for each new row; the table is not rewritten", Aside: true})
 	case !o.alwaysGrows(column):
 		c.SQL = []string{t.MakeGrow(column)}
+		changes = append(changes, "make "+column+" grow with each insert")
 	}
 	if o.recoversGaps() && t.CreatedName() == "" {
 		o.addCreated(c)
+		changes = append(changes, "add a column for the time of the insert")
 	}
 
 	order := o.orderBy(column)
@@ -46,24 +77,28 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 		return nil, err
 	}
 	c.SQL = append(c.SQL, index...)
+	if len(index) > 0 {
+		changes = append(changes, "create an index")
+	}
 
 	reordered := o.unordered || !slices.Equal(order, o.order.Columns)
 	if reordered && !o.isDefault(column) {
 		c.OrderBy = yamlOf(order)
 	}
 	if reordered || len(c.Columns) > 0 {
-		c.Notes = append(c.Notes, "restart the bridge afterwards, if it runs")
+		c.note(Note{Text: "restart the bridge afterwards, if it runs"})
 	}
 	if t.GrowthOf(column).Filler == outboxsql.ByTransactionStart {
-		c.Notes = append(c.Notes, "the application must leave "+column+" to its default; if it sets the column, drop the default and run tidegate doctor again")
+		c.note(Note{Text: "the application must leave " + column + " to its default; if it sets the column, drop the default and run tidegate doctor again"})
 	}
 	if len(c.SQL) > 0 {
-		c.Notes = append(c.Notes, "if an ORM owns the table, first read docs/your-outbox.md#what-your-table-allows")
+		c.Summary = "as the table's owner, " + strings.Join(changes, " and ") + " (" + guide + ")"
+		c.note(Note{Text: "if an ORM owns the table, first read " + guide, Aside: true})
 	}
 	if byVersion := o.versionOrder(); byVersion != nil {
-		c.Notes = append(c.Notes, "for the exact order alone, the aggregate's version suffices: set order_by to "+yamlOf(byVersion))
+		c.note(Note{Text: "for the exact order alone, the aggregate's version suffices: set order_by to " + yamlOf(byVersion), Aside: true})
 	}
-	c.Notes = append(c.Notes, o.waysOutOfDue()...)
+	c.note(o.waysOutOfDue()...)
 	return c, nil
 }
 
@@ -75,10 +110,12 @@ func (o *outbox) addCreated(c *Cure) {
 	c.Columns = MapCreated(t, column)
 
 	cost := column + " costs 8 bytes for each new row"
-	if t.TypeOf(t.IDName()) != pgtype.UUIDOID {
+	changesIDs := t.TypeOf(t.IDName()) != pgtype.UUIDOID
+	if changesIDs {
 		cost += ", and becomes a part of its message id; existing rows keep their ids (docs/running.md#change-created_at)"
 	}
-	c.Notes = append(c.Notes, cost, "if the slot exists, keep the bridge running until it has published the rows from before the SQL, or it will park them")
+	c.note(Note{Text: cost, Aside: !changesIDs})
+	c.note(Note{Text: "if the slot exists, keep the bridge running until it has published the rows from before the SQL, or it will park them"})
 }
 
 // MapCreated returns the lines under outboxes[].columns that map a column as created_at, and leave the rest of the mapping as it is.

@@ -48,20 +48,21 @@ func (o *outbox) dueCondition() string {
 	}
 }
 
-// waysOutOfDue returns the alternatives after which the due column puts no event out of order. Only the application's owner can choose.
-func (o *outbox) waysOutOfDue() []string {
+// waysOutOfDue returns the alternatives after which the due column puts no event out of order. The first suits every application.
+func (o *outbox) waysOutOfDue() []Note {
 	if !o.dueDecides {
 		return nil
 	}
 	t, due := o.table, o.table.Due
 
-	null := "or let the application write NULL to " + due + " in rows without a delay"
+	null := Note{Text: "let the application write NULL to " + due + " in rows without a delay"}
 	if t.GrowthOf(due).AlwaysFilled() {
-		null += ", after: " + t.AllowNull(due)
+		null.Text += ", after"
+		null.SQL = t.AllowNull(due) + ";"
 	}
-	ways := []string{"if no row is ever delayed, remove the key due, and " + due + " from order_by", null}
+	ways := []Note{null, {Text: "or, if no row is ever delayed, remove the key due, and " + due + " from order_by", Aside: true}}
 	if grow := t.MakeGrow(due); grow != "" {
-		ways = append(ways, "or, if the application writes "+due+" only to delay a row: "+grow)
+		ways = append(ways, Note{Text: "or, if the application writes " + due + " only to delay a row", SQL: grow + ";", Aside: true})
 	}
-	return append(ways, "then run tidegate doctor, which prints the index that polling needs, and restart the bridge")
+	return append(ways, Note{Text: "then run tidegate doctor, which prints the index that polling needs, and restart the bridge"})
 }

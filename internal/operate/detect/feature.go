@@ -2,13 +2,11 @@ package detect
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // asFeature maps an outbox that refers to rows of a table with a geometry, by id and version. It reports whether the table is one.
@@ -40,8 +38,7 @@ func (g *guess) asFeature(all []*relation) bool {
 		g.version = t.column(c.FeatureVersion)
 		g.setFeature(c, *features)
 		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
-			g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " +
-				FillPreviousPlace(*features, PointOnSurface) + ". Or " + PlaceFromWAL(features.Table) + ".")
+			g.note("A feature that moves or is deleted sends no message to its old area. tidegate doctor prints the fix.")
 		}
 		return true
 	}
@@ -239,35 +236,4 @@ func someFeatures(t *relation, all []*relation) (id *column, features *relation)
 		return id, candidates[0]
 	}
 	return id, &relation{Name: unknownTable, columns: []*column{{Name: unknownColumn, Spatial: true}}}
-}
-
-// NoPreviousPlace says what is wrong with an outbox of features that has no column for the previous place.
-const NoPreviousPlace = "no column says where a feature was, so one that moves or is deleted sends no message to its old area"
-
-// FillPreviousPlace says how an application fills the column previous_place, with SQL that needs only PostGIS. point is PointOnSurface
-// or Centroid.
-func FillPreviousPlace(f config.Feature, point string) string {
-	// ST_CollectionExtract leaves out empty members, with which ST_PointOnSurface can crash the server.
-	const place = "SELECT ARRAY[4326, ST_X(p), ST_Y(p), ST_XMin(g), ST_YMin(g), ST_XMax(g), ST_YMax(g)] FROM (SELECT %s::geometry AS s FROM %s WHERE %s) AS f, " +
-		"ST_Transform(ST_SetSRID(s, coalesce(nullif(ST_SRID(s), 0), %d)), 4326) AS g, %s(ST_CollectionExtract(g, ST_Dimension(g) + 1)) AS p"
-
-	var key []string
-	for i, name := range f.ID {
-		key = append(key, fmt.Sprintf("%s = $%d", pgquote.Ident(name), i+1))
-	}
-	sql := fmt.Sprintf(place, pgquote.Ident(f.Geometry), pgquote.Table(f.Table), strings.Join(key, " AND "), cmp.Or(f.AssumeSRID, 4326), point)
-	return "let the application lock a feature before it moves or deletes it, and write this to the event's previous_place: (" + sql + ")"
-}
-
-// The functions of PostGIS that compute the point by which a feature is routed.
-const (
-	PointOnSurface = "ST_PointOnSurface"
-	Centroid       = "ST_Centroid"
-)
-
-// PlaceFromWAL says how a slot learns the previous place without any change of the application, and what that costs.
-func PlaceFromWAL(features string) string {
-	return "take the place from the WAL, which needs a slot but no code: set outboxes[].geometry: wal, run ALTER TABLE " + pgquote.Table(features) +
-		" REPLICA IDENTITY FULL (also for each partition) and the output of tidegate init --sql, and restart the bridge. " +
-		"Every update then writes the old row to the WAL too, and an event that a repair or a replay publishes has no previous place"
 }

@@ -38,6 +38,10 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 | ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
 | ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
 
+Each problem gets its best fix. ` + "`--all` and `--json`" + ` also have the alternatives. In a pipe, each step is a line that begins with "fix: ". A terminal gets
+sentences and SQL wrapped between words, and the SQL can be pasted as it is. SQL that needs your decision first, or that belongs in your application,
+stands below its sentence, without "fix: ".
+
 If a fix can lock a table, or change what the application sees, a line "caution" says so. In JSON, that is the member "caution".
 
 Advice that applies to nearly every new set-up gets one line, or none if it is unknown. Add ` + "`--all`" + ` to see it in full.

@@ -6,6 +6,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,10 @@ const (
 type Step struct {
 	Kind Kind   `json:"kind"`
 	Text string `json:"text"`
+
+	aside    bool   // an alternative or a remark, which the best fix does not need
+	sentence string // with sql: the part of Text before it
+	sql      string // the SQL at the end of a step of kind do
 }
 
 // Finding is one line of the result.
@@ -57,6 +62,8 @@ type Finding struct {
 	Caution string `json:"caution,omitempty"`
 	// TimedOut is set if the level is unknown because a server did not answer in time.
 	TimedOut bool `json:"timed_out,omitempty"`
+
+	bestCaution string // Caution without that of the asides
 
 	notable    bool // it is printed although it is ok
 	skipped    bool // the check was not made, because another has to pass first
@@ -153,12 +160,25 @@ func (c check) complete(f *Facts, finding *Finding) {
 		finding.Why = c.why
 	}
 
-	var unescaped strings.Builder
+	finding.Caution = cautionOf(finding.Fix)
+	finding.bestCaution = cautionOf(finding.bestFix())
 	for i := range finding.Fix {
-		unescaped.WriteString(finding.Fix[i].Text + ";\n")
 		f.escape(&finding.Fix[i])
 	}
-	finding.Caution = sqlcaution.Of(unescaped.String())
+}
+
+// bestFix returns the steps of the fix without its asides.
+func (f Finding) bestFix() []Step {
+	return slices.DeleteFunc(slices.Clone(f.Fix), func(s Step) bool { return s.aside })
+}
+
+// cautionOf returns what the SQL in steps can do to the application. They must not be escaped yet.
+func cautionOf(steps []Step) string {
+	var text strings.Builder
+	for _, s := range steps {
+		text.WriteString(s.Text + ";\n")
+	}
+	return sqlcaution.Of(text.String())
 }
 
 const checkTimeout = 8 * time.Second
@@ -205,11 +225,28 @@ func (f Finding) of(object string) Finding {
 
 // step returns a step. Without args, format is taken literally.
 func step(kind Kind, format string, args ...any) Step {
-	s := Step{kind, format}
+	s := Step{Kind: kind, Text: format}
 	if len(args) > 0 {
 		s.Text = fmt.Sprintf(format, args...)
 	}
 	onStep(s)
+	return s
+}
+
+// aside returns an alternative to the steps before it, or a remark on them. Only JSON and the list of everything have it.
+func aside(format string, args ...any) Step {
+	s := step(Do, format, args...)
+	s.aside = true
+	return s
+}
+
+// withSQL ends a step of kind do with SQL that needs a decision first, or that belongs in the application. sql may be "".
+func (s Step) withSQL(sql string) Step {
+	if sql != "" {
+		s.sentence = s.Text + ":"
+		s.sql = sql
+		s.Text = s.sentence + " " + sql
+	}
 	return s
 }
 

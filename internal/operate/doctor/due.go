@@ -38,7 +38,7 @@ func (f *Facts) unusedDue(ctx context.Context, outbox int, t *outboxsql.Table, c
 
 	fix := []Step{step(Do, "with source.kind: poll, set outboxes[%d].due to the column, and write it first in order_by", outbox)}
 	if !f.polls() {
-		fix = append(fix, step(Do, "or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
+		fix = append(fix, aside("or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
 	}
 	return found(Warn, fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column), fix...)
 }

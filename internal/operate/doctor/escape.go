@@ -21,5 +21,6 @@ func (f *Facts) escape(s *Step) {
 		s.Text = escape(s.Text)
 	} else if s.Kind == Do {
 		s.Text = sqlInAdvice.ReplaceAllStringFunc(s.Text, escape)
+		s.sql = escape(s.sql)
 	}
 }

@@ -68,8 +68,8 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 	if l.Version != "" && !t.has(l.Version) {
 		return []Step{
+			step(Do, "if a column holds the version, set outboxes[%d].feature.version to it; otherwise add one", i),
 			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", pgquote.Table(l.Table), pgquote.Ident(l.Version)),
-			step(Do, "or set outboxes[%d].feature.version to the column that holds the version", i),
 		}
 	}
 	return []Step{step(Do, "%s", hint)}

@@ -26,7 +26,7 @@ func (f *Facts) generated(ctx context.Context, i int, t *event.Table) (all []Fin
 		}
 		finding := found(level, "column "+c.Name+" is generated, and the slot does not send it",
 			step(Do, "make it an ordinary column that the application or a BEFORE INSERT trigger fills, or change outboxes[%d].columns", i),
-			step(Do, "or, from PostgreSQL 18 on and for a stored column, give the publication publish_generated_columns = stored"))
+			aside("or, from PostgreSQL 18 on and for a stored column, give the publication publish_generated_columns = stored"))
 		finding.Why = why
 		all = append(all, finding.of(t.Name))
 	}

@@ -41,6 +41,9 @@ func orderFinding(r *capability.Report, outbox int) Finding {
 		return ok("%s", r)
 	}
 	var fix []Step
+	if r.Cure.Summary != "" {
+		fix = append(fix, step(Do, "%s", r.Cure.Summary))
+	}
 	for _, sql := range r.Cure.SQL {
 		fix = append(fix, step(SQL, "%s", sql))
 	}
@@ -48,8 +51,10 @@ func orderFinding(r *capability.Report, outbox int) Finding {
 		fix = append(fix, step(Config, "outboxes[%d].order_by: %s", outbox, r.Cure.OrderBy))
 	}
 	fix = append(fix, setColumns(outbox, r.Cure.Columns)...)
-	for _, note := range r.Cure.Notes {
-		fix = append(fix, step(Do, "%s", note))
+	for _, note := range r.Cure.Advice {
+		s := step(Do, "%s", note.Text).withSQL(note.SQL)
+		s.aside = note.Aside
+		fix = append(fix, s)
 	}
 
 	if !r.Lacking() { // the fix only makes a recovery quicker

@@ -83,8 +83,8 @@ func (f *Facts) mayBePatronis() bool {
 
 // keepPatroniSlot returns the steps of a first start on such a slot. Patroni would drop a slot of another name.
 func (f *Facts) keepPatroniSlot() []Step {
-	fix := []Step{step(Do, "if Patroni has created slot %s for this source before the publication, drop it once the publication exists, and Patroni creates it again: "+
-		"SELECT pg_drop_replication_slot(%s)", f.slot.Slot, pgquote.Literal(f.slot.Slot))}
+	fix := []Step{step(Do, "if Patroni has created slot %s for this source before the publication, drop it once the publication exists, and Patroni creates it again",
+		f.slot.Slot).withSQL("SELECT pg_drop_replication_slot(" + pgquote.Literal(f.slot.Slot) + ");")}
 	fix = append(fix, f.orderRows()...)
 	fix = append(fix, step(Config, "slot.snapshot: skip"))
 	if f.keepsRows() {

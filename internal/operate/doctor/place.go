@@ -9,8 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -45,16 +43,11 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	}
 
 	hasPlace := t.outbox.Binding.Field("previous_place").Column != ""
-	fix := f.fillPlace(i, o, captured)
-	if !hasPlace {
-		fix = slices.Insert(fix, 0, step(SQL, "ALTER TABLE %s ADD previous_place float8[]", pgquote.Table(o.Table.Name)))
-	}
-
 	switch {
 	case !hasPlace && t.has("previous_place"): // the configuration has unmapped it
 		return ok("its column previous_place is not used")
 	case !hasPlace && t.outbox.Binding.Field("previous_routing_key").Column == "":
-		return found(Warn, detect.NoPreviousPlace, fix...)
+		return found(Warn, "no column says where a feature was, so one that moves or is deleted sends no message to its old area", f.fixPlace(ctx, i, o, captured)...)
 	case !t.readable(): // the check reads reports that
 		return canSay
 	}
@@ -64,26 +57,10 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	case err != nil:
 		return couldNotCheck("whether the events of deleted features say where they were", err)
 	case removals > 0 && placed == 0:
-		return found(Warn, fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals), fix...)
+		seen := fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals)
+		return found(Warn, seen, f.fixPlace(ctx, i, o, captured)...)
 	}
 	return canSay
-}
-
-// fillPlace returns the steps after which the events of outbox i have a previous place.
-func (f *Facts) fillPlace(i int, o *source.Outbox, captured bool) []Step {
-	if captured {
-		return []Step{step(Do, "repeat tidegate migrate capture, so that its triggers fill the column")}
-	}
-
-	point := detect.PointOnSurface
-	if o.Features.Point == geometry.Centroid {
-		point = detect.Centroid
-	}
-	fix := []Step{step(Do, "%s", detect.FillPreviousPlace(f.config.Outboxes[i].Feature, point))}
-	if !f.polls() {
-		fix = append(fix, step(Do, "or %s", detect.PlaceFromWAL(o.Features.Table)))
-	}
-	return fix
 }
 
 // lastRemovals is how many deleted features are checked. One alone may have had no geometry.

@@ -65,7 +65,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 // makePollable returns the fix for a problem of outbox i. A new column is only the second choice for a framework's table.
 func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
 	if p.AddsColumn && t.mapped() {
-		return []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
+		return []Step{step(Do, "%s", p.Or), orAddColumn(strings.Join(p.SQL, "; "))}
 	}
 
 	for _, sql := range p.SQL {
@@ -79,7 +79,7 @@ func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
 	}
 
 	if p.Or != "" {
-		fix = append(fix, step(Do, "or %s", p.Or))
+		fix = append(fix, aside("or %s", p.Or))
 	}
 	return fix
 }

@@ -12,8 +12,8 @@ import (
 // general lists the checks whose advice applies to nearly every new set-up. Unless they fail, they get no more than a line.
 var general = []string{"postgres-messages", "role-monitor", "nats-login", "stream-puback"}
 
-// Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it also prints
-// the routine findings, and the fixes of general and of ok ones. Checks that were skipped for the same reason share one line.
+// Print prints the verdict, and each finding that needs the user, with why it matters and its best fix. With everything, it also prints
+// the routine findings, the fixes of general and of ok ones, and alternatives. Checks that were skipped for the same reason share one line.
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count := map[Level]int{}
 	for _, f := range all {
@@ -35,7 +35,7 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		hasAdvice := !f.skipped && (f.Level != OK || len(f.Fix) > 0)
 		canWait := f.Level == OK || f.isGeneral()
 		if hasAdvice && (everything || !canWait) {
-			f.printFix(out)
+			f.printFix(out, everything)
 		}
 	}
 
@@ -100,25 +100,53 @@ func BridgeRuns(all []Finding) bool {
 	return slices.ContainsFunc(all, func(f Finding) bool { return f.bridgeRuns })
 }
 
-func (f Finding) printFix(out *screen.Screen) {
-	const indent = "              "
+// The labels of a step's first line, and of its further lines.
+const (
+	fixLabel  = "         fix: "
+	fixIndent = "              "
+)
+
+func (f Finding) printFix(out *screen.Screen, withAsides bool) {
+	steps, caution := f.bestFix(), f.bestCaution
+	if withAsides {
+		steps, caution = f.Fix, f.Caution
+	}
+
 	if f.Why != "" {
 		out.Labelled(screen.Plain, "         why: ", f.Why)
 	}
-	for _, s := range f.Fix {
-		text := s.String()
-		switch s.Kind {
-		case NATSConf:
-			text = strings.ReplaceAll(text, "\n", "\n"+indent)
-		case SQL:
-			text = pgquote.SetOff(text, indent)
-		default:
-			text = screen.InLine(text)
-		}
-		out.Exact(screen.Plain, "         fix: ", text)
+	for _, s := range steps {
+		s.print(out)
 	}
-	if f.Caution != "" {
-		out.Labelled(screen.Plain, "     caution: ", f.Caution)
+	if caution != "" {
+		out.Labelled(screen.Plain, "     caution: ", caution)
+	}
+}
+
+func (s Step) print(out *screen.Screen) {
+	switch {
+	case s.Kind == SQL:
+		printSQL(out, fixLabel, s.String())
+	case s.sql != "": // it gets no label, so that a script which runs the fixes leaves it alone
+		out.Instruction(fixLabel, s.sentence)
+		printSQL(out, fixIndent, s.sql)
+	case s.Kind == Do || s.Kind == Restart:
+		out.Instruction(fixLabel, s.Text)
+	case s.Kind == NATSConf:
+		out.Exact(screen.Plain, fixLabel, strings.ReplaceAll(s.String(), "\n", "\n"+fixIndent))
+	default:
+		out.Exact(screen.Plain, fixLabel, screen.InLine(s.String()))
+	}
+}
+
+// printSQL prints SQL so that it can be pasted. On a terminal, each statement of a block begins a line.
+func printSQL(out *screen.Screen, label, sql string) {
+	if out.IsTerminal() {
+		sql = strings.Join(pgquote.Split(sql, "; "), ";\n")
+	}
+	for line := range strings.SplitSeq(pgquote.SetOff(sql), "\n") {
+		out.Words(label, pgquote.Split(line, " "))
+		label = fixIndent
 	}
 }
 

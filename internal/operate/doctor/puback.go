@@ -74,7 +74,7 @@ func (f *Facts) natsIsStandalone() bool { return f.nats.StandsAlone() && !f.nats
 // noCluster returns the finding for a stream that is configured with several replicas on a single server.
 func (f *Facts) noCluster(s *stream, replicas int) Finding {
 	finding := found(Fail, fmt.Sprintf("the configuration says %d replicas, but this nats-server is in no cluster", replicas),
-		step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), step(Do, "or make the server part of a cluster"))
+		step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), aside("or make the server part of a cluster"))
 	finding.Why = "a server outside a cluster refuses to create a stream with more than one replica"
 	if s.review.Exists && f.checkpoint != nil { // neither the stream nor the checkpoint's bucket has to be created
 		finding.Level = Warn

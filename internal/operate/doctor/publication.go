@@ -156,8 +156,8 @@ func (f *Facts) unlessShared(key string, fix []Step) []Step {
 	for i, s := range fix {
 		texts[i] = s.Text
 	}
-	return []Step{step(Do, "find out whether another program reads this publication through slot %s. If so, set %s to another name; only if not, run %s",
-		strings.Join(readers, " or "), key, strings.Join(texts, "; "))}
+	return []Step{step(Do, "find out whether another program reads this publication through slot %s. If so, set %s to another name; only if not, run",
+		strings.Join(readers, " or "), key).withSQL(strings.Join(texts, "; ") + ";")}
 }
 
 // unpublishedColumns returns the mapped columns that the publication omits, and whether the outbox needs one of them.

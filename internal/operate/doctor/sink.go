@@ -87,7 +87,8 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabledForAccount):
 			return one(found(Fail, "it is not enabled for the user's account", step(NATSConf, "jetstream: enabled")))
 		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabled), errors.Is(s.err, nats.ErrNoResponders):
-			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(), step(NATSConf, "jetstream: enabled"), step(Do, "or start nats-server with -js")))
+			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(),
+				step(Do, "start nats-server with -js, or with this setting"), step(NATSConf, "jetstream: enabled")))
 		}
 	}
 	return one(couldNotCheck("whether JetStream is enabled", f.streams[0].err))

@@ -124,7 +124,7 @@ func (t *tableFacts) dateRows(i int) []Step {
 	}
 	add := "ALTER TABLE " + t.outbox.Quoted() + " ADD created_at timestamptz, ALTER created_at SET DEFAULT now()"
 	if t.mapped() {
-		return []Step{step(Do, "set outboxes[%d].columns.created_at to a column with the time of the insert. If the application tolerates a new one: %s", i, add)}
+		return []Step{step(Do, "set outboxes[%d].columns.created_at to a column with the time of the insert. If the application tolerates a new one", i).withSQL(add + ";")}
 	}
 	fix := []Step{step(SQL, "%s", add), step(Do, "if a bridge runs, let it publish the earlier rows first")}
 	return append(fix, setColumns(i, capability.MapCreated(t.outbox, "created_at"))...)
@@ -185,7 +185,12 @@ func (t *tableFacts) defineOrder(i int) []Step {
 	case unordered.Created != "":
 		return []Step{step(Config, "outboxes[%d].order_by: %s", i, config.InlineYAML(unordered.Created))}
 	}
-	return []Step{step(Do, "set outboxes[%d].order_by to a column that grows with every insert; or, if the application tolerates another column: %s", i, unordered.SQL())}
+	return []Step{step(Do, "set outboxes[%d].order_by to a column that grows with every insert", i), orAddColumn(unordered.SQL())}
+}
+
+// orAddColumn returns the second choice for a framework's table.
+func orAddColumn(sql string) Step {
+	return aside("or, if the application tolerates another column").withSQL(sql + ";")
 }
 
 // addKey returns the fix for a missing primary key. That of a partitioned table must contain the columns that it is partitioned by.

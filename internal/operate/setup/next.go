@@ -54,7 +54,7 @@ func (d *decision) grantsCommand(url string) string {
 		flags += grants.RoleFlag(url)
 	}
 
-	return "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url) + " # if it needs another role, it says which"
+	return "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url)
 }
 
 // ConfigFlag returns the flag that makes another command read a file, or "" if it needs none.

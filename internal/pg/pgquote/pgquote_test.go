@@ -9,7 +9,7 @@ func TestQuoting(t *testing.T) {
 		{Literal("it's"), `'it''s'`},
 		{Literal("\\'\n\xff"), `E'\\''\x0a` + "\xff'"},
 		{Literal("ä\x0081a"), `E'ä\x81a'`},
-		{SetOff(`ALTER TABLE "a;" RENAME "b c" TO U&"\000A";`, " "), "ALTER TABLE \"a;\"\n RENAME \"b c\" TO U&\"\\000A\";"},
+		{SetOff(`ALTER TABLE "a;" RENAME "b c" TO U&"\000A";`), "ALTER TABLE \"a;\"\nRENAME \"b c\" TO U&\"\\000A\";"},
 		{Dollar("", "a$"), "$_$a$$_$"},
 		{Dollar("t", "$t$ $t_"), "$t__$$t$ $t_$t__$"},
 		{Comment("a\r\nb"), `-- a\x0d\x0ab`},

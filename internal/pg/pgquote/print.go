@@ -48,12 +48,12 @@ func rewrite(sql string, matches func(rune) bool) string {
 var misleading = regexp.MustCompile(`^(U&)?".*(;|--|\\00[01])`)
 
 // SetOff ends the line after each name that could be read as the end of the statement, so that a reader sees where the name ends.
-func SetOff(sql, indent string) string {
+func SetOff(sql string) string {
 	var b strings.Builder
 	from := 0
 	for _, at := range token.FindAllStringIndex(sql, -1) {
 		if misleading.MatchString(sql[at[0]:at[1]]) && strings.HasPrefix(sql[at[1]:], " ") {
-			b.WriteString(sql[from:at[1]] + "\n" + indent)
+			b.WriteString(sql[from:at[1]] + "\n")
 			from = at[1] + len(" ")
 		}
 	}
@@ -72,4 +72,14 @@ func Cut(sql, separator string) (before, after string, found bool) {
 		return sql[:i], sql[i+len(separator):], true
 	}
 	return sql, "", false
+}
+
+// Split is strings.Split for a separator outside names and constants. The separator must not be empty.
+func Split(sql, separator string) (parts []string) {
+	for found := true; found; {
+		var part string
+		part, sql, found = Cut(sql, separator)
+		parts = append(parts, part)
+	}
+	return parts
 }

@@ -29,6 +29,22 @@ func (s *Screen) Advice(tone Tone, label, text string) {
 	s.Exact(tone, label, text)
 }
 
+// Instruction prints a sentence after a label, and escapes it. A terminal gets it wrapped beside the label, but not within quotes or a command.
+func (s *Screen) Instruction(label, text string) {
+	text = InLine(text)
+	if column := uniseg.StringWidth(label); s.IsTerminal() {
+		text = s.fold(text, column, column)
+	}
+	s.Exact(Plain, label, text)
+}
+
+// Words prints words that may be copied, such as those of SQL, after a label. A terminal gets them wrapped beside the label, and a little
+// further in. A word is never broken, even if it has spaces.
+func (s *Screen) Words(label string, words []string) {
+	column := uniseg.StringWidth(label)
+	s.Exact(Plain, label, s.fill(words, column, column+2))
+}
+
 // fold breaks a line that begins in a column, and indents the rest.
 func (s *Screen) fold(line string, column, indent int) string {
 	var b strings.Builder

@@ -200,19 +200,23 @@ func (s *Screen) paint(tone Tone, text string) string {
 
 // wrap escapes a text that begins in a column. On a terminal, it breaks the text between words, but not inside a command of this program.
 func (s *Screen) wrap(text string, column int) string {
-	text = InLine(text)
+	return s.fill(words(InLine(text)), column, column)
+}
+
+// fill joins words that begin in a column. On a terminal, it breaks the line between them, and indents the rest.
+func (s *Screen) fill(words []string, column, indent int) string {
 	if !s.IsTerminal() {
-		return text
+		return strings.Join(words, " ")
 	}
 	var b strings.Builder
 	at := column
-	for i, word := range words(text) {
+	for i, word := range words {
 		switch width := uniseg.StringWidth(word); {
 		case i == 0:
 			at += width
 		case at+1+width >= min(s.width, mostWidth):
-			b.WriteString("\n" + strings.Repeat(" ", column))
-			at = column + width
+			b.WriteString("\n" + strings.Repeat(" ", indent))
+			at = indent + width
 		default:
 			b.WriteByte(' ')
 			at += 1 + width
