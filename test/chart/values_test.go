@@ -188,7 +188,7 @@ func TestParentChartCanIncludeTheChart(t *testing.T) {
 // TestUpgradeCanReuseTheValuesOfARelease does what helm upgrade --reuse-values does: the former chart's defaults replace the present ones.
 func TestUpgradeCanReuseTheValuesOfARelease(t *testing.T) {
 	const values = "maintain: {enabled: true}\nalerts: {enabled: true}\n"
-	for _, release := range []string{"0.6.0", "0.7.0", "0.8.0"} {
+	for _, release := range []string{"0.6.0", "0.7.0", "0.8.0", "0.9.0"} {
 		released, err := common.ReadValuesFile("testdata/values-" + release + ".yaml")
 		if err != nil {
 			t.Fatal(err)
