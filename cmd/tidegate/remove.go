@@ -27,7 +27,8 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			"it needs the records that this command deletes.\n\n" +
 			"With --reset it starts afresh in development, after your ORM has created the tables again. It also deletes the source's own streams, and\n" +
 			"their consumers' inbox rows in this database. Then it runs the SQL of tidegate init --sql, so that the bridge can start. A stream that\n" +
-			"is shared with another publisher stays, and so do the inbox rows of its consumers.\n\n" +
+			"is shared with another publisher stays, and so do the inbox rows of its consumers. The reset first checks that it can finish. It refuses,\n" +
+			"also with --force, if NATS records that the source belongs to a database of another name.\n\n" +
 			"Without --yes it prints the plan. It refuses while a bridge of the source runs. If it is interrupted,\n" +
 			"run it again. What the role or the NATS user may not do, it prints for you to run, and the exit code is then 3.\n\n" +
 			"If the plan has risks, nothing is removed without --force, and the exit code is 2. A server that was reset looks like a copy of a stopped\n" +
@@ -71,6 +72,11 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		defer r.Close(cmd.Context())
 
 		acts := *yes && (*force || len(r.Risks) == 0)
+		if acts && scope.reset && !s.json {
+			s.out.Verdict(screen.Plain, "", "Resetting source "+r.Source+".")
+			printServers(s.out, r.SetUp)
+			printList(s.out, "Risks, accepted with --force:", r.Risks)
+		}
 		if acts {
 			err = r.Apply(cmd.Context(), func(step *remove.Step) { s.out.Done("Removed %s", step.What) })
 		}
@@ -155,12 +161,14 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 		out.Verdict(screen.Good, "", "Source "+p.Source+" is reset, and role "+p.SetUp.Role+" has its access.")
 	case len(p.Steps) == 0:
 		out.Verdict(screen.Good, "", "Nothing to remove: source "+p.Source+" has no slot and no records.")
+		printServers(out, p.SetUp)
 	case len(open) == 0:
 		out.Verdict(screen.Good, "", "Source "+p.Source+" is removed.")
 	case acted:
 		out.Heading("Still to remove, with more rights than the bridge has:")
 	default:
 		out.Verdict(screen.Plain, "", "Nothing was changed. This is the plan for source "+p.Source+".")
+		printServers(out, p.SetUp)
 		printList(out, "Risks:", p.Risks)
 		out.Heading("To remove:")
 	}
@@ -179,8 +187,7 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 	}
 
 	if p.SetUp != nil && !acted {
-		heading := fmt.Sprintf("To set up in database %q at %s:", p.SetUp.Database, p.SetUp.Address)
-		printList(out, heading, []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
+		printList(out, "To set up:", []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
 	}
 	printList(out, "Kept:", p.Kept)
 	if !acted || p.SetUp != nil {
@@ -198,6 +205,18 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 	for _, sql := range p.Uninstall {
 		out.Exact(screen.Plain, "      ", pgquote.Printable(sql)+";")
 	}
+}
+
+// printServers prints where a reset acts, and nothing for another removal.
+func printServers(out *screen.Screen, reset *remove.SetUp) {
+	if reset == nil {
+		return
+	}
+	printList(out, "Servers:", []string{
+		fmt.Sprintf("PostgreSQL: database %q at %s", reset.Database, reset.Address),
+		"NATS: " + reset.NATS,
+		"the source's owner, as NATS records it: " + cmp.Or(reset.RecordedOwner, "none"),
+	})
 }
 
 func printList(out *screen.Screen, heading string, items []string) {

@@ -14,9 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
-// inboxTables lists the tables of package inbox that exist, and whether the role may delete from all. Earlier releases have fewer.
-const inboxTables = `SELECT array_agg(relname::text ORDER BY relname),
-		bool_and(has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'DELETE')) IS TRUE
+// inboxTables lists the tables of package inbox that exist, as schema.table, and the current role. Earlier releases have fewer.
+const inboxTables = `SELECT array_agg('tidegate_inbox.' || relname ORDER BY relname), current_user
 	FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'active', 'sharing', 'processed', 'parked', 'version')`
 
 // inboxReaders returns an inboxReader for each consumer of stream $1. $2 is the source.
@@ -38,15 +37,16 @@ type inboxReader struct {
 // running consumer is an error.
 func (r *Removal) planInboxes(ctx context.Context, stream string, info *jetstream.StreamInfo) error {
 	var tables []string
-	var may bool
-	if err := r.admin.QueryRow(ctx, inboxTables).Scan(&tables, &may); err != nil {
+	var admin string
+	if err := r.admin.QueryRow(ctx, inboxTables).Scan(&tables, &admin); err != nil {
 		return fmt.Errorf("look for inboxes: %w", err)
 	}
 	if len(tables) == 0 {
 		return nil
 	}
-	if !may {
-		return refusal("name a superuser in --admin-url", "the role of --admin-url may not delete rows in schema tidegate_inbox")
+	const denied = "the role of --admin-url may not delete rows in schema tidegate_inbox"
+	if err := r.requireGrants(ctx, denied, admin, tables, "SELECT", "DELETE"); err != nil {
+		return err
 	}
 
 	rows, _ := r.admin.Query(ctx, inboxReaders, stream, r.Source) // CollectRows returns the error
@@ -89,7 +89,7 @@ func (r *Removal) foreseeInboxGrants(ctx context.Context) error {
 func deleteInbox(tables []string, consumer string) string {
 	var statements []string
 	for _, table := range tables {
-		statements = append(statements, "DELETE FROM tidegate_inbox."+pgquote.Ident(table)+" WHERE consumer = "+pgquote.Literal(consumer))
+		statements = append(statements, "DELETE FROM "+pgquote.Table(table)+" WHERE consumer = "+pgquote.Literal(consumer))
 	}
 	return strings.Join(statements, "; ")
 }

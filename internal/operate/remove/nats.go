@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -16,6 +17,15 @@ import (
 )
 
 func (r *Removal) api() string { return source.API(r.conn) }
+
+// natsServer returns the URL of the connected server, without credentials.
+func (r *Removal) natsServer() string {
+	u, err := url.Parse(r.conn.NATS().ConnectedUrl())
+	if err != nil {
+		return r.conn.NATS().ConnectedAddr()
+	}
+	return u.Scheme + "://" + u.Host
+}
 
 // may reports whether the NATS user may publish to a subject. It is true if that is not known, so that the step is tried.
 func (r *Removal) may(subject string) bool {
@@ -29,6 +39,8 @@ func (r *Removal) command(words ...string) string {
 	}
 	if name := r.source.Config.NATS.Context; name != "" {
 		words = append(words, "--context", name)
+	} else if r.resets() { // the default of that program may be another environment's server
+		words = append(words, "--server", r.natsServer())
 	}
 	for i, word := range words {
 		words[i] = shquote.Word(word)

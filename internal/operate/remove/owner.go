@@ -16,7 +16,7 @@ import (
 
 // readOwner reads whose the source is. Only the start time of the running server tells a database from its copies. Unless the last claim is this
 // server's, it sets r.ownerDoubt, which becomes a risk. A checkpoint of another slot in this database is an error. It also sets r.here,
-// r.checkpoint, r.last, r.claimedAt and r.others for the later stages.
+// r.checkpoint, r.hasUsedSlot, r.last, r.claimedAt and r.others for the later stages.
 func (r *Removal) readOwner(ctx context.Context) (err error) {
 	if r.here, err = owner.Read(ctx, r.sql); err != nil {
 		return err
@@ -29,6 +29,14 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	}
 	if r.last, r.claimedAt, err = owner.LastClaim(ctx, r.conn, r.Source); err != nil {
 		return errorpolicy.FromNATS(err)
+	}
+	r.hasUsedSlot = r.checkpoint != nil
+	if r.checkpoint != nil && r.checkpoint.Identity.Slot == "" { // a refused start has left it, and polling may have followed
+		polled, _, err := owner.PolledFrom(ctx, r.conn, r.Source)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		r.hasUsedSlot = polled.Started.IsZero()
 	}
 
 	const unknown = ". A database that was reset, restarted or restored cannot be told from a copy of production"
@@ -55,6 +63,26 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	return err
 }
 
+// refuseOtherName refuses a reset if NATS records that the source belongs to a database of another name, unless that is certainly this one
+// after a rename. A new server with the same name passes, because a recreated container looks like that. It sets r.recordedOwner.
+func (r *Removal) refuseOtherName(ctx context.Context) error {
+	name := r.last.Database
+	if name != "" {
+		r.recordedOwner = r.last.String()
+	} else if r.checkpoint != nil && r.checkpoint.Identity.Database != "" { // an earlier release has recorded no server
+		name = r.checkpoint.Identity.Database
+		r.recordedOwner = fmt.Sprintf("database %q", name)
+	}
+	if name == "" || name == r.here.Database || r.last.Is(&r.here) {
+		return nil
+	}
+
+	const hint = "if that is not your NATS server, correct nats.url or nats.context, and look for a leftover TIDEGATE_NATS_URL. " +
+		"If both databases use that server, give this one its own source.name, stream and subjects: see docs/environments.md"
+	return refusal(hint, "NATS at %s records that source %s belongs to %s, and this is database %q at %q",
+		r.natsServer(), r.Source, r.recordedOwner, r.here.Database, r.here.Address)
+}
+
 // refuseRunning looks for a bridge in every way, because one that has lost a server shows only on the other one, or at its port. With a checkpoint
 // of this server, the free slot suffices. Otherwise it watches the claim in NATS, which a running bridge renews. That can take as long as a lease.
 func (r *Removal) refuseRunning(ctx context.Context) error {
@@ -69,11 +97,11 @@ func (r *Removal) refuseRunning(ctx context.Context) error {
 			return err
 		}
 	}
-	slotIsFree := r.checkpoint != nil && r.ownerDoubt == ""
+	slotIsFree := r.hasUsedSlot && r.ownerDoubt == ""
 	if slotIsFree {
 		return nil
 	}
-	for end := time.Now().Add(r.last.Silence(r.claimedAt, r.checkpoint == nil)); time.Now().Before(end); {
+	for end := time.Now().Add(r.last.Silence(r.claimedAt, !r.hasUsedSlot)); time.Now().Before(end); {
 		if err := retry.Sleep(ctx, owner.RenewEvery/8); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -38,12 +39,15 @@ type Plan struct {
 	SetUp *SetUp `json:"set_up,omitempty"`
 }
 
-// SetUp is the end of a reset, which runs the SQL of tidegate init --sql.
+// SetUp names the servers of a reset, and describes its end, which runs the SQL of tidegate init --sql.
 type SetUp struct {
 	Role     string `json:"role"`
 	Database string `json:"database"`
 	Address  string `json:"address"` // of PostgreSQL
 	Done     bool   `json:"done"`
+
+	NATS          string `json:"nats"`           // the URL of the server, without credentials
+	RecordedOwner string `json:"recorded_owner"` // the database to which NATS says the source belongs; "" if it has no record
 }
 
 // Step removes one thing. It has either SQL or a command with the same effect.
@@ -77,14 +81,17 @@ type Removal struct {
 	streams    []string     // to delete
 	ownerDoubt string       // why slot and records may be another environment's; "" if they are this server's
 
+	// hasUsedSlot is set if the source has a checkpoint, unless it was polled after a refused start.
+	hasUsedSlot bool
 	// patroni is set if Patroni manages the server.
 	patroni bool
 
 	// These are set only for a reset.
-	adminURL string
-	admin    *pgx.Conn
-	role     string // of the bridge
-	script   string // of tidegate init --sql
+	adminURL      string
+	admin         *pgx.Conn
+	role          string // of the bridge
+	recordedOwner string // as in SetUp
+	script        string // of tidegate init --sql
 }
 
 // Read plans the removal of a source, and of the named streams. It changes nothing. It fails while a bridge of the source runs.
@@ -95,12 +102,13 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 }
 
 // ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,
-// and grants the bridge its access again. adminURL must not be empty.
+// and grants the bridge its access again. It fails if the reset could not finish. adminURL must not be empty.
+// Streams go first, because NATS does not always tell whether its user may delete one.
 func ReadReset(ctx context.Context, cfg *config.Config, log *slog.Logger, adminURL string) (*Removal, error) {
 	r := &Removal{adminURL: adminURL}
 	return r.read(ctx, cfg, log,
-		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords,
-		r.planGrants, r.foreseeInboxGrants)
+		r.connectBoth, r.checkTables, r.inspect, r.readOwner, r.refuseOtherName, r.refuseRunning, r.checkWaitingBridge,
+		r.planStreams, r.planSlot, r.planRecords, r.planGrants, r.rehearse, r.foreseeInboxGrants)
 }
 
 // read builds the plan. Its steps are carried out in the order of the stages. The records prove whose the others are, so they go last.
@@ -168,6 +176,9 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 	if err := r.refuseRenewed(ctx); err != nil { // reading a stream can take long
 		return errorpolicy.ToExit(err)
 	}
+	if err := r.admitBridge(ctx); err != nil {
+		return errorpolicy.ToExit(err)
+	}
 	for i := range r.Steps {
 		step := &r.Steps[i]
 		if step.ByHand {
@@ -175,7 +186,7 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 		}
 		if err := step.run(ctx); err != nil {
 			err = errorpolicy.ToExit(fmt.Errorf("remove %s: %w", step.What, err))
-			return &exitcode.Error{Code: exitcode.Code(err), Err: err, Hint: "run this command again; it continues with this step"}
+			return &exitcode.Error{Code: exitcode.Code(err), Err: err, Hint: r.adviseOnStep(step)}
 		}
 		step.Done = true
 		done(step)
@@ -184,6 +195,16 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 		return r.applyGrants(ctx)
 	}
 	return nil
+}
+
+const runAgain = "run this command again; it continues with this step"
+
+// adviseOnStep returns the advice for a step that has failed.
+func (r *Removal) adviseOnStep(step *Step) string {
+	if step.Command != "" && errors.Is(r.conn.NATS().LastError(), nats.ErrPermissionViolation) && r.grants == nil {
+		return "if the NATS user may not do that, run this as one that may, and then repeat this command: " + step.Command
+	}
+	return runAgain
 }
 
 // Close closes the connections.

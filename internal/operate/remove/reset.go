@@ -10,9 +10,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -24,23 +21,37 @@ func (r *Removal) tables() []string {
 	return slices.Concat(r.source.Slot.Tables, r.source.TableNames())
 }
 
-// checkTables refuses a reset that would delete things, and then could not grant access.
-func (r *Removal) checkTables(ctx context.Context) error {
-	const query = `SELECT count(*) > 0, bool_and(pg_has_role(relowner, 'USAGE')) IS TRUE
-		FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname || '.' || relname = $1`
-	for _, table := range r.tables() {
-		var exists, owned bool
-		err := r.admin.QueryRow(ctx, query, table).Scan(&exists, &owned)
-		switch {
-		case err != nil:
-			return fmt.Errorf("look for table %s: %w", table, err)
-		case !exists:
-			return refusal("first create the tables, with your ORM or with tidegate migrate up --url", "table %s does not exist", table)
-		case !owned:
-			return refusal("name a superuser in --admin-url, or the owner of the tables", "the role of --admin-url does not own table %s", table)
+// readTables returns tables, and the tables of features from which the bridge reads geometry.
+func (r *Removal) readTables() []string {
+	tables := r.tables()
+	for _, o := range r.source.Config.Outboxes {
+		if o.Kind == "feature" && o.Geometry != config.NoGeometry {
+			tables = append(tables, o.Feature.Table)
 		}
 	}
-	return nil
+	return tables
+}
+
+// publishedTables returns the tables that belong in a publication, each at the index of that publication.
+func (r *Removal) publishedTables() (publications, tables []string) {
+	if r.source.Polls() {
+		return nil, nil
+	}
+	add := func(publication, table string) {
+		publications = append(publications, publication)
+		tables = append(tables, table)
+	}
+	c := r.source.Config
+	for _, o := range c.Outboxes {
+		add(c.Slot.Publication, o.Table)
+		if o.Geometry == "wal" {
+			add(c.Slot.FeaturesPublication, o.Feature.Table)
+		}
+	}
+	for _, t := range c.Tables {
+		add(c.Slot.TablesPublication, t.Table)
+	}
+	return publications, tables
 }
 
 // resetPublication plans to drop a publication, unless it has other tables or another owner. Another source that was just reset has no slot that
@@ -114,44 +125,4 @@ func (r *Removal) whyShared(ctx context.Context, s config.Stream, info *jetstrea
 		return "it also takes subject " + subjects[0], err
 	}
 	return writer, err
-}
-
-// planGrants plans the script of tidegate init --sql. The plan does not show it, because it may hold the hash of a password.
-func (r *Removal) planGrants(ctx context.Context) error {
-	signs, err := detect.ReadSigns(ctx, r.admin)
-	if err != nil {
-		return fmt.Errorf("detect the provider: %w", err)
-	}
-	options := grants.SQLOptions{Role: r.role}
-	if _, slots := grants.Title(signs.Provider()); slots || r.source.Polls() {
-		options.Provider = signs.Provider()
-	}
-	if r.script, err = grants.SQL(r.source.Config, options); err != nil {
-		return err
-	}
-
-	r.SetUp = &SetUp{Role: r.role, Database: r.here.Database, Address: r.here.Address}
-	r.keep("your tables with their rows, and inboxes in other databases")
-	return nil
-}
-
-// applyGrants runs the script, and checks that the bridge can log in.
-func (r *Removal) applyGrants(ctx context.Context) error {
-	if err := execute(ctx, r.admin, r.script); err != nil {
-		return &exitcode.Error{
-			Code: exitcode.Postgres, Err: fmt.Errorf("run the SQL of tidegate init --sql: %w", err),
-			Hint: "check that the tables fit the configuration, and run this command again, with a superuser in --admin-url",
-		}
-	}
-
-	sql, err := r.source.ConnectSQL(ctx, "remove")
-	if err != nil {
-		return &exitcode.Error{
-			Code: exitcode.Postgres, Err: fmt.Errorf("log in as the bridge after the reset: %w", err),
-			Hint: "if the role is new, set its password in psql with " + grants.SetPassword(r.role) + ", and then start the bridge",
-		}
-	}
-	source.CloseSQL(ctx, sql)
-	r.SetUp.Done = true
-	return nil
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // usesSlot reports whether slot.name and the publications mean anything. For a source that only polls, they may be another one's.
-func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.checkpoint != nil }
+func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.hasUsedSlot }
 
 // slotsSource returns the other source whose checkpoint names the slot, or "".
 // If this source's checkpoint names the slot too, another wins only if it was published from this server, and that is in doubt for this source.
@@ -96,19 +96,37 @@ type publication struct {
 	Owned bool
 }
 
-// planDrop adds the step that drops the slot. It is ByHand if the role lacks the right of replication.
+// planDrop adds the step that drops the slot. It is ByHand if neither the bridge's role nor the administrator of a reset may replicate.
 func (r *Removal) planDrop(ctx context.Context) error {
-	const query = `SELECT bool_or(rolname = current_user AND (rolreplication OR rolsuper) OR rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')) FROM pg_roles`
-	var may bool
-	if err := r.sql.QueryRow(ctx, query).Scan(&may); err != nil {
+	bridgeMay, err := mayReplicate(ctx, r.sql, r.role)
+	adminMay := false
+	if err == nil && r.resets() {
+		adminMay, err = mayReplicate(ctx, r.admin, "")
+	}
+	if err != nil {
 		return fmt.Errorf("read the rights of the role: %w", err)
 	}
-	r.addSQL(r.sql, "slot "+r.source.Slot.Slot, r.dropSlot(), may)
+
+	drop := func(ctx context.Context) error {
+		if bridgeMay {
+			return execute(ctx, r.sql, r.dropSlot()) // admitBridge may have replaced r.sql since the plan
+		}
+		return execute(ctx, r.admin, r.dropSlot())
+	}
+	r.Steps = append(r.Steps, Step{What: "slot " + r.source.Slot.Slot, SQL: r.dropSlot(), ByHand: !bridgeMay && !adminMay, run: drop})
 	if r.patroni {
 		r.risk("%s", r.unlistSlot())
 		r.keep("any entry of slot %s in Patroni, which brings the slot back until you remove it", r.source.Slot.Slot)
 	}
 	return nil
+}
+
+// mayReplicate reports whether a role exists, and may use slots. "" stands for the role of the connection.
+func mayReplicate(ctx context.Context, conn *pgx.Conn, role string) (may bool, err error) {
+	const query = `SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = coalesce(nullif($1, ''), current_user)
+		AND (rolreplication OR rolsuper OR pg_has_role(oid, to_regrole('rds_replication'), 'MEMBER')))`
+	err = conn.QueryRow(ctx, query, role).Scan(&may)
+	return may, err
 }
 
 func (r *Removal) dropSlot() string {
@@ -145,10 +163,13 @@ func (r *Removal) addSQL(conn *pgx.Conn, what, sql string, may bool) {
 
 // execute runs statements in one transaction.
 func execute(ctx context.Context, conn *pgx.Conn, sql string) error {
-	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, "SET TRANSACTION READ WRITE; "+sql, pgx.QueryExecModeSimpleProtocol)
-		return err
-	})
+	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return executeIn(ctx, tx, sql) })
+}
+
+// executeIn runs statements at the start of a transaction.
+func executeIn(ctx context.Context, tx pgx.Tx, sql string) error {
+	_, err := tx.Exec(ctx, "SET TRANSACTION READ WRITE; "+sql, pgx.QueryExecModeSimpleProtocol)
+	return err
 }
 
 // reportUndelivered says what becomes of the changes that the slot has not delivered.
@@ -157,10 +178,13 @@ func (r *Removal) reportUndelivered(ctx context.Context, publications []publicat
 		return
 	}
 	onlyInSlot := slices.Concat(r.source.LeftOut(), r.source.TableNames())
-	if len(onlyInSlot) > 0 {
+	switch {
+	case len(onlyInSlot) > 0:
 		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up",
 			r.source.Slot.Slot, strings.Join(onlyInSlot, ", "))
-	} else if !r.resets() {
+	case r.resets():
+		r.risk("slot %s may hold events that are not published yet", r.source.Slot.Slot)
+	default:
 		r.keep("the outbox rows that were written since the bridge stopped, which are not published")
 	}
 }

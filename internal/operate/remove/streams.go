@@ -83,11 +83,15 @@ func (r *Removal) planDelete(ctx context.Context, info *jetstream.StreamInfo) er
 
 func (r *Removal) mayDelete(stream string) bool { return r.may(r.api() + "STREAM.DELETE." + stream) }
 
-// deleteStream adds the step that deletes a stream, and a risk if it has messages. The caller has checked for other writers.
+// deleteStream adds the step that deletes a stream, and a risk if it has messages, or in a reset consumers.
+// The caller has checked for other writers.
 func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
 	name := info.Config.Name
 	if info.State.Msgs > 0 { // a stopped inbox keeps its position in its own database, so NATS cannot show that everyone has read them
 		r.risk("stream %s holds messages (%d), which a consumer may not have read yet", name, info.State.Msgs)
+	}
+	if r.resets() && info.State.Consumers > 0 {
+		r.risk("stream %s has consumers (%d), which get no more events until they are created again", name, info.State.Consumers)
 	}
 	r.Steps = append(r.Steps, Step{
 		What: "stream " + name + ", with its messages and consumers", Command: r.command("stream", "rm", name), ByHand: !r.mayDelete(name),
