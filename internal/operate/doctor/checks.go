@@ -211,7 +211,7 @@ func tableChecks() []check {
 			checkKeys,
 		},
 		{
-			"growth", "by PostgreSQL's statistics, whether an outbox of 100,000 rows or 1 GiB has old rows and nothing deletes any. Partitions for a range or a list are left out, because statistics do not show that they are dropped",
+			"growth", "by PostgreSQL's statistics, whether an outbox of 100,000 rows or 1 GiB has old rows and nothing deletes any. Partitions for a range or a list are left out, because statistics do not show that they are dropped. With `retention.keep`: whether `tidegate maintain` has [what it needs](maintenance.md#what-it-needs)",
 			"published rows stay in the table until something deletes them; they fill the disk, and slow down backups and repairs",
 			[]need{sql, server, writable},
 			checkGrowth,

@@ -34,7 +34,7 @@ type growth struct {
 	leftOut           bool          // some partitions are left out
 }
 
-// checkGrowth finds outboxes from which nothing removes rows. It reads no table.
+// checkGrowth finds outboxes from which nothing removes rows, or for which tidegate maintain lacks something. It reads no table.
 func checkGrowth(ctx context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
 		return one(couldNotCheck("the tables", f.tablesErr))
@@ -51,6 +51,7 @@ func checkGrowth(ctx context.Context, f *Facts) []Finding {
 			continue
 		}
 		all = append(all, f.growthFinding(o, t.outbox, g).of(o.Table.Name))
+		all = append(all, f.retention(ctx, o, t)...)
 	}
 	return all
 }

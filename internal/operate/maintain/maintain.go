@@ -129,7 +129,7 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 			failed = append(failed, m.drop(ctx, t, names, p))
 		}
 	}
-	return errors.Join(failed...)
+	return errors.Join(append(failed, refuseUnindexed(due))...)
 }
 
 // cutoff returns the time before which a row must have been created to be deleted.
@@ -148,7 +148,8 @@ type outbox struct {
 	source     *source.Outbox
 	sql        *outboxsql.Table
 	partitions []partition
-	needed     string // the partition from which pg_partman continues; it is not dropped
+	needed     string   // the partition from which pg_partman continues; it is not dropped
+	unindexed  []string // the partitions that deleteRows has left alone, because they are large and lack an index
 
 	boundary outboxsql.Boundary
 	attached []outboxsql.Attachment
@@ -191,11 +192,11 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	case sql.CreatedName() == "":
 		return nil, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("maintain %s: no column shows when a row was created", o.Table.Name),
-			Hint: "map one as outboxes[].columns.created_at",
+			Hint: "map one as outboxes[].columns.created_at; if the table has none, tidegate doctor prints how to add one",
 		}
 	}
 
-	t.partitions, err = m.partitionsOf(ctx, t)
+	t.partitions, err = partitionsOf(ctx, m.read, sql)
 	return t, err
 }
 

@@ -25,7 +25,7 @@ const (
 
 // partitionsOf returns the partitions of an outbox, sorted by their range of created_at; those without a range come last. For a
 // table without partitions it returns the table itself. Foreign tables are left out: their rows are not in the WAL.
-func (m *Maintainer) partitionsOf(ctx context.Context, t *outbox) ([]partition, error) {
+func partitionsOf(ctx context.Context, q *pgx.Conn, t *outboxsql.Table) ([]partition, error) {
 	const query = `
 		SELECT format('%I.%I', n.nspname, c.relname), r[1]::timestamptz, r[2]::timestamptz, coalesce(array_to_string(c.reloptions, ', '), '')
 		  FROM (SELECT relid, level FROM pg_partition_tree($1::text::regclass) WHERE isleaf
@@ -34,17 +34,17 @@ func (m *Maintainer) partitionsOf(ctx context.Context, t *outbox) ([]partition, 
 		  LEFT JOIN regexp_match(pg_get_expr(c.relpartbound, c.oid), '^FOR VALUES FROM \(''([^'']+)''\) TO \(''([^'']+)''\)$') AS r
 		       ON p.level = 1 AND pg_get_partkeydef($1::text::regclass) = format('RANGE (%I)', $2::text)
 		 ORDER BY 3, 1`
-	by := t.sql.CreatedName()
-	if t.sql.CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
+	by := t.CreatedName()
+	if t.CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
 		by = ""
 	}
-	rows, err := m.read.Query(ctx, query, t.name, by)
+	rows, err := q.Query(ctx, query, t.Quoted(), by)
 	if err != nil {
-		return nil, fmt.Errorf("read partitions of %s: %w", t.Table, err)
+		return nil, fmt.Errorf("read partitions of %s: %w", t.Name, err)
 	}
 	partitions, err := pgx.CollectRows(rows, pgx.RowToStructByPos[partition])
 	if err != nil {
-		return nil, fmt.Errorf("read partitions of %s: %w", t.Table, err)
+		return nil, fmt.Errorf("read partitions of %s: %w", t.Name, err)
 	}
 	return partitions, nil
 }

@@ -50,17 +50,50 @@ func TestReasonForDeletingNothingIsReported(t *testing.T) {
 			t.Errorf("deleted %d rows: %q", r.Deleted, r.Kept)
 		}
 	}
+}
 
-	// Without an index every page would read the whole table.
-	testkit.Exec(t, url, "ALTER TABLE outbox DROP CONSTRAINT outbox_seq_key")
-	m := newMaintainer(t, pollingConfig, url)
+func TestOnlyALargeTableNeedsAnIndex(t *testing.T) {
+	url := newOutbox(t, migrations.Options{})
+	testkit.Exec(t, url, "ALTER TABLE outbox DROP CONSTRAINT outbox_seq_key, ADD filler text, ALTER filler SET STORAGE PLAIN; CREATE TABLE second (LIKE outbox INCLUDING ALL)")
+	const rows = ` (aggregate_type, aggregate_id, event_type, created_at, published_at, filler)
+		SELECT 'a', '1', 'made', now() - CASE WHEN g <= 25 THEN g * interval '1 day' ELSE '0' END, now(), repeat('x', 7000) FROM generate_series(1, $1) g`
+	testkit.Exec(t, url, "INSERT INTO outbox"+rows, 50)
+	if r := run(t, newMaintainer(t, pollingConfig, url)); r.Deleted != 25 {
+		t.Errorf("deleted %d rows of 25 from a small table", r.Deleted)
+	}
+
+	testkit.Exec(t, url, "INSERT INTO outbox"+rows, 2100)
+	testkit.Exec(t, url, "INSERT INTO second"+rows, 2100)
+	m := newMaintainer(t, pollingConfig+"outboxes: [{table: public.outbox}, {table: public.second}]\n", url)
 	_, err := m.Run(t.Context())
 	if exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "CREATE INDEX") {
 		t.Fatalf("without an index: %v", err)
 	}
+	for sql := range strings.SplitSeq(exitcode.Hint(err), "; ") { // as psql does
+		testkit.Exec(t, url, sql)
+	}
+	if r, err := m.Run(t.Context()); err != nil || r[0].Deleted+r[1].Deleted != 50 {
+		t.Errorf("the old rows are not deleted with the proposed indexes: %v", err)
+	}
+}
+
+func TestAdviceForPartitionsWithoutPrivilegesWorks(t *testing.T) {
+	url := newOutbox(t, migrations.Options{})
+	testkit.Exec(t, url, `CREATE TABLE hashed (LIKE outbox INCLUDING DEFAULTS INCLUDING IDENTITY) PARTITION BY HASH (id); CREATE INDEX ON hashed (seq);
+		CREATE TABLE even PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+		CREATE TABLE "Odd" PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+		INSERT INTO hashed (aggregate_type, aggregate_id, event_type, created_at, published_at) SELECT 'a', g, 'made', '2020-01-01', now() FROM generate_series(1, 20) g;
+		CREATE ROLE hashed_maintain LOGIN; GRANT SELECT, DELETE ON hashed TO hashed_maintain`)
+	defer testkit.Exec(t, url, "DROP OWNED BY hashed_maintain; DROP ROLE hashed_maintain")
+
+	m := newMaintainer(t, pollingConfig+"outboxes: [{table: public.hashed}]\n", url+"&user=hashed_maintain")
+	_, err := m.Run(t.Context())
+	if exitcode.Code(err) != exitcode.Postgres {
+		t.Fatalf("without privileges: %v", err)
+	}
 	testkit.Exec(t, url, exitcode.Hint(err))
-	if r := run(t, m); r.Deleted != 1 {
-		t.Error("no row is deleted with the proposed index")
+	if r := run(t, m); r.Deleted != 20 {
+		t.Errorf("deleted %d rows of 20", r.Deleted)
 	}
 }
 

@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -30,14 +29,23 @@ func (m *Maintainer) roleHint() string {
 		"give it a password, and pass its URL with --postgres-url. Put the password in that URL, or name its file in TIDEGATE_POSTGRES_PASSWORD_FILE", role)
 }
 
+// deleteHint returns how the role gets the privilege to delete the rows of an outbox. The SQL of tidegate init grants none on partitions.
+func (m *Maintainer) deleteHint(ctx context.Context, t *outbox) string {
+	needs, err := ReadNeeds(ctx, m.read, t.sql, m.change.Config().User)
+	if err != nil || !needs.MayDelete || needs.Grant == "" {
+		return m.roleHint()
+	}
+	return needs.Grant + ";"
+}
+
 // checkMayDelete sets t.Denied if the role may not delete rows from a table.
 func (m *Maintainer) checkMayDelete(ctx context.Context, t *outbox, from string) error {
 	var may bool
 	if err := m.change.QueryRow(ctx, "SELECT has_table_privilege($1::text, 'DELETE')", from).Scan(&may); err != nil {
 		return fmt.Errorf("read the privileges on %s: %w", from, err)
 	}
-	if !may {
-		t.Denied = cmp.Or(t.Denied, m.roleHint())
+	if !may && t.Denied == "" {
+		t.Denied = m.deleteHint(ctx, t)
 	}
 	return nil
 }

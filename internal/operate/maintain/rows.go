@@ -31,10 +31,15 @@ SELECT (SELECT count(*) FROM gone), count(*) FILTER (WHERE old IS NOT FALSE), (a
 
 // deleteRows deletes the rows of a table that are published and old enough, one page per transaction. After each page it pauses
 // for as long as the page took. It stops at the first page without old rows. Old rows after that page wait for a later run.
+// A large table without an index loses no row, and is added to t.unindexed.
 func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *proof) error {
-	order, typ, err := m.orderOf(ctx, t, from)
+	order, err := orderOf(ctx, m.read, t.sql, from)
 	if err != nil {
 		return err
+	}
+	if order.tooSlow {
+		t.unindexed = append(t.unindexed, from)
+		return nil
 	}
 
 	gone := "DELETE FROM ONLY " + from + " WHERE ctid = ANY (ARRAY (SELECT at FROM page WHERE old AND reason IS NULL)) RETURNING 1"
@@ -47,13 +52,13 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 
 	reason := m.keepReasonSQL(t, p.published)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
-	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order), typ)
+	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order.column), order.typ)
 	for where, last := "", (*string)(nil); ; where = behind {
 		args := []any{p.parkedIn(t)}
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order.column), t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone)
 		var deleted, old int64
 		var reasons []int
 		var kept []int64
@@ -75,28 +80,14 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	}
 }
 
-// adviseOnRefusal adds a hint if a constraint or a trigger of the application has refused a deletion.
+// adviseOnRefusal adds a hint if a constraint or a trigger of the application has refused a deletion, or if the role lacks a
+// privilege.
 func (m *Maintainer) adviseOnRefusal(ctx context.Context, t *outbox, err error) error {
-	if !outboxsql.IsRefusal(err) {
-		return err
+	switch {
+	case outboxsql.IsRefusal(err):
+		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: t.sql.AdviseOnRefusal(ctx, m.change, err)}
+	case sqlState(err) == insufficientPrivilege:
+		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.deleteHint(ctx, t)}
 	}
-	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: t.sql.AdviseOnRefusal(ctx, m.change, err)}
-}
-
-// orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else
-// created_at.
-func (m *Maintainer) orderOf(ctx context.Context, t *outbox, from string) (column, typ string, err error) {
-	column, typ, err = t.sql.IndexedColumn(ctx, m.read, from)
-	if err == nil && column == "" {
-		const how = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'CONCURRENTLY ' END FROM pg_class WHERE oid = $1::text::regclass"
-		var concurrently string // a partitioned table refuses it
-		if err := m.read.QueryRow(ctx, how, from).Scan(&concurrently); err != nil {
-			return "", "", err
-		}
-		return "", "", &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("find the oldest rows of %s: no index has them in order", from),
-			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, pgquote.Ident(t.sql.CreatedName())),
-		}
-	}
-	return column, typ, err
+	return err
 }
