@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -39,9 +40,23 @@ func printInitReport(out *screen.Screen, r *setup.Report) {
 	printLeftOut(out, r.Skipped)
 
 	for _, note := range r.Notes {
-		out.Say("%s", note)
+		printNote(out, note, r.Outboxes)
 	}
 	out.Next(r.Next)
+}
+
+// printNote prints a note of the report. If it ends with the SQL for an outbox, that gets lines of its own.
+func printNote(out *screen.Screen, note string, outboxes []setup.Found) {
+	for _, o := range outboxes {
+		sql := o.Numbering + ";"
+		if sentence, hasSQL := strings.CutSuffix(note, sqlcaution.Append(sql)); hasSQL && o.Numbering != "" {
+			out.Say("%s", strings.TrimSpace(sentence))
+			out.Code("  ", pgquote.Lines(pgquote.Printable(sql), out.IsTerminal()))
+			out.Labelled(screen.Plain, "  caution: ", sqlcaution.Of(sql))
+			return
+		}
+	}
+	out.Say("%s", note)
 }
 
 func printFound(out *screen.Screen, o *setup.Found) {

@@ -97,3 +97,23 @@ func (s *system) edit(pairs ...string) {
 		s.Fatal(err)
 	}
 }
+
+func TestInitNamesWeaknessesAndLeavesTheirFixesToDoctor(t *testing.T) {
+	for _, kind := range []string{"wal", "poll"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := newSystem(t, "article-feature-outbox")
+			testkit.Exec(t, s.url, `TRUNCATE feature_outbox;
+				CREATE TABLE outbox (id uuid PRIMARY KEY, aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL,
+					payload jsonb NOT NULL, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz)`)
+
+			out := s.draft(kind)
+			s.wantText("init", out, "may be out of order", "lost events from expired ones", "no message to its old area", "tidegate doctor")
+			if strings.Contains(out, "ALTER TABLE") || strings.Count(out, "\n") > 24 {
+				t.Errorf("init prints optional SQL, or more than 24 lines:\n%s", out)
+			}
+			s.grant()
+			s.wantText("doctor", s.command("doctor"), "fix: DO $$", "ADD previous_routing_key")
+		})
+	}
+}

@@ -96,7 +96,8 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 		c.note(Note{Text: "if an ORM owns the table, first read " + guide, Aside: true})
 	}
 	if byVersion := o.versionOrder(); byVersion != nil {
-		c.note(Note{Text: "for the exact order alone, the aggregate's version suffices: set order_by to " + yamlOf(byVersion), Aside: true})
+		// With polling, the order of new events is at stake.
+		c.note(Note{Text: "for the exact order alone, the aggregate's version suffices: set order_by to " + yamlOf(byVersion), Aside: !o.polled})
 	}
 	c.note(o.waysOutOfDue()...)
 	return c, nil

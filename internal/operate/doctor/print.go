@@ -126,27 +126,16 @@ func (f Finding) printFix(out *screen.Screen, withAsides bool) {
 func (s Step) print(out *screen.Screen) {
 	switch {
 	case s.Kind == SQL:
-		printSQL(out, fixLabel, s.String())
+		out.Code(fixLabel, pgquote.Lines(s.String(), out.IsTerminal()))
 	case s.sql != "": // it gets no label, so that a script which runs the fixes leaves it alone
 		out.Instruction(fixLabel, s.sentence)
-		printSQL(out, fixIndent, s.sql)
+		out.Code(fixIndent, pgquote.Lines(s.sql, out.IsTerminal()))
 	case s.Kind == Do || s.Kind == Restart:
 		out.Instruction(fixLabel, s.Text)
 	case s.Kind == NATSConf:
 		out.Exact(screen.Plain, fixLabel, strings.ReplaceAll(s.String(), "\n", "\n"+fixIndent))
 	default:
 		out.Exact(screen.Plain, fixLabel, screen.InLine(s.String()))
-	}
-}
-
-// printSQL prints SQL so that it can be pasted. On a terminal, each statement of a block begins a line.
-func printSQL(out *screen.Screen, label, sql string) {
-	if out.IsTerminal() {
-		sql = strings.Join(pgquote.Split(sql, "; "), ";\n")
-	}
-	for line := range strings.SplitSeq(pgquote.SetOff(sql), "\n") {
-		out.Words(label, pgquote.Split(line, " "))
-		label = fixIndent
 	}
 }
 

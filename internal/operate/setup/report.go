@@ -45,6 +45,8 @@ type Found struct {
 	Empty bool `json:"-"`
 	// Own means that tidegate migrate has created it, so nothing was guessed.
 	Own bool `json:"-"`
+	// Numbering is the SQL that gives its rows an order, or "". A note of the report may end with it.
+	Numbering string `json:"-"`
 	// Summary is the line of a table that a pattern has chosen: name, key, number of columns, identity and notes. It gets no Message.
 	Summary []string `json:"-"`
 }
@@ -77,6 +79,7 @@ func (d *decision) reportTables() {
 			Notes:     append([]string{}, outbox.Notes...),
 			Questions: outbox.Questions,
 			Own:       outbox.Own,
+			Numbering: outbox.Numbering,
 		})
 	}
 

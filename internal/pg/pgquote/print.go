@@ -74,8 +74,20 @@ func Cut(sql, separator string) (before, after string, found bool) {
 	return sql, "", false
 }
 
-// Split is strings.Split for a separator outside names and constants. The separator must not be empty.
-func Split(sql, separator string) (parts []string) {
+// Lines returns the lines of SetOff as words, between which a line may be broken. With byStatement, each statement begins a line, also in
+// a block. sql must be Printable, and have no comment.
+func Lines(sql string, byStatement bool) (lines [][]string) {
+	if byStatement {
+		sql = strings.Join(split(sql, "; "), ";\n")
+	}
+	for line := range strings.SplitSeq(SetOff(sql), "\n") {
+		lines = append(lines, split(line, " "))
+	}
+	return lines
+}
+
+// split is strings.Split for a separator outside names and constants. The separator must not be empty.
+func split(sql, separator string) (parts []string) {
 	for found := true; found; {
 		var part string
 		part, sql, found = Cut(sql, separator)

@@ -38,11 +38,14 @@ func (s *Screen) Instruction(label, text string) {
 	s.Exact(Plain, label, text)
 }
 
-// Words prints words that may be copied, such as those of SQL, after a label. A terminal gets them wrapped beside the label, and a little
-// further in. A word is never broken, even if it has spaces.
-func (s *Screen) Words(label string, words []string) {
+// Code prints lines of words that may be copied, such as SQL, beside a label. A terminal gets long lines wrapped. A word is never broken,
+// even if it has spaces.
+func (s *Screen) Code(label string, lines [][]string) {
 	column := uniseg.StringWidth(label)
-	s.Exact(Plain, label, s.fill(words, column, column+2))
+	for _, words := range lines {
+		s.Exact(Plain, label, s.fill(words, column, column+2))
+		label = strings.Repeat(" ", column)
+	}
 }
 
 // fold breaks a line that begins in a column, and indents the rest.
