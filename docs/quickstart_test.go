@@ -47,7 +47,7 @@ func followQuickStart(t *testing.T, flags string) {
 		t.Fatalf("want eight commands: %q", commands)
 	}
 	grants := commands[1][1]
-	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*says which\n$`)
+	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*'postgres:[^ ]*'\n$`)
 	for _, role := range []string{"app", "other"} {
 		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" cannot finish this script.*\nHINT: .*this script again")
 	}
