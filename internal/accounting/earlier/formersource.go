@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -54,7 +55,7 @@ func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) 
 		return true, nil
 	}
 	cp, err := owner.ReadCheckpoint(ctx, s.conn, s.sourceName())
-	return cp != nil, errorpolicy.FromNATS(err)
+	return cp != nil && !history.IsIntention(cp), errorpolicy.FromNATS(err)
 }
 
 // checkFormerSource refuses the first start of a source if another one has published the rows of the outbox.

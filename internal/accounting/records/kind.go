@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -18,7 +19,7 @@ const switchPage = "docs/polling.md#switch"
 
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
 // progress, so rows would be stored twice. A slot leaves a checkpoint in NATS, and polling leaves a record. An operator who switches
-// deletes them.
+// deletes them. The checkpoint of a first start that has got no slot is no obstacle.
 func (r Store) CheckKind(ctx context.Context) error {
 	name := r.sourceName()
 	refuse := func(was string, at time.Time, former string) error {
@@ -34,6 +35,9 @@ func (r Store) CheckKind(ctx context.Context) error {
 	case err != nil:
 		return errorpolicy.FromNATS(err)
 	case kvrecord.Exists(record) && !r.source.Polls():
+		if r.hasStoredNothingSince(ctx, record.At) {
+			return r.idlePollingError(record)
+		}
 		return refuse("it is polled since", record.At, "poll")
 	case kvrecord.Exists(record) || !r.source.Polls():
 		return nil // the checkpoint was looked for before the record was written. A server takes 0.7 s to answer that there is none.
@@ -41,6 +45,9 @@ func (r Store) CheckKind(ctx context.Context) error {
 	cp, err := r.conn.ReadCheckpoint(ctx, name)
 	if err != nil || cp == nil {
 		return errorpolicy.FromNATS(err)
+	}
+	if history.IsIntention(cp) {
+		return r.checkNoSlotLeft(ctx)
 	}
 	return refuse("slot "+cp.Identity.Slot+" has published it until", cp.WrittenAt, "wal")
 }

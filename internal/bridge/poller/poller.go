@@ -9,6 +9,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -118,8 +119,13 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
-	for i := range pollers {
+	conns, err := connect(ctx, r.Source, pollers)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	for i, sql := range conns {
 		p := &Poller{
+			sql:          sql,
 			res:          r,
 			first:        i == 0,
 			sqlLock:      make(chan struct{}, 1),
@@ -139,6 +145,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		}
 		if err := p.open(ctx); err != nil {
 			p.close()
+			closeAll(ctx, conns[i+1:])
 			leave(err)
 			break
 		}
@@ -321,7 +328,26 @@ func (p *Poller) pauseIfDamaged(ctx context.Context, err error) error {
 	return err
 }
 
-// open connects to PostgreSQL, and prepares the tables, the publisher and the parked rows. The caller calls close, also after an error.
+// connect opens a connection for each of n pollers, or none. A start that lacks one must not record that the source is polled.
+func connect(ctx context.Context, src *source.Source, n int) (conns []*pgx.Conn, err error) {
+	for range n {
+		sql, err := src.ConnectSQL(ctx, "poll")
+		if err != nil {
+			closeAll(ctx, conns)
+			return nil, err
+		}
+		conns = append(conns, sql)
+	}
+	return conns, nil
+}
+
+func closeAll(ctx context.Context, conns []*pgx.Conn) {
+	for _, sql := range conns {
+		source.CloseSQL(ctx, sql)
+	}
+}
+
+// open prepares the tables, the publisher and the parked rows. The caller calls close, also after an error.
 func (p *Poller) open(ctx context.Context) (err error) {
 	if !p.first {
 		if p.res, err = p.res.Fork(); err != nil {
@@ -329,9 +355,6 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		}
 	}
 	p.budget = inflight.NewBudget(p.res.Config.Publish.MaxInFlightBytes / pollers)
-	if p.sql, err = p.res.Source.ConnectSQL(ctx, "poll"); err != nil {
-		return err
-	}
 	if err := p.res.Source.ReadTimeZone(ctx, p.sql); err != nil {
 		return err
 	}

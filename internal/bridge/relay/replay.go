@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -118,7 +119,7 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
-	if cp == nil {
+	if history.UnlessRefused(cp, srv.Slot != nil) == nil {
 		return false, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.sourceName()),
 			Hint: "start a new source with tidegate run; otherwise " + incident.CheckpointLost.Advice(),

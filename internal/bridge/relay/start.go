@@ -21,7 +21,9 @@ import (
 type findings struct {
 	sql    *pgx.Conn
 	server *slot.Server
-	// checkpoint is nil if NATS has none.
+	// stored is the checkpoint in NATS, or nil.
+	stored *publish.Checkpoint
+	// checkpoint is the same, but nil if a refused first start has left it.
 	checkpoint *publish.Checkpoint
 	// lost says why PostgreSQL has invalidated the slot, or is nil. It does not end the start, because a replay may replace the slot.
 	lost error
@@ -57,10 +59,11 @@ func (b *Relay) start(ctx context.Context) error {
 	}
 
 	// 3. Read the checkpoint, unless another server owns the source. The advice of later steps would make a copy publish as its original.
-	found.checkpoint, err = b.loadCheckpoint(ctx, srv)
+	found.stored, err = b.loadCheckpoint(ctx, srv)
 	if err != nil {
 		return b.moreSerious(err, found.lost)
 	}
+	found.checkpoint = history.UnlessRefused(found.stored, srv.Slot != nil)
 
 	// 4. Check that configuration and slot belong to what was published before. Step 5 takes a missing checkpoint for a first start, so
 	// its other causes must be ruled out here.
@@ -159,7 +162,7 @@ func (b *Relay) checkSlotIsOurs(ctx context.Context, found *findings) error {
 
 // decideMode returns how to start. The rules are in startState.choose.
 func (b *Relay) decideMode(ctx context.Context, found *findings) (pipeline.StartMode, error) {
-	state := b.startState(ctx, found.sql, found.server, found.checkpoint)
+	state := b.startState(ctx, found.sql, found.server, found.stored)
 	hasEvents, err := b.hasEarlierEvents(ctx, found.server, found.checkpoint)
 	if err != nil {
 		return 0, err
@@ -194,7 +197,8 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 	return startState{
 		slotName:   b.slotName(),
 		slot:       srv.Slot,
-		checkpoint: cp,
+		checkpoint: history.UnlessRefused(cp, srv.Slot != nil),
+		mayCopy:    history.IsIntention(cp) && cp.Phase == pipeline.PhaseInitial,
 		here:       b.identity(srv),
 		create:     b.config.Slot.Create,
 		snapshot:   b.config.Slot.Snapshot,

@@ -18,6 +18,8 @@ type startState struct {
 	slotName   string
 	slot       *slot.State
 	checkpoint *publish.Checkpoint
+	// mayCopy is set if an earlier attempt at the first start has decided to copy the outboxes. Rows that came since need no new decision.
+	mayCopy bool
 	// here identifies the slot, whether it exists or not. SystemID is empty if the role cannot read it.
 	here publish.Identity
 	// create is the value of slot.create.
@@ -120,6 +122,10 @@ func (s startState) first() (pipeline.StartMode, error) {
 	}
 	if s.snapshot == "skip" {
 		return begin, nil
+	}
+
+	if s.mayCopy && !s.hasEvents { // with events, the source may have been polled since
+		return pipeline.ModeCopy, nil
 	}
 
 	total, perTable, err := s.rows()

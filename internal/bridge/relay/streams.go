@@ -17,7 +17,7 @@ import (
 
 // prepareNATS opens or creates the buckets and streams, and then upgrades the state that an earlier release has left in them.
 func (b *Relay) prepareNATS(ctx context.Context, found *findings) ([]*publish.Stream, error) {
-	if err := b.openCheckpoints(ctx, found.checkpoint); err != nil {
+	if err := b.openCheckpoints(ctx, found.stored); err != nil {
 		return nil, err
 	}
 	streams, err := b.ensureStreams(ctx, found.checkpoint)

@@ -124,6 +124,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
+	if history.IsIntention(cp) {
+		cp = nil
+	}
 	isReplaying := cp != nil && cp.Phase == pipeline.PhaseReplay
 	if isReplaying && v.o.needsSlot {
 		return nil, anotherIncident()

@@ -130,13 +130,15 @@ func (a *Acceptance) compareCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 	}
 }
 
-// findUnused notes whether the source has left no trace. The events of other sources in its streams are none.
+// findUnused notes whether the source has left no trace. The events of other sources in its streams are none, and neither is
+// the checkpoint of a refused first start.
 func (a *Acceptance) findUnused(ctx context.Context, cp *publish.Checkpoint) error {
-	if cp != nil || a.State.Slot != incident.Missing {
+	wasRefused := history.IsIntention(cp)
+	if (cp != nil && !wasRefused) || a.State.Slot != incident.Missing {
 		return nil
 	}
 	use, err := earlier.In(a.source, a.conn).PriorUseInNATS(ctx)
-	a.State.Unused = use == earlier.None
+	a.State.Unused = use == earlier.None || (wasRefused && !use.IsProven())
 	return err
 }
 

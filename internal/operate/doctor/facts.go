@@ -51,6 +51,7 @@ type Facts struct {
 	grantsErr     error
 	checkpoint    *publish.Checkpoint // nil if there is none, if it cannot be read, and with polling
 	checkpointErr error
+	stored        *publish.Checkpoint   // checkpoint, or what a refused first start has left
 	kindErr       error                 // of CheckKind
 	sourceNameErr error                 // the slot was published under another source name, or this could not be checked
 	bucket        *jetstream.StreamInfo // of the checkpoints; nil if it does not exist or cannot be read

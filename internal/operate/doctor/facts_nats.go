@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -114,9 +115,10 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 
 func (f *Facts) readCheckpoint(ctx context.Context) {
 	f.checkpointErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		f.checkpoint, err = f.nats.ReadCheckpoint(ctx, f.config.Source.Name)
+		f.stored, err = f.nats.ReadCheckpoint(ctx, f.config.Source.Name)
 		return err
 	})
+	f.checkpoint = history.UnlessRefused(f.stored, f.server != nil && f.server.Slot != nil)
 	f.bucket, _ = f.streamInfo(ctx, "KV_"+publish.Bucket) // the bucket may not exist yet
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -31,12 +32,12 @@ func (f *Facts) start(ctx context.Context) []Finding {
 		return one(notChecked("source.name may be wrong (history)"))
 	}
 
-	if err := f.bridge.StartError(ctx, f.sql, f.server, f.checkpoint); err != nil {
+	if err := f.bridge.StartError(ctx, f.sql, f.server, f.stored); err != nil {
 		return f.refusedStart(err)
 	}
 
 	switch {
-	case f.checkpoint != nil:
+	case f.checkpoint != nil && !history.IsIntention(f.checkpoint):
 		return one(ok("tidegate run resumes from the checkpoint at LSN %s", f.checkpoint.Confirmable))
 	case f.server.Slot != nil:
 		return one(ok("tidegate run starts at slot %s", f.slot.Slot))

@@ -154,7 +154,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	if err := format1.RequireUpgraded(cp); err != nil {
 		return nil, err
 	}
-	if cp == nil {
+	if cp == nil || history.IsIntention(cp) {
 		return nil, m.unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
 	}
 

@@ -195,7 +195,8 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 				}
 			}
 		}
-		if out.Kept && r.State.Unused && len(r.State.Grants) == 0 {
+		mayHaveLostAll := r.State.Unused && r.State.Phase != incident.FirstStart
+		if out.Kept && mayHaveLostAll && len(r.State.Grants) == 0 {
 			if out.Older, err = countPending(ctx, sql, o); err != nil {
 				return err
 			}

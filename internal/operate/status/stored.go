@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
@@ -46,8 +47,8 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	gap, err := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
-			s.Facts.HasCheckpoint = cp != nil
-			s.Facts.NoCheckpoint = cp == nil && err == nil
+			s.Facts.HasCheckpoint = cp != nil && !history.IsIntention(cp)
+			s.Facts.NoCheckpoint = !s.Facts.HasCheckpoint && err == nil
 			s.copying = cp != nil && cp.Phase != ""
 		}
 		return records.Of(src, conn).ReadGap(ctx)

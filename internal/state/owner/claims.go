@@ -14,22 +14,28 @@ import (
 )
 
 // LastClaim returns the server that a bridge has last named, in the checkpoint or else in the record of polling, and when NATS has
-// stored that. Both may be zero.
+// stored that. Both may be zero. A checkpoint without a slot, as a refused start leaves it, yields to a later record of polling.
 func LastClaim(ctx context.Context, conn *publish.Conn, source string) (server Server, at time.Time, err error) {
 	checkpoint, err := lastCheckpointEntry(ctx, conn, source)
 	if err != nil {
 		return server, at, err
 	}
 	if checkpoint != nil && len(checkpoint.Data) > 0 {
-		var stored struct{ Server Server }
+		var stored struct {
+			Server   Server
+			Identity publish.Identity
+		}
 		err = json.Unmarshal(checkpoint.Data, &stored)
-		return stored.Server, checkpoint.At, err
+		server, at = stored.Server, checkpoint.At
+		if err != nil || stored.Identity.Slot != "" {
+			return server, at, err
+		}
 	}
 	polled, err := conn.Next(ctx, parking.OwnerKey(source), 0)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return server, at, nil
 	}
-	if !kvrecord.Exists(polled) {
+	if !kvrecord.Exists(polled) || polled.At.Before(at) {
 		return server, at, err
 	}
 	c, _, err := claimRecord(source).Decode(polled)
