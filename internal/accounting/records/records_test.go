@@ -161,6 +161,21 @@ func TestNoDamagedRecordIsTakenForAnAbsentOne(t *testing.T) {
 	}
 }
 
+func TestEmptiedRecordOfVerificationIsNotDamaged(t *testing.T) {
+	s := newScene(t, withSlot)
+	const table = "public.outbox"
+	for _, next := range []records.Verified{{Found: 1}, {}, {Watched: records.Watched{IDs: []string{}}}} {
+		s.must(s.ChangeVerified(t.Context(), table, func(records.Verified) records.Verified { return next }))
+		_, err := s.ReadVerified(t.Context(), table)
+		s.must(err)
+	}
+
+	key := parking.VerifiedKey("app", table)
+	s.put(key, `{"other":1}`)
+	_, err := s.ReadVerified(t.Context(), table)
+	s.wantDamaged(err, key)
+}
+
 func TestDamagedRecordOfConsumersIsBegunAnew(t *testing.T) {
 	s := newScene(t, withSlot)
 	s.put(parking.ConsumersKey("app"), "garbage")

@@ -31,7 +31,7 @@ type Record[T any] struct {
 	// ZeroIsEmpty is set if the zero value is stored as no bytes. Otherwise an empty value is damaged.
 	// With it, a value that was emptied by hand cannot be told from the zero value.
 	ZeroIsEmpty bool
-	// MayBeBlank is set if a release may write an object without any field.
+	// MayBeBlank is set if a release may write an object without any field that this program knows.
 	MayBeBlank bool
 }
 
@@ -85,7 +85,8 @@ func (r Record[T]) Decode(m *publish.Message) (none T, v Version, err error) {
 }
 
 // decode returns an error for a damaged value. Data that decodes to the zero value is sound only if it has a field that the zero value is written
-// with, if it is an object and MayBeBlank is set, or if the zero value is written as null.
+// with, if it is an object and MayBeBlank is set, or if the zero value is written as null. If the zero value is written without any field, it
+// is sound if it has no foreign one.
 func (r Record[T]) decode(data []byte) (value T, err error) {
 	if len(data) == 0 {
 		return value, errors.New("it is empty")
@@ -107,10 +108,17 @@ func (r Record[T]) decode(data []byte) (value T, err error) {
 			return value, nil
 		}
 	}
-	if r.MayBeBlank {
+	if r.MayBeBlank || (string(zero) == "{}" && hasOnlyFieldsOf[T](data)) {
 		return value, nil
 	}
 	return value, errors.New("it has none of the record's fields")
+}
+
+// hasOnlyFieldsOf reports whether T knows every field in data. A part of T that has become empty may be written as an empty object.
+func hasOnlyFieldsOf[T any](data []byte) bool {
+	strict := json.NewDecoder(bytes.NewReader(data))
+	strict.DisallowUnknownFields()
+	return strict.Decode(new(T)) == nil
 }
 
 // Write stores a value, with the unknown fields of the entry that it replaces. The error is publish.ErrChanged if the key has another revision.
