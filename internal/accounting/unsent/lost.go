@@ -117,7 +117,7 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 	return slices.Sorted(maps.Keys(gone)), nil
 }
 
-// dropStored removes the ids that have a message.
+// dropStored removes the ids that have a message. The rows are deleted, so only their ids are known, and not their keys.
 // It may read the whole stream. A stream that is gone has no message, and is no error.
 func (l Losses) dropStored(ctx context.Context, ids map[string]bool) error {
 	name := l.Outbox.StreamName
@@ -136,8 +136,7 @@ func (l Losses) dropStored(ctx context.Context, ids map[string]bool) error {
 		if err != nil || len(ids) == 0 {
 			return err
 		}
-		id, ours := m.ID(l.Source.Config.Source.Name)
-		if ours && id.Table == l.Outbox.Table.Name && !id.Left {
+		if id, ok := missing.RowMessageID(m, l.Source.Config.Source.Name, l.Outbox.Table.Name); ok {
 			delete(ids, event.KeyID(id.Key))
 		}
 	}

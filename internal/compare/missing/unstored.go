@@ -76,7 +76,7 @@ func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, table
 		if err != nil {
 			return err
 		}
-		if id, ok := m.ID(source); ok && id.Table == tableName && !id.Left {
+		if id, ok := RowMessageID(m, source, tableName); ok {
 			delete(k.Labels, cmp.Or(redated[id.Key], id.Key))
 			if len(k.Labels) == 0 {
 				break

@@ -57,8 +57,8 @@ func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
 // marked as reusing an id, if the event has a message already. The extra message for the place that a feature has left is skipped.
 func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 	for _, m := range messages {
-		id, ok := m.ID(source)
-		if !ok || id.Table != f.outbox.Table.Name || id.Left {
+		id, ok := missing.RowMessageID(m, source, f.outbox.Table.Name)
+		if !ok {
 			continue
 		}
 		e := f.find(id.Key, func(row *event.Event) bool { return f.as.IsOf(m, id.Key, row) })

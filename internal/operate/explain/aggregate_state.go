@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -18,7 +19,7 @@ func (t *tracing) readProgress(ctx context.Context) (p progress, err error) {
 	if t.src.Polls() {
 		return p, nil
 	}
-	behind, err := insertLSN(ctx, t.sql)
+	behind, err := outboxsql.InsertLSN(ctx, t.sql)
 	if err != nil {
 		return p, err
 	}

@@ -82,6 +82,8 @@ type explaining struct {
 	msgID, key string
 	// blocked is set if the parked rows show why the row is not published.
 	blocked bool
+	// redelivered holds the redeliveries of the row that the last search has found.
+	redelivered []*publish.Message
 }
 
 // Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -115,7 +116,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 		if err != nil {
 			return nil, err
 		}
-		if id, ok := m.ID(x.Source.Config.Source.Name); !ok || id.Table != x.out.Table || id.Left {
+		if _, ok := missing.RowMessageID(m, x.Source.Config.Source.Name, x.out.Table); !ok {
 			continue
 		}
 		action := changes.Action(m.Header.Get(event.HeaderEventType))

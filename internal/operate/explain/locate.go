@@ -7,12 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -27,7 +26,7 @@ func (x *explaining) locate(ctx context.Context) error {
 		defer x.noteDue()
 		return x.locatePolled(ctx)
 	}
-	afterCommit, err := insertLSN(ctx, x.sql)
+	afterCommit, err := outboxsql.InsertLSN(ctx, x.sql)
 	if err != nil {
 		return err
 	}
@@ -51,15 +50,6 @@ func (x *explaining) locate(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// insertLSN returns an LSN after the commit of every row that is visible.
-func insertLSN(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
-	var text string
-	if err := sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&text); err != nil {
-		return 0, err
-	}
-	return decoder.ParseLSN(text)
 }
 
 // locatePolled determines where a row of a polling source is. It does not wait, because the table shows whether the row is published.
@@ -141,7 +131,8 @@ func (x *explaining) concludeExcluded() {
 }
 
 // findCopies searches the row's present subject, and then the whole stream: the feature may have moved, the template may have changed,
-// or the server may map subjects. Repeated searches only read what was stored since the last one.
+// or the server may map subjects. Repeated searches only read what was stored since the last one. Redeliveries count if the
+// stream has no other message of the row.
 func (x *explaining) findCopies(ctx context.Context) error {
 	subjects := []string{">"}
 	if x.out.Message != nil && !x.blocked {
@@ -158,13 +149,16 @@ func (x *explaining) findCopies(ctx context.Context) error {
 		}
 		x.seen[subject] = x.state.Last
 	}
+	x.out.Copies = x.redelivered
 	return nil
 }
 
 // search looks for the row's messages under a subject, which may have wildcards.
-// It replaces x.out.Copies and x.state, and skips the sequences up to x.seen[subject]. A missing stream is a *publish.LostError.
+// It replaces x.out.Copies, x.redelivered and x.state, and skips the sequences up to x.seen[subject].
+// A missing stream is a *publish.LostError.
 func (x *explaining) search(ctx context.Context, subject string) error {
 	x.out.Copies, x.state = nil, publish.State{}
+	x.redelivered = nil
 	stream, err := x.conn.OpenStream(ctx, x.out.Stream, []string{subject})
 	if err != nil {
 		return err
@@ -181,8 +175,11 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 		if err != nil {
 			return err
 		}
-		if x.isCopy(m) {
+		switch isCopy, isRedelivery := x.match(m); {
+		case isCopy:
 			x.out.Copies = append(x.out.Copies, m)
+		case isRedelivery:
+			x.redelivered = append(x.redelivered, m)
 		}
 	}
 	return nil
@@ -210,19 +207,16 @@ func (x *explaining) blocksAggregate(r *parking.Row) bool {
 	return isUnpublished(r) && r.Aggregate == parking.AggregateOf(key)
 }
 
-// isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
-// have had too. A redelivery, or the message for the place that a feature has left, counts only if the user has named its message id.
-func (x *explaining) isCopy(m *publish.Message) bool {
+// match reports whether m is the row's own message, or a redelivery of it. If the row is not in its table, only its id is known, which other
+// rows may have had too. A message whose id the user has named is a copy, also that for the place that a feature has left.
+func (x *explaining) match(m *publish.Message) (isCopy, isRedelivery bool) {
 	if x.msgID != "" && m.MsgID() == x.msgID {
-		return true
+		return true, false
 	}
-	id, ok := m.ID(x.Source.Config.Source.Name)
-	if x.isOtherKey(id.Key) {
-		return false
-	}
-	namesRow := ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID
-	isOriginal := id.Run == "" && !id.Left
-	return namesRow && isOriginal && (x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
+	id, ok := missing.RowMessageID(m, x.Source.Config.Source.Name, x.out.Table)
+	namesRow := ok && event.KeyID(id.Key) == x.out.ID && !x.isOtherKey(id.Key)
+	isOfRow := namesRow && (x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
+	return isOfRow && id.Run == "", isOfRow && id.Run != ""
 }
 
 // isOtherKey reports whether a key differs from that in the message id of a row that is not in its table.
