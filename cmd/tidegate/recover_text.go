@@ -38,7 +38,7 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 	switch {
 	case len(r.Steps) == 0:
 	case yes && !r.Blocked():
-		out.Heading("Steps:")
+		out.HeadingOfDone("Steps:")
 	default:
 		printSteps(out, "Nothing was changed. Recovery steps:", r.Steps)
 		if slices.ContainsFunc(r.Happened, mayBeReset) {
@@ -71,7 +71,7 @@ func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 	}
 	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
 	printAllCosts(out, &costs, &r.State)
-	out.Heading("Further steps:")
+	out.HeadingOfDone("Further steps:")
 }
 
 func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State) {
@@ -128,8 +128,8 @@ func printCosts(out *screen.Screen, heading string, costs []incident.Cost) {
 	if len(costs) > 0 {
 		out.Heading(heading)
 	}
-	for _, c := range costs {
-		out.Item("-", c.What)
+	for _, caveat := range incident.Caveats(costs) {
+		out.Item("-", caveat)
 	}
 }
 

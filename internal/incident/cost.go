@@ -15,10 +15,23 @@ type Cost struct {
 	// Rows is 0 if the rows cannot be counted.
 	Rows int64  `json:"rows,omitempty"`
 	What string `json:"what"`
+
+	// frame is zero unless other tables can share the text: see Caveats.
+	frame frame
 }
 
 func (p *Plan) lose(kind, table string, rows int64, format string, args ...any) {
-	p.Lost = append(p.Lost, Cost{kind, table, rows, fmt.Sprintf(format, args...)})
+	p.Lost = append(p.Lost, Cost{Kind: kind, Table: table, Rows: rows, What: fmt.Sprintf(format, args...)})
+}
+
+// loseOf adds a loss whose text names the table, or its rows, between before and after.
+func (p *Plan) loseOf(kind, table string, rows int64, before, after string) {
+	p.Lost = append(p.Lost, frame{before, after}.cost(kind, table, rows))
+}
+
+// repeatOf is loseOf for what may arrive twice.
+func (p *Plan) repeatOf(kind, table string, rows int64, before, after string) {
+	p.Twice = append(p.Twice, frame{before, after}.cost(kind, table, rows))
 }
 
 // Losses divides Lost into what an incident can have cost, and what the operator should check although nothing points to a loss.
@@ -71,11 +84,11 @@ func (p *Plan) count(s *State) {
 		incident := p.concerns(s, o.Stream)
 		switch {
 		case incident && !o.Kept:
-			p.lose("not_kept", o.Table, 0, "%s keeps no published rows, so its events that the incident has cost cannot be found or published", o.Table)
+			p.loseOf("not_kept", o.Table, 0, "no published rows are kept in ", ", so the events that the incident has cost cannot be found or published")
 		case incident:
-			p.lose("deleted", o.Table, 0, "missing events whose rows were already deleted from %s, if there are any; they cannot be counted", o.Table)
+			p.loseOf("deleted", o.Table, 0, "missing events whose rows were already deleted from ", ", if there are any; they cannot be counted")
 		case o.DoneBefore > 0 && !s.stream(o.Stream).Trimmed:
-			p.lose("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from %s are lost, and cannot be counted", o.Table)
+			p.loseOf("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from ", " are lost, and cannot be counted")
 		}
 		p.countLost(s, o)
 		p.countTwice(s, o)
@@ -83,7 +96,7 @@ func (p *Plan) count(s *State) {
 
 	for _, t := range s.Tables {
 		if p.concerns(s, t.Stream) || t.Problem != "" {
-			p.lose("table_changes", t.Name, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", t.Name)
+			p.loseOf("table_changes", t.Name, 0, "changes of ", " that the incident has cost are lost; the bridge copies the present rows")
 		}
 		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
 	}
@@ -110,11 +123,11 @@ func (p *Plan) count(s *State) {
 func (p *Plan) countLost(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	if s.OnlyGap && o.Kept {
-		p.lose("not_compared", o.Table, 0, "not compared yet: the rows of %s from before the gap. The last step compares them", o.Table)
+		p.loseOf("not_compared", o.Table, 0, "not compared yet: the rows of ", " from before the gap. The last step compares them")
 	}
 	if n := o.Older; n > 0 {
-		p.lose("not_examined", o.Table, n, "not examined: %s of %s, whose %s the stream may have removed. %s; --all publishes %s",
-			units.Rows(n), o.Table, units.Agree(n, "message", "messages"), riskOfOlder(s, o), them(n))
+		p.loseOf("not_examined", o.Table, n, "not examined: ", fmt.Sprintf(", whose %s the stream may have removed. %s; --all publishes %s",
+			units.Agree(n, "message", "messages"), riskOfOlder(s, o), them(n)))
 	}
 	if n := o.DoneBefore; n > 0 && !st.Trimmed {
 		p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done before the first start, at %s. If that was no takeover, "+
@@ -126,19 +139,19 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists %s",
 			o.Stream, units.Count(o.Extra, "message", "messages"), o.Table, them(o.Extra))
 	} else if o.ReusesIDs && s.Slot == Missing && s.ForeignEvents == 0 { // a restore on the same timeline may have left no other trace
-		p.lose("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of %s may have the ids of undone events, and then count as published. "+
-			"tidegate replay --redeliver sends them", o.Table)
+		p.loseOf("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of ", " may have the ids of undone events, and then count as published. "+
+			"tidegate replay --redeliver sends them")
 	}
 
 	if s.Dismiss && o.Doubtful > 0 {
-		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", units.Rows(o.Doubtful), o.Table)
+		p.loseOf("dismissed", o.Table, o.Doubtful, "dismissed: ", " that may never have been published")
 	}
 	if s.Dismiss && o.Unproven > 0 {
 		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete %s",
 			units.Count(o.Unproven, "old row", "old rows"), o.Table, them(o.Unproven))
 	}
 	if o.Unordered && s.toPublish(o) > 1 {
-		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)
+		p.loseOf("order", o.Table, 0, "no column defines the order of the rows of ", ", so they may be published out of commit order")
 	}
 }
 
@@ -169,7 +182,7 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	twice := func(kind string, rows int64, why string) {
 		if rows > 0 {
-			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", units.Rows(rows), o.Table, o.underID(), why)})
+			p.repeatOf(kind, o.Table, rows, "", fmt.Sprintf(", %s: %s", o.underID(), why))
 		}
 	}
 	doubt := func(rows int64) string {
@@ -194,30 +207,30 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 	}
 
 	if n := o.OlderDoubtful; n > 0 {
-		p.Twice = append(p.Twice, Cost{"doubtful", o.Table, n, fmt.Sprintf("up to %s of %s, %s: %s older than the stream's first message, and may have been "+
+		p.repeatOf("doubtful", o.Table, n, "up to ", fmt.Sprintf(", %s: %s older than the stream's first message, and may have been "+
 			"published before. The last step publishes such a row if it has no message. --dismiss leaves it out, and its plan has the exact count",
-			units.Rows(n), o.Table, o.underID(), units.Agree(n, "it is", "they are"))})
+			o.underID(), units.Agree(n, "it is", "they are")))
 	}
 	if n := min(o.Redated, s.toPublish(o)); n > 0 {
-		p.Twice = append(p.Twice, Cost{"redated", o.Table, n, fmt.Sprintf("%s of %s whose id the stream has with another created_at. "+
-			"If that column was changed, so was the message id, and consumers cannot recognize the repeat", units.Rows(n), o.Table)})
+		p.repeatOf("redated", o.Table, n, "", " whose id the stream has with another created_at. "+
+			"If that column was changed, so was the message id, and consumers cannot recognize the repeat")
 	}
 
 	// Polling sets marks itself, so they point to another relay only if no incident explains the missing messages.
 	if o.Marked > 0 && (s.Slot != Polled || s.lacksRowsWithoutCause()) {
-		p.Twice = append(p.Twice, Cost{"other_relay", o.Table, o.Marked, fmt.Sprintf("%s of %s with the mark of a published row: another relay may have sent %s, "+
+		p.repeatOf("other_relay", o.Table, o.Marked, "", fmt.Sprintf(" with the mark of a published row: another relay may have sent %s, "+
 			"under %s of its own. --yes publishes %s, even with --dismiss",
-			units.Rows(o.Marked), o.Table, them(o.Marked), units.Agree(o.Marked, "a message id", "message ids"), them(o.Marked))})
+			them(o.Marked), units.Agree(o.Marked, "a message id", "message ids"), them(o.Marked)))
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
 	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0
 	if fillsGap && st.isOnlyTrimmed() {
-		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "rows of " + o.Table + " that were published although they are in the gap, if the stream no longer has their messages"})
+		p.repeatOf("sent_again", o.Table, 0, "rows of ", " that were published although they are in the gap, if the stream no longer has their messages")
 	}
 	mayPollAgain := s.Slot == Polled && (o.Pending > 0 || !o.Kept)
 	mayMissRepeats := st.removesMessages() || st.lostMessages() || s.diverges(BucketLost)
 	if mayPollAgain && mayMissRepeats {
-		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
+		p.repeatOf("sent_again", o.Table, 0, "if PostgreSQL was restored: rows of ", " that were published after its backup, and are pending again")
 	}
 }
 
@@ -247,7 +260,7 @@ func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 		if s.diverges(OtherDatabase) {
 			which = "were replicated into this database after its slot was created"
 		}
-		p.Twice = append(p.Twice, Cost{"sent_again", table, 0, fmt.Sprintf("rows of %s that %s, if the stream no longer has their messages", table, which)})
+		p.repeatOf("sent_again", table, 0, "rows of ", " that "+which+", if the stream no longer has their messages")
 	}
 }
 

@@ -36,6 +36,8 @@ type Screen struct {
 	progress *Progress
 	block    block // that was printed last
 	err      error
+	// doneHeading is printed before the next step that is done.
+	doneHeading string
 }
 
 // block is a kind of lines. A blank line separates blocks.
@@ -116,6 +118,9 @@ func (s *Screen) Heading(text string) {
 	s.write(s.paint(strong, s.wrap(text, 0)) + "\n")
 }
 
+// HeadingOfDone sets a heading that the next Done prints first. An earlier one that is not printed yet stays.
+func (s *Screen) HeadingOfDone(text string) { s.doneHeading = cmp.Or(s.doneHeading, text) }
+
 // Item prints an item of a list after its mark, such as "-" or "1.".
 func (s *Screen) Item(mark, text string) {
 	s.begin(details)
@@ -124,6 +129,10 @@ func (s *Screen) Item(mark, text string) {
 
 // Done prints a step that has succeeded.
 func (s *Screen) Done(format string, args ...any) {
+	if s.doneHeading != "" {
+		s.Heading(s.doneHeading)
+		s.doneHeading = ""
+	}
 	s.begin(details)
 	mark := ""
 	if s.IsTerminal() {
