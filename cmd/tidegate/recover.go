@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -61,14 +63,16 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if os.Getenv("GOGC") == "" {
 			debug.SetGCPercent(60) // it often runs beside a bridge, in the memory that the bridge leaves
 		}
-		return runRecovery(cmd, s, cfg, o, *yes)
+		return verify.WithinConnectionLimit(cmd.Context(), cfg, func(ctx context.Context) error {
+			return runRecovery(ctx, cmd, s, cfg, o, *yes)
+		})
 	}
 	return cmd
 }
 
 // runRecovery prints the plan, and with yes carries it out. The callbacks that use r run only during Apply, when r is set. Apply may replace
 // r.Plan.
-func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery.Options, yes bool) (err error) {
+func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *config.Config, o recovery.Options, yes bool) (err error) {
 	var r *recovery.Recovery
 	o.Progress = s.showProgress
 	o.OnDone = func(step incident.Step, done *recovery.Result) { printStep(s.out, r, step, done) }
@@ -82,7 +86,7 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 	o.OnMore = func(more recovery.More) { printMore(s.out, r, more) }
 
 	defer s.working("checking the slot and the streams")()
-	if r, err = recovery.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), o); err != nil {
+	if r, err = recovery.Read(ctx, cfg, s.logger(cmd, cfg.Log), o); err != nil {
 		return err
 	}
 	defer r.Close()
@@ -90,7 +94,7 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 
 	var done recovery.Result
 	if yes {
-		if done, err = r.Apply(cmd.Context()); err != nil {
+		if done, err = r.Apply(ctx); err != nil {
 			return err
 		}
 	}

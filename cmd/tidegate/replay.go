@@ -68,7 +68,11 @@ func newReplayCmd(s *settings) *cobra.Command {
 				return err
 			}
 			defer v.Close()
-			return f.replay(cmd.Context(), cmd, b, v)
+			replay := func(ctx context.Context) error { return f.replay(ctx, cmd, b, v) }
+			if f.follow { // a bridge waits for connections
+				return replay(cmd.Context())
+			}
+			return verify.WithinConnectionLimit(cmd.Context(), cfg, replay)
 		})
 	}
 	return cmd
@@ -153,7 +157,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		end := f.settings.working("creating the slot")
 		err = b.RunSessions(ctx)
 		end()
-		if err == nil && ctx.Err() != nil { // exit code 0 also means "stopped on request"
+		if err == nil && cmd.Context().Err() != nil { // exit code 0 also means "stopped on request"
 			f.settings.errs.Warn("stopped by a signal, so the replay may be unfinished: run this command again")
 		}
 		if err != nil || ctx.Err() != nil {

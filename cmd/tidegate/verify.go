@@ -83,7 +83,9 @@ func newVerifyCmd(s *settings) *cobra.Command {
 				return err
 			}
 			f.checkZones(cmd.Context(), v)
-			return f.verify(cmd.Context(), cmd, v, window)
+			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context) error {
+				return f.verify(ctx, cmd, v, window)
+			})
 		})
 	}
 	return cmd

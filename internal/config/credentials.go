@@ -46,11 +46,17 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 	if pgsession.IsForReplication(ctx) {
 		name = "replication " + url
 	}
-	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
+	attempt := func() error {
+		return c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
+	}
 
+	var err error
 	isPrimary := url == c.Postgres.URL || url == c.Postgres.ReplicationURL // the primary stands in for lookup_url
 	if isPrimary {
+		err = login.WaitForRoom(ctx, name, attempt)
 		c.credentials.toPostgres.Record(name, err)
+	} else {
+		err = attempt()
 	}
 
 	isRefusal := err != nil && login.NeedsSecret(err)

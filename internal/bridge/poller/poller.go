@@ -94,8 +94,9 @@ type Poller struct {
 const pollers = 3
 
 // Run publishes until ctx ends or something fails. The caller then runs it again, unless the error is permanent. The streams and
-// the bucket of parked rows must be open, and streams loaded.
-func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
+// the bucket of parked rows must be open, and streams loaded. With forCommand, only the poller that carries out requests runs, which saves
+// connections.
+func Run(ctx context.Context, r *instance.Resources, streams *Streams, forCommand bool) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
@@ -119,7 +120,13 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
-	conns, err := connect(ctx, r.Source, pollers)
+
+	n := pollers
+	if forCommand {
+		n = 1
+		proven.Store(pollers - 1)
+	}
+	conns, err := connect(ctx, r.Source, n)
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}

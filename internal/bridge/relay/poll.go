@@ -66,7 +66,7 @@ func (b *Relay) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	stopChecks := b.checkPoller(ctx)
 	defer stopChecks()
-	return poller.Run(ctx, b.Resources, &b.polled)
+	return poller.Run(ctx, b.Resources, &b.polled, b.oneShot)
 }
 
 // checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not

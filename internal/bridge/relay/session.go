@@ -120,7 +120,7 @@ func (b *Relay) sessionOptions(next pipeline.StartMode, found *findings, streams
 		Parker:       parker.New,
 		OldRows:      oldrows.CopyAll,
 		ReplayOnly:   b.replayOnly(),
-		Postgres:     pipeline.Postgres{Connect: connectSlot, WatchShutdown: slot.Watch, Drift: b.Drift, Tables: b.TableWatcher},
+		Postgres:     pipeline.Postgres{Connect: connectSlot, WatchShutdown: watchShutdown, Drift: b.Drift, Tables: b.TableWatcher},
 	}
 	if next == pipeline.ModeReplay {
 		o.OldRows = b.replayOptions().CopyMissing

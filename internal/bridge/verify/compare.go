@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -50,10 +51,10 @@ type Options struct {
 	Progress   func(missing.Progress)
 	OnCaughtUp func()
 
-	forReplay    bool                        // compare only rows that a lost slot may not have delivered
-	afterReplay  bool                        // compare the rows that a replay has left for later
-	needsSlot    bool                        // fail if the slot is lost or being replaced
-	ensureBridge func(context.Context) error // set by a repair: makes sure that a bridge is running
+	forReplay   bool       // compare only rows that a lost slot may not have delivered
+	afterReplay bool       // compare the rows that a replay has left for later
+	needsSlot   bool       // fail if the slot is lost or being replaced
+	publisher   *publisher // set by a repair: it makes sure that a bridge is running, and lends its connection
 }
 
 // verifying is one comparison of the outboxes with their streams.
@@ -80,10 +81,14 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.read)
-	if c.now, err = v.Source.ConnectSQL(ctx, "verify_now"); err != nil {
-		return nil, err
+	if o.publisher != nil {
+		c.now = o.publisher.conn
+	} else {
+		if c.now, err = v.Source.ConnectSQL(ctx, "verify_now"); err != nil {
+			return nil, err
+		}
+		defer source.CloseSQL(ctx, c.now)
 	}
-	defer source.CloseSQL(ctx, c.now)
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
@@ -96,6 +101,9 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	if err := pgsession.AwaitTurn(ctx, c.now.PgConn()); err != nil { // the snapshot may hold the only connection of a pool
+		return nil, err
+	}
 
 	if !v.Source.Polls() && !o.AsIs { // with polling, the table shows which rows are unpublished
 		if err := c.wait(ctx, upto); err != nil {
@@ -154,7 +162,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	isRepair := v.o.ensureBridge != nil
+	isRepair := v.o.publisher != nil
 	if isRepair && !v.Source.Polls() { // a polling source has no boundaries
 		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())

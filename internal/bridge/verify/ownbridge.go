@@ -14,7 +14,8 @@ type ownBridge struct {
 	reported bool       // ended has returned its error
 }
 
-// startOwn starts a bridge for the source of a Verifier. The caller must stop it.
+// startOwn starts a bridge for the source of a Verifier. The caller must stop it. A start needs more connections than a session, so
+// startOwn waits for that, for unusedAfter at most.
 func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
 	b, err := relay.New(v.Source.Config, v.Source.Log)
 	if err != nil {
@@ -26,10 +27,21 @@ func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
 		v.Source.Log.Info("no bridge holds the slot; running one in this process", "slot", v.Source.Slot.Slot)
 	}
 
+	starting, started := context.WithTimeout(ctx, unusedAfter)
+	began := b.Resources.Began
+	b.Resources.Began = func() {
+		began()
+		started()
+	}
+
 	// Only stop ends it. If an interrupt did, ended would report that as a failure.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	o := &ownBridge{cancel: cancel, done: make(chan error, 1)}
-	go func() { o.done <- b.RunOnce(ctx) }()
+	go func() {
+		defer started()
+		o.done <- b.RunOnce(ctx)
+	}()
+	<-starting.Done()
 	return o, nil
 }
 

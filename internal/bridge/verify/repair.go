@@ -97,7 +97,7 @@ func (v *Verifier) compareOnly(ctx context.Context, p *publisher, o Options) (*R
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.ensureBridge = p.ensureBridge
+	o.publisher = p
 	o.Recent = false
 	return v.beginRepair(ctx, o)
 }
@@ -108,7 +108,7 @@ func (v *Verifier) publishMissing(ctx context.Context, p *publisher, o RepairOpt
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.ensureBridge = p.ensureBridge
+	o.publisher = p
 	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
 	r, err := v.beginRepair(ctx, o.Options)
 	if err != nil {

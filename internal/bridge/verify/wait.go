@@ -41,7 +41,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			return nil
 		}
 
-		startsBridge := v.o.ensureBridge != nil
+		startsBridge := v.o.publisher != nil
 		if !startsBridge && holder.absent(srv.Slot, now) {
 			return v.noBridge(srv.Slot.Confirmed, upto)
 		}
@@ -50,7 +50,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		}
 
 		if startsBridge {
-			if err := v.o.ensureBridge(ctx); err != nil {
+			if err := v.o.publisher.ensureBridge(ctx); err != nil {
 				return err
 			}
 		}

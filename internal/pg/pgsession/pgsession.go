@@ -41,6 +41,7 @@ const dataKey = "tidegate.prelude"
 // Detect, a connection counts as direct. The error is ErrBalanced if the pooler sends reads to a standby.
 // Call it once, before Set. It also records the answers of Standby and Proxied, and behind a pooler it installs the prelude.
 func Detect(ctx context.Context, pg *pgconn.PgConn) error {
+	defer reportQueued(ctx)()
 	results, err := pg.Exec(ctx, "SET LOCAL statement_timeout = 0; "+readCommitted+
 		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery(), pg_catalog.inet_client_port()").ReadAll()
 	if err != nil {

@@ -61,13 +61,13 @@ type ReplayOptions struct {
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
 // slot was lost. It is a pipeline.OldRows.
 func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-	now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now")
-	if err != nil {
-		return err
-	}
-	defer source.CloseSQL(ctx, now)
-
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+		now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now") // the connection that has exported the snapshot is closed by now
+		if err != nil {
+			return err
+		}
+		defer source.CloseSQL(ctx, now)
+
 		gap, open, err := records.Of(s.Resources.Source, s.Resources.Conn).WithOpenGap(ctx, records.LostSlotGap(&left, s.Horizon()))
 		if err != nil {
 			return err
