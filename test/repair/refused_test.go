@@ -76,6 +76,20 @@ func TestRefusedStartBlocksPollingOnlyWhileItsSlotExists(t *testing.T) {
 	wantAllPublished(t, s)
 }
 
+func TestRefusedStartGivesAPolledSourceNoSlotToRemove(t *testing.T) {
+	t.Parallel()
+	s := afterRefusedSlot(t)
+	useConfig(t, s, env.Mark, env.Mark.Configure(s.Config))
+	env.Stop(t, s.Start(t))
+	testkit.Exec(t, s.URL, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
+
+	s.Env = map[string]string{"TIDEGATE_POSTGRES_URL": s.URL, "TIDEGATE_NATS_URL": s.Admin}
+	out := run(t, s, 0, "remove", "--yes", env.Source, "--force")
+	if !testkit.Value[bool](t, s.URL, "SELECT EXISTS (SELECT FROM pg_replication_slots)") {
+		t.Errorf("the slot of another reader is dropped:\n%s", out)
+	}
+}
+
 func TestRefusedStartOfPollingDoesNotBlockASlot(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Config: env.Config + "slot: {snapshot: publish}\n"})
