@@ -105,3 +105,12 @@ func TestRefusedStartOfPollingDoesNotBlockASlot(t *testing.T) {
 	useConfig(t, s, env.Slot, withSlot)
 	wantAllPublished(t, s)
 }
+
+func TestStatusNamesTheGrantThatPollingLacks(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Mode: env.Mark})
+	testkit.Exec(t, s.URL, "REVOKE ALL ON outbox FROM "+s.Role.Name)
+	if out := run(t, s, 5, "status"); !strings.Contains(out, "Next: GRANT") {
+		t.Errorf("the next step is not the grant:\n%s", out)
+	}
+}

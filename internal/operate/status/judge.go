@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -91,6 +92,9 @@ func (f *Facts) servers() (all []Finding) {
 	if f.PostgresErr != nil {
 		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
 		down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct")
+		if exitcode.Code(f.PostgresErr) == exitcode.Usage { // the server has answered, as about a table that cannot be polled
+			down.Hint = cmp.Or(exitcode.Hint(f.PostgresErr), down.Hint)
+		}
 		if f.Bridge == nil {
 			down.Level = slotmonitor.Critical
 		}
