@@ -56,7 +56,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind")
 	flags.BoolVar(&f.annotated, "annotated", false, "write every key with its explanation and default, not only what was decided")
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
-	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default self; with --url detected)")
+	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default: --url and the script of --sql detect it; else self)")
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
 	flags.StringVar(&f.passwordFile, "password-file", "", "file with the password of --role; if it is missing, a random one is written, which the SQL sets")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
 
 // marked returns the columns that Finish sets.
@@ -28,6 +29,17 @@ func (s Spec) Rights(role string) []string {
 		"GRANT USAGE ON SCHEMA " + ident(schema) + " TO " + ident(role),
 		"GRANT SELECT, " + writes + " ON " + s.Quoted() + " TO " + ident(role),
 	}
+}
+
+// ToFinish returns the privileges with which a poller marks or deletes published rows.
+func (s Spec) ToFinish() (needs []privilege.Need) {
+	if !s.Marks {
+		return []privilege.Need{{Privilege: "DELETE", Table: s.Name}}
+	}
+	for _, column := range s.marked() {
+		needs = append(needs, privilege.Need{Privilege: "UPDATE", Table: s.Name, Column: column})
+	}
+	return needs
 }
 
 // Access is what the connected role may do with a polled table, and whether the table has the index of unpublished rows.

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 )
 
 // Signs holds properties of a server that may identify its provider. Any role may read them.
@@ -44,23 +46,23 @@ func allSigns() []sign {
 		{provider: "aurora", setting: "aurora."},
 		{provider: "aurora", setting: "aurora_"},
 		{provider: "rds", setting: "rds."},
-		{provider: "rds", role: "rds_replication"},
+		{provider: "rds", role: grants.OwnRole("rds")},
 		{provider: "alloydb", setting: "alloydb."},
-		{provider: "alloydb", role: "alloydbsuperuser"},
+		{provider: "alloydb", role: grants.OwnRole("alloydb")},
 		{provider: "cloudsql", setting: "cloudsql."},
-		{provider: "cloudsql", role: "cloudsqlsuperuser"},
+		{provider: "cloudsql", role: grants.OwnRole("cloudsql")},
 		{provider: "azure", setting: "azure."},
-		{provider: "azure", role: "azure_pg_admin"},
-		{provider: "supabase", role: "supabase_admin"},
+		{provider: "azure", role: grants.OwnRole("azure")},
+		{provider: "supabase", role: grants.OwnRole("supabase")},
 		{provider: "supabase", host: ".supabase."},
 		{provider: "neon", setting: "neon."},
-		{provider: "neon", role: "neon_superuser"},
+		{provider: "neon", role: grants.OwnRole("neon")},
 		{provider: "neon", host: ".neon.tech"},
 		{provider: "crunchy", host: ".postgresbridge.com"},
-		{provider: "aiven", role: "avnadmin"},
+		{provider: "aiven", role: grants.OwnRole("aiven")},
 		{provider: "aiven", host: ".aivencloud.com"},
-		{provider: "planetscale", role: "pscale_superuser"},
-		{provider: "timescale", role: "tsdbadmin"},
+		{provider: "planetscale", role: grants.OwnRole("planetscale")},
+		{provider: "timescale", role: grants.OwnRole("timescale")},
 		{provider: "timescale", host: ".tsdb.cloud.timescale.com"},
 		{provider: "render", host: ".render.com"},
 		{provider: "heroku", setting: "heroku."},

@@ -18,6 +18,9 @@ func Title(name string) (title string, slots bool) {
 // OnRequest reports whether only the service's support can enable slots. Then only the server can say whether it has them.
 func OnRequest(name string) bool { return providerNamed(name).role == bySupport }
 
+// OwnRole returns a role by which a service can be recognized, or "".
+func OwnRole(name string) string { return providerNamed(name).sign }
+
 // Prepare returns how to enable logical decoding, line by line.
 func Prepare(name string) []string { return providerNamed(name).prepare }
 

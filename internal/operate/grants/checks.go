@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // refusal ends a block. If a privilege is missing, it raises an error whose hint is an SQL expression.
@@ -43,37 +45,68 @@ func (s *script) published() string {
 
 // checkOwner writes a block that stops the script for a role whose GRANT would only warn. It comes after the roles are created, so that an
 // administrator who owns no table can run that part.
+// On a managed service it judges by the effect of a GRANT, since administrators there may have rights that the catalog lacks.
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
-	if s.provider.name != "self" {
-		s.tryGrant()
+	s.privileged(`DECLARE
+  other text;
+BEGIN
+  FOR other IN SELECT t FROM unnest(%[1]s) AS t
+    WHERE NOT has_table_privilege(to_regclass(t), 'SELECT WITH GRANT OPTION') ORDER BY t
+  LOOP
+    IF %[2]s THEN
+      EXECUTE format('GRANT SELECT ON %%s TO %%I', other, %[3]s);
+      CONTINUE WHEN has_table_privilege(%[3]s, other, 'SELECT');
+    END IF;
+    RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || other;
+  END LOOP;
+END`, s.published(), s.managed(), pgquote.Literal(s.role))
+}
+
+// checkGrants writes a block that stops the script if a role still lacks a privilege, and names who can grant it.
+func (s *script) checkGrants(role string, needs []privilege.Need) {
+	if len(needs) == 0 {
 		return
 	}
-	s.privileged(`DECLARE
-  other text := (SELECT min(t) FROM unnest(%s) AS t WHERE NOT has_table_privilege(to_regclass(t), 'SELECT WITH GRANT OPTION'));
+	s.section("A GRANT of what another role owns has no effect. This checks that role " + copyable(role, "<role>") + " has got everything.")
+	s.do(`DECLARE
+  lacking record;
 BEGIN
-  IF other IS NOT NULL THEN
-    RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || other;
+  SELECT grantor, string_agg(statement || ';', chr(10)) AS statements INTO lacking FROM (
+    %s) AS missing GROUP BY grantor ORDER BY grantor;
+  IF FOUND THEN
+    RAISE insufficient_privilege USING MESSAGE = format('role %%I cannot finish this script: it may not grant all that role %%I needs', current_user, %s),
+      HINT = concat_ws(chr(10), format('Have %%s run this, then run this script again:', lacking.grantor), lacking.statements);
   END IF;
-END`, s.published())
+END`, privilege.MissingSQL(pgquote.Literal(role), needs), pgquote.Literal(role))
 }
 
-// tryGrant judges by the effect of a GRANT, since the administrators of managed services may have rights that the catalog lacks.
-// It tries only the outboxes, and the GRANT stays in effect.
-func (s *script) tryGrant() {
-	for _, name := range s.outboxes {
-		table := pgquote.Table(name)
-		s.privileged(`BEGIN
-  GRANT SELECT ON %s TO %s;
-  IF NOT has_table_privilege(%s, %s, 'SELECT') THEN
-    RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || %[4]s;
-  END IF;
-END`, table, pgquote.Ident(s.role), pgquote.Literal(s.role), pgquote.Literal(table))
+// bridgeNeeds returns the privileges on tables that the script grants to the bridge.
+func (s *script) bridgeNeeds() []privilege.Need {
+	needs := privilege.ToRead(s.outboxes...)
+	for _, table := range s.features { // its owner may have granted only the columns that are published
+		needs = append(needs, privilege.Need{Privilege: "SELECT", Table: table, Column: privilege.AnyColumn})
 	}
+	if len(s.features) > 0 {
+		needs = append(needs, privilege.ToRead(privilege.SpatialReferences)...)
+	}
+	for _, t := range s.cfg.Tables {
+		needs = append(needs, privilege.ToRead(t.Table)...)
+	}
+
+	if s.cfg.Polls() {
+		for i := range s.cfg.Outboxes {
+			needs = append(needs, source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).ToFinish()...)
+		}
+	}
+	return needs
 }
 
-// end names the next command, and returns the script.
+// end checks the grants, names the next command, and returns the script.
 func (s *script) end(next string) string {
+	s.checkGrants(s.role, s.bridgeNeeds())
+	s.checkGrants(s.maintainer(), privilege.ToDelete(s.maintained()...))
+
 	s.section("The next step, if the role has its access.")
 	s.do(`BEGIN
   IF (SELECT bool_and(has_table_privilege(r.oid, to_regclass(t), 'SELECT')) FROM pg_roles r, unnest(%s) AS t WHERE rolname = %s) THEN

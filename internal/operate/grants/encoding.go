@@ -26,11 +26,10 @@ func (s *script) checkRoleName() {
 END`, pgquote.Literal(s.role))
 }
 
-// letConnect allows a role to connect to the database.
-func (s *script) letConnect(role string) {
+// letConnect returns the statement that allows a role to connect to the database.
+func (s *script) letConnect(role string) string {
 	if isASCII(s.database) {
-		s.sql("GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(s.database), pgquote.Ident(role))
-		return
+		return "GRANT CONNECT ON DATABASE " + pgquote.Ident(s.database) + " TO " + pgquote.Ident(role)
 	}
-	s.do("BEGIN\n  EXECUTE format('GRANT CONNECT ON DATABASE %%I TO %%I', current_database(), %s);\nEND", pgquote.Literal(role))
+	return block("BEGIN\n  EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), " + pgquote.Literal(role) + ");\nEND")
 }

@@ -14,8 +14,7 @@ func (s *script) polling() {
 		lines = s.provider.mind
 	}
 	s.head(lines)
-	s.roleSection("1. The role: LOGIN, and no REPLICATION.")
-	s.createRole(s.role, s.password)
+	s.pollingRole()
 	s.maintenanceRole()
 	s.checkOwner()
 

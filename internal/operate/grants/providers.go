@@ -15,7 +15,8 @@ type provider struct {
 	// prepare is how to enable logical decoding. mind is what else to consider when running a slot there.
 	prepare, mind []string
 	role          roleKind
-	noSlots       bool // it allows no logical replication slots
+	noSlots       bool   // it allows no logical replication slots
+	sign          string // a role that only this service has, or ""
 }
 
 // roleKind is how a service allows a role to read a slot.
@@ -46,7 +47,7 @@ var providers = []provider{
 		},
 	},
 	{
-		name: "rds", title: "Amazon RDS", role: byMembership,
+		name: "rds", title: "Amazon RDS", sign: "rds_replication", role: byMembership,
 		prepare: []string{"Set rds.logical_replication = 1 in the parameter group, and reboot."},
 		mind: []string{
 			"RDS Proxy does not pass replication: use the address of the instance itself in postgres.url or postgres.replication_url.",
@@ -63,15 +64,15 @@ var providers = []provider{
 		},
 	},
 	{
-		name: "cloudsql", title: "Google Cloud SQL",
+		name: "cloudsql", title: "Google Cloud SQL", sign: "cloudsqlsuperuser",
 		prepare: []string{"Set the flag cloudsql.logical_decoding = on: the instance restarts."},
 	},
 	{
-		name: "alloydb", title: "Google AlloyDB",
+		name: "alloydb", title: "Google AlloyDB", sign: "alloydbsuperuser",
 		prepare: []string{"Set the flag alloydb.logical_decoding = on: the instance restarts."},
 	},
 	{
-		name: "azure", title: "Azure Database for PostgreSQL, Flexible Server",
+		name: "azure", title: "Azure Database for PostgreSQL, Flexible Server", sign: "azure_pg_admin",
 		prepare: []string{"Set the server parameter wal_level = logical, and restart."},
 		mind: []string{
 			"max_slot_wal_keep_size is fixed at -1: set monitor.wal_limit, and an alert on storage. At 95 % the server is read-only.",
@@ -79,7 +80,7 @@ var providers = []provider{
 		},
 	},
 	{
-		name: "supabase", title: "Supabase",
+		name: "supabase", title: "Supabase", sign: "supabase_admin",
 		prepare: []string{"Logical decoding is on."},
 		mind: []string{
 			"Use the direct connection, not the pooler.",
@@ -87,7 +88,7 @@ var providers = []provider{
 		},
 	},
 	{
-		name: "neon", title: "Neon", role: byConsole,
+		name: "neon", title: "Neon", sign: "neon_superuser", role: byConsole,
 		prepare: []string{"Turn on logical replication in the console (Settings)."},
 		mind: []string{
 			"Use the host without -pooler.",
@@ -100,7 +101,7 @@ var providers = []provider{
 		mind:    []string{"There are 10 slots."},
 	},
 	{
-		name: "aiven", title: "Aiven",
+		name: "aiven", title: "Aiven", sign: "avnadmin",
 		prepare: []string{"Run this as avnadmin."},
 		mind: []string{
 			"After a failover the service recreates slots, up to 5 s behind: rows are received again, and recognized as duplicates.",
@@ -108,7 +109,7 @@ var providers = []provider{
 		},
 	},
 	{
-		name: "planetscale", title: "PlanetScale",
+		name: "planetscale", title: "PlanetScale", sign: "pscale_superuser",
 		prepare: []string{"Set wal_level = logical in the cluster's parameters. Run this as the default role."},
 		mind:    []string{"Set slot.failover: on and the cluster's failover parameters, or a failover loses the slot."},
 	},
@@ -119,7 +120,7 @@ var providers = []provider{
 			"Plans with a single credential cannot create another: use that one, and run only the section with the indexes.",
 		},
 	},
-	{name: "timescale", title: "Timescale Cloud", noSlots: true},
+	{name: "timescale", title: "Timescale Cloud", sign: "tsdbadmin", noSlots: true},
 	{
 		name: "render", title: "Render", role: bySupport,
 		prepare: []string{

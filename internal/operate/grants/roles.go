@@ -2,56 +2,62 @@ package grants
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
 
 // Who may change a role, as hints name them.
 const (
 	roleAdmin        = "a role with CREATEROLE"
+	membershipAdmin  = "a role with CREATEROLE that may grant rds_replication"
 	replicationAdmin = "a superuser (from PostgreSQL 16 on, a role with CREATEROLE and REPLICATION is enough)"
 )
 
 // login creates the role of a bridge that reads a slot.
 func (s *script) login() {
 	s.roleSection("1. The role: LOGIN and REPLICATION, and nothing else.")
+	if s.provider.role == bySupport {
+		s.comment("The service's support adds REPLICATION.")
+	}
+	s.administer(s.byService(s.replicatingRole), s.withoutAdministrator()...)
+	s.sql("%s", s.letConnect(s.role))
+}
+
+// replicatingRole returns the statements that create the bridge's role on a service, or let an existing one replicate.
+func (s *script) replicatingRole(p provider) string {
 	name := pgquote.Literal(s.role)
 	create := "CREATE ROLE " + pgquote.Ident(s.role) + " LOGIN"
-	replicate := LetReplicate(s.provider.name, s.role)
-	switch s.provider.role {
-	case byAttribute:
-		s.administer(s.role, replicationAdmin, missing(s.role), create+" REPLICATION"+s.password)
-		s.administer(s.role, replicationAdmin, "NOT (SELECT rolcanlogin AND (rolreplication OR rolsuper) FROM pg_roles WHERE rolname = "+name+")", replicate)
+	replicate := LetReplicate(p.name, s.role)
+	lacksAttribute := "NOT (SELECT rolcanlogin AND (rolreplication OR rolsuper) FROM pg_roles WHERE rolname = " + name + ")"
+
+	switch p.role {
 	case byMembership:
-		s.administer(s.role, roleAdmin, missing(s.role), create+s.password+"; "+replicate)
-		s.administer(s.role, roleAdmin, "NOT pg_has_role("+name+", 'rds_replication', 'USAGE')", replicate)
+		lacksBoth := "NOT pg_has_role(" + name + ", 'rds_replication', 'USAGE')\n    AND " + lacksAttribute
+		return change(missing(s.role), membershipAdmin, create+s.password+"; "+replicate) + "\n  " + change(lacksBoth, membershipAdmin, replicate)
 	case bySupport:
-		s.comment("The service's support adds REPLICATION.")
-		s.administer(s.role, roleAdmin, missing(s.role), create+s.password)
+		return change(missing(s.role), roleAdmin, create+s.password)
 	case byConsole:
-		s.requireRole(s.role, "create role % in the console first: only roles created there may replicate")
+		return stopIf(missing(s.role), "create role % in the console first: only roles created there may replicate", s.role)
+	case byAttribute:
 	}
-	s.letConnect(s.role)
+	return change(missing(s.role), replicationAdmin, create+" REPLICATION"+s.password) + "\n  " + change(lacksAttribute, replicationAdmin, replicate)
 }
 
-// maintenanceRole creates the role of tidegate maintain, if that is configured to delete rows.
-func (s *script) maintenanceRole() {
-	if len(s.maintained()) == 0 {
-		return
-	}
-	s.section("The role of tidegate maintain, which deletes published rows (retention.keep). Set a password for it too, and give the command a",
-		"postgres.url of its own.")
-	s.createRole(s.role+"_maintain", "")
+// pollingRole creates the role of a bridge that polls.
+func (s *script) pollingRole() {
+	s.roleSection("1. The role: LOGIN, and no REPLICATION.")
+	s.administer(s.plainRole(missing(s.role), s.role, s.password), s.withoutAdministrator()...)
+	s.sql("%s", s.letConnect(s.role))
 }
 
-// createRole creates a role that may log in and connect to the database, and nothing else.
-func (s *script) createRole(name, password string) {
+// plainRole returns the statements that create a role which may only log in, if an SQL condition holds.
+func (s *script) plainRole(condition, name, password string) string {
 	if s.provider.role == byConsole && s.provider.noSlots {
-		s.requireRole(name, "create role % with the service's own tool first")
-	} else {
-		s.administer(name, roleAdmin, missing(name), "CREATE ROLE "+pgquote.Ident(name)+" LOGIN"+password)
+		return stopIf(condition, "create role % with the service's own tool first", name)
 	}
-	s.letConnect(name)
+	return change(condition, roleAdmin, "CREATE ROLE "+pgquote.Ident(name)+" LOGIN"+password)
 }
 
 // missing returns the condition that a role does not exist.
@@ -59,33 +65,68 @@ func missing(role string) string {
 	return "NOT EXISTS (SELECT FROM pg_roles WHERE rolname = " + pgquote.Literal(role) + ")"
 }
 
-// requireRole stops the script if a role is missing. The % in message stands for its name.
-func (s *script) requireRole(role, message string) {
-	s.do("BEGIN\n  IF %s THEN\n    RAISE EXCEPTION %s, %s;\n  END IF;\nEND", missing(role), pgquote.Literal(message), pgquote.Literal(role))
+// runnerHas returns the condition that the role which runs the script is a superuser, or has an attribute of pg_roles.
+func runnerHas(attribute string) string {
+	return "(SELECT rolsuper OR " + attribute + " FROM pg_roles WHERE rolname = current_user)"
 }
 
-// administer writes a block that runs a statement about role if an SQL condition holds. If a privilege is missing, the script stops. Its hint
-// then has the statement, and names who as the one to run it. For the bridge's own role it also offers polling, unless tables need a slot.
-func (s *script) administer(role, who, condition, statement string) {
-	if s.provider.name != "self" {
-		who = "the service's administrator"
-	}
-	hint := pgquote.Literal("Have "+who+" run this, then run this script again:") + ",\n      " + pgquote.Literal(pgquote.Printable(statement)+";")
-	if role == s.role && len(s.cfg.Tables) == 0 {
-		hint += ",\n      " + s.withoutAdministrator()
-	}
-	s.do("BEGIN\n  IF %s THEN\n    %s;\n  END IF;\n"+refusal, condition, statement, "concat_ws(chr(10), "+hint+")")
+// stopIf returns PL/pgSQL that stops the script if a condition holds. The % in message stands for role.
+func stopIf(condition, message, role string) string {
+	return fmt.Sprintf("IF %s THEN\n    RAISE EXCEPTION %s, %s;\n  END IF;", condition, pgquote.Literal(message), pgquote.Literal(role))
 }
 
-// withoutAdministrator returns SQL expressions for the ways that need fewer privileges.
-func (s *script) withoutAdministrator() string {
+// change returns PL/pgSQL for administer that runs a statement if a condition holds. who may run it.
+func change(condition, who, statement string) string {
+	return fmt.Sprintf("IF %s THEN\n    who := %s;\n    tried := %s;\n    %s;\n  END IF;",
+		condition, pgquote.Literal(who), pgquote.Literal(pgquote.Printable(statement)+";"), statement)
+}
+
+// administer writes a block with changes of a role. If a privilege is missing, the script stops. Its hint then has the refused statement,
+// who may run it, and the alternatives, which are SQL expressions for a line or NULL.
+func (s *script) administer(changes string, alternatives ...string) {
+	asksAdministrator := s.managed() + "\n        AND NOT " + runnerHas("rolcreaterole")
+	lines := append([]string{
+		"format('Have %s run this, then run this script again:',\n        CASE WHEN " + asksAdministrator + " THEN 'the service''s administrator' ELSE who END)",
+		"tried",
+		pgquote.Literal(privilege.OnlyProvider),
+	}, alternatives...)
+	s.do("DECLARE\n  who text;\n  tried text;\nBEGIN\n  %s\n"+refusal, changes, joinLines(lines))
+}
+
+// joinLines returns an SQL expression that joins those for lines, and leaves out NULL.
+func joinLines(lines []string) string {
+	return "concat_ws(chr(10), " + strings.Join(lines, ",\n      ") + ")"
+}
+
+// withoutAdministrator returns SQL expressions for the ways that need fewer privileges. They start anew, so a source that has its slot gets none.
+func (s *script) withoutAdministrator() []string {
 	const (
-		repeat  = "repeat your first tidegate init with --force --source-kind poll"
-		polling = "If nobody may grant replication, poll instead: " + repeat + "."
-		asOwner = "If nobody may create roles, poll as the owner of the tables: " + repeat + ", and without --role and --password-file."
+		repeat      = "repeat your first tidegate init with --force"
+		withoutRole = ", and without --role and --password-file."
+
+		asRunner = "Or let the bridge log in as %I, which may replicate: " + repeat + withoutRole
+		givesUp  = "The bridge then has that password, and every privilege of that role."
+		polling  = "If nobody may grant replication, poll instead: " + repeat + " --source-kind poll."
+		asOwner  = "If nobody may create roles, poll as the owner of the tables: " + repeat + " --source-kind poll" + withoutRole
+
+		overwrites = "--force overwrites the configuration file, so first save what you have edited in it."
 	)
 	if s.cfg.Polls() {
-		return pgquote.Literal(asOwner)
+		return []string{pgquote.Literal(asOwner), pgquote.Literal(overwrites)}
 	}
-	return fmt.Sprintf("%s,\n      %s", pgquote.Literal(polling), pgquote.Literal(asOwner))
+
+	offered := "NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND slot_name = " + pgquote.Literal(s.cfg.Slot.Name) + ")"
+	replicates := runnerHas("rolreplication")
+	ways := []string{when(replicates, "format("+pgquote.Literal(asRunner+" "+givesUp)+", current_user)")}
+	if len(s.cfg.Tables) == 0 {
+		ways = append(ways, pgquote.Literal(polling), when("NOT "+runnerHas("rolcreaterole")+" AND "+missing(s.role), pgquote.Literal(asOwner)))
+	} else { // tables need a slot
+		offered += " AND " + replicates
+	}
+	return []string{when(offered, joinLines(append(ways, pgquote.Literal(overwrites))))}
+}
+
+// when returns an SQL expression that is NULL unless a condition holds.
+func when(condition, value string) string {
+	return "CASE WHEN " + condition + " THEN\n        " + value + " END"
 }

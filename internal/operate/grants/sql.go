@@ -1,6 +1,7 @@
 package grants
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,23 +16,20 @@ import (
 // SQLOptions holds the role and the provider that the script is for.
 type SQLOptions struct {
 	Role     string // "": the role in postgres.url, else DefaultName
-	Provider string // one of Providers; "": self
+	Provider string // one of Providers; "": the script finds out where it runs
 	Flags    string // added to the next command, which the script names at its end
 }
 
 // SQL returns the script that grants the bridge access. It runs in psql or any other client, and adds only what is missing, so
 // it may run again. An unknown provider is an *exitcode.Error, and so is one without slots unless the source is polled.
 func SQL(c *config.Config, o SQLOptions) (string, error) {
-	if o.Provider == "" {
-		o.Provider = "self"
-	}
-	p, err := findProvider(o.Provider, c.Polls())
+	p, err := findProvider(cmp.Or(o.Provider, "self"), c.Polls())
 	if err != nil {
 		return "", err
 	}
 
 	s := &script{
-		cfg: c, provider: p, role: o.Role, database: databaseOf(c.Postgres.URL),
+		cfg: c, provider: p, detects: o.Provider == "", role: o.Role, database: databaseOf(c.Postgres.URL),
 		outboxes: outboxesOf(c), features: featuresOf(c),
 	}
 	if s.role == "" {
@@ -65,6 +63,7 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 type script struct {
 	cfg                *config.Config
 	provider           provider
+	detects            bool // no provider was named
 	role, database     string
 	password           string // a clause of CREATE ROLE, or ""
 	outboxes, features []string
@@ -115,6 +114,9 @@ func (s *script) head(lines []string) {
 	for _, line := range lines {
 		s.comment("  " + line)
 	}
+	if s.detects {
+		s.comment("The script also recognizes managed services. With --provider, these lines say how to prepare yours.")
+	}
 	s.checkRoleName()
 }
 
@@ -139,13 +141,20 @@ func (s *script) readFeatures() {
 	}
 	s.comment("The feature tables, to look up geometry. A feature hidden by row security would look deleted: on a table with row security, the role",
 		"needs BYPASSRLS too, or feature.table must name a view whose owner sees every row.")
+	s.comment("Another role may own these tables. The end of the script then says what that role has to grant.")
 	for _, schema := range schemasOf(s.features) {
-		s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(s.role))
+		s.try("GRANT USAGE ON SCHEMA " + pgquote.Ident(schema) + " TO " + pgquote.Ident(s.role))
 	}
-	s.sql("GRANT SELECT ON %s TO %s", each(s.features, pgquote.Table), pgquote.Ident(s.role))
+	s.try("GRANT SELECT ON " + each(s.features, pgquote.Table) + " TO " + pgquote.Ident(s.role))
 	s.usePostGIS()
 }
 
+// try writes a grant whose refusal does not stop the script. checkGrants reports it.
+func (s *script) try(grant string) {
+	s.do("BEGIN\n  %s;\nEXCEPTION WHEN insufficient_privilege THEN NULL;\nEND", grant)
+}
+
+// usePostGIS tries to grant what a hardened database has taken from PUBLIC.
 func (s *script) usePostGIS() {
 	s.do(`DECLARE
   gis name := (SELECT n.nspname FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace WHERE e.extname = 'postgis');
@@ -153,6 +162,13 @@ BEGIN
   IF NOT has_schema_privilege(%[1]s, gis, 'USAGE') THEN
     EXECUTE format('GRANT USAGE ON SCHEMA %%I TO %%I', gis, %[1]s);
   END IF;
+  BEGIN
+    IF NOT has_table_privilege(%[1]s, quote_ident(gis) || '.spatial_ref_sys', 'SELECT') THEN
+      EXECUTE format('GRANT SELECT ON %%I.spatial_ref_sys TO %%I', gis, %[1]s);
+    END IF;
+  EXCEPTION WHEN insufficient_privilege THEN NULL;
+  END;
+EXCEPTION WHEN insufficient_privilege THEN NULL;
 END`, pgquote.Literal(s.role))
 }
 
@@ -225,30 +241,6 @@ func (s *script) monitoring() {
 	s.comment(pgquote.Printable("GRANT pg_monitor TO " + pgquote.Ident(s.role) + ";"))
 }
 
-// maintained returns the outboxes from which tidegate maintain deletes rows.
-func (s *script) maintained() []string {
-	bridgeDeletes := s.cfg.Polls() && s.cfg.Poll.Published != "mark"
-	if s.cfg.Retention.Keep == 0 || bridgeDeletes {
-		return nil
-	}
-	kept := slices.DeleteFunc(slices.Clone(s.cfg.Outboxes), func(o config.Outbox) bool { return o.Rows == "deleted" })
-	return outboxesOf(&config.Config{Outboxes: kept})
-}
-
-// maintenance lets the role of tidegate maintain delete rows.
-func (s *script) maintenance() {
-	tables := s.maintained()
-	if len(tables) == 0 {
-		return
-	}
-	role := pgquote.Ident(s.role + "_maintain")
-	s.section("The privileges of tidegate maintain.")
-	s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Idents(schemasOf(tables)...), role)
-	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, pgquote.Table), role)
-	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")
-	s.comment("GRANT <owner of the outbox> TO " + pgquote.Printable(role) + ";")
-}
-
 // messages recommends that only the bridge may write logical messages. This takes a superuser.
 // The block is written as a comment, so the script does not run it. Managed services get none.
 func (s *script) messages() {
@@ -260,7 +252,7 @@ func (s *script) messages() {
 		"The bridge needs it for its heartbeat. Any other program that uses it needs the GRANT too.")
 	roles := pgquote.Literal(s.role)
 	if len(s.maintained()) > 0 {
-		roles += ", " + pgquote.Literal(s.role+"_maintain")
+		roles += ", " + pgquote.Literal(s.maintainer())
 	}
 	s.comment(strings.Split(block(fmt.Sprintf(`DECLARE
   emit regprocedure;

@@ -221,6 +221,8 @@ func (s site) follow(out string) site {
 		s.exec(m[1], m[2])
 	} else if m := find(`.*Have the owner of the database run this.*\n(.*;)`); m != nil {
 		s.exec("{admin}", m[1])
+	} else if m := find(`.*Have (\w+) run this.*((?:\n.*;)+)`); m != nil {
+		s.exec(m[1], m[2])
 	} else if m := find(`.*Have a superuser .*\n(.*;)`); m != nil {
 		s.exec("postgres", m[1])
 	} else {

@@ -14,8 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
-// inboxTables lists the tables of package inbox that exist, as schema.table, and the current role. Earlier releases have fewer.
-const inboxTables = `SELECT array_agg('tidegate_inbox.' || relname ORDER BY relname), current_user
+// inboxTables lists the tables of package inbox that exist, as schema.table. Earlier releases have fewer.
+const inboxTables = `SELECT array_agg('tidegate_inbox.' || relname ORDER BY relname)
 	FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'active', 'sharing', 'processed', 'parked', 'version')`
 
 // inboxReaders returns an inboxReader for each consumer of stream $1. $2 is the source.
@@ -37,15 +37,13 @@ type inboxReader struct {
 // running consumer is an error.
 func (r *Removal) planInboxes(ctx context.Context, stream string, info *jetstream.StreamInfo) error {
 	var tables []string
-	var admin string
-	if err := r.admin.QueryRow(ctx, inboxTables).Scan(&tables, &admin); err != nil {
+	if err := r.admin.QueryRow(ctx, inboxTables).Scan(&tables); err != nil {
 		return fmt.Errorf("look for inboxes: %w", err)
 	}
 	if len(tables) == 0 {
 		return nil
 	}
-	const denied = "the role of --admin-url may not delete rows in schema tidegate_inbox"
-	if err := r.requireGrants(ctx, denied, admin, tables, "SELECT", "DELETE"); err != nil {
+	if err := r.checkMayEmpty(ctx, tables); err != nil {
 		return err
 	}
 

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -70,40 +72,19 @@ func adviseSQL(role, sql string) string {
 	return "run this as role " + role + ", and then repeat this command: " + sql + ";"
 }
 
-// missingGrants returns the statements that role $1 needs to have the privileges $3 on the tables $2, with an owner who may run them.
-// It has no row if nothing is missing. A privilege on some columns counts as SELECT.
-const missingGrants = `WITH wanted AS (
-		SELECT c.oid, relname, relowner, relnamespace, nspname, nspowner
-		FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname || '.' || relname = ANY($2)),
-	missing (owner, privilege) AS (
-		SELECT datdba, format('CONNECT ON DATABASE %I', datname) FROM pg_database
-		WHERE datname = current_database() AND NOT has_database_privilege($1::name, oid, 'CONNECT')
-		UNION
-		SELECT CASE pg_get_userbyid(nspowner) WHEN 'pg_database_owner' THEN datdba ELSE nspowner END, format('USAGE ON SCHEMA %I', nspname)
-		FROM wanted, pg_database WHERE datname = current_database() AND NOT has_schema_privilege($1::name, relnamespace, 'USAGE')
-		UNION
-		SELECT relowner, array_to_string($3::text[], ', ') || ' ON ' || string_agg(DISTINCT format('%I.%I', nspname, relname), ', ')
-		FROM wanted, unnest($3::text[]) AS p
-		WHERE NOT CASE p WHEN 'SELECT' THEN has_any_column_privilege($1, oid, p) ELSE has_table_privilege($1, oid, p) END GROUP BY relowner)
-	SELECT pg_get_userbyid(owner), string_agg(format('GRANT %s TO %I', privilege, $1), '; ' ORDER BY privilege DESC)
-	FROM missing GROUP BY owner ORDER BY 1 LIMIT 1`
-
-// requireGrants refuses the reset with a reason, unless a role has privileges on those of the tables that exist.
-func (r *Removal) requireGrants(ctx context.Context, reason, role string, tables []string, privileges ...string) error {
-	var owner, sql string
-	err := r.admin.QueryRow(ctx, missingGrants, role, tables, privileges).Scan(&owner, &sql)
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return nil
-	case err != nil:
-		return fmt.Errorf("read the privileges of role %s: %w", role, err)
+// checkMayEmpty refuses the reset unless the administrator may delete the rows of an inbox's tables.
+func (r *Removal) checkMayEmpty(ctx context.Context, tables []string) error {
+	missing, err := privilege.Missing(ctx, r.admin.PgConn(), privilege.ToDelete(tables...))
+	if err != nil || len(missing) == 0 {
+		return err
 	}
-	return refusal(adviseSQL(owner, sql), "%s", reason)
-}
 
-// checkBridgeAccess follows the script, whose GRANT only warns if the administrator may not pass a privilege on.
-func (r *Removal) checkBridgeAccess(ctx context.Context) error {
-	return r.requireGrants(ctx, "the role of --admin-url may not give role "+r.role+" its access", r.role, r.readTables(), "SELECT")
+	const onAll = "GRANT USAGE ON SCHEMA tidegate_inbox TO %[1]s; GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox TO %[1]s"
+	advice := adviseSQL(missing[0].Grantor, fmt.Sprintf(onAll, pgquote.Ident(r.admin.Config().User)))
+	if missing[0].Grantor != missing[len(missing)-1].Grantor {
+		advice = privilege.Describe(missing)
+	}
+	return refusal(advice, "the role of --admin-url may not delete rows in schema tidegate_inbox")
 }
 
 // explainScript returns the refusal for a script that has failed before anything was removed.

@@ -45,14 +45,11 @@ func (r *Removal) rehearse(ctx context.Context) error {
 		return fmt.Errorf("try the SQL of tidegate init --sql: %w", err)
 	}
 	failure := executeIn(ctx, tx, strings.Join(statements, ";\n"))
-	if failure == nil {
-		err = r.checkBridgeAccess(ctx)
-	}
 	_ = tx.Rollback(ctx) // if it fails, pgx closes the connection, which has the same effect
 	if failure != nil {
 		return r.explainScript(ctx, failure)
 	}
-	return err
+	return nil
 }
 
 // admitBridge gives a role that is locked out its access, and connects as that role. It precedes every deletion: only a login shows that the

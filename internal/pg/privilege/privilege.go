@@ -1,0 +1,120 @@
+// Package privilege finds the grants that a role lacks on tables, and who can give them. It takes no lock, and needs no privilege itself.
+package privilege
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+)
+
+// Need is a privilege on a table. It includes USAGE on the table's schema, and CONNECT on the database.
+type Need struct {
+	Privilege string // such as SELECT
+	Table     string // schema.table, or SpatialReferences
+	Column    string // a name, AnyColumn, or "" for the whole table
+}
+
+// AnyColumn accepts a privilege on some of a table's columns. If there is none, the grant is for the whole table.
+const AnyColumn = "*"
+
+// SpatialReferences is the table of PostGIS that every geometry look-up reads. It lies in the schema of the extension.
+const SpatialReferences = "spatial_ref_sys"
+
+// ToRead returns the needs of a role that reads tables.
+func ToRead(tables ...string) (needs []Need) {
+	for _, table := range tables {
+		needs = append(needs, Need{Privilege: "SELECT", Table: table})
+	}
+	return needs
+}
+
+// ToDelete returns the needs of a role that reads tables, and deletes their rows.
+func ToDelete(tables ...string) []Need {
+	needs := ToRead(tables...)
+	for _, table := range tables {
+		needs = append(needs, Need{Privilege: "DELETE", Table: table})
+	}
+	return needs
+}
+
+// values returns the need as a row of VALUES.
+func (n Need) values() string {
+	schema, name, _ := strings.Cut(n.Table, ".")
+	schema = pgquote.Literal(schema)
+	if n.Table == SpatialReferences {
+		schema = "(SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace WHERE extname = 'postgis')"
+		name = SpatialReferences
+	}
+	return fmt.Sprintf("(%s, %s, %s, %s)", pgquote.Literal(n.Privilege), schema, pgquote.Literal(name), pgquote.Literal(n.Column))
+}
+
+// MissingSQL returns a query for the grants that a role lacks, with the columns grantor and statement. role is an SQL expression for its name.
+// Roles and tables that do not exist lack nothing. needs must not be empty.
+func MissingSQL(role string, needs []Need) string {
+	rows := make([]string, len(needs))
+	for i, need := range needs {
+		rows[i] = need.values()
+	}
+	return fmt.Sprintf(missingSQL, strings.Join(rows, ",\n      "), role)
+}
+
+// In missingSQL, the database's owner takes the place of pg_database_owner, which cannot log in.
+const missingSQL = `SELECT DISTINCT coalesce(nullif(g.owner::regrole::text, 'pg_database_owner'), datdba::regrole::text) AS grantor,
+      format('GRANT %%s TO %%I', g.what, rolname) AS statement
+    FROM (VALUES %s) AS need (privilege, schema, name, col)
+    JOIN pg_namespace n ON nspname = need.schema JOIN pg_class c ON relnamespace = n.oid AND relname = need.name
+    JOIN pg_roles r ON rolname = %s JOIN pg_database d ON datname = current_database(),
+    LATERAL (SELECT datdba, format('CONNECT ON DATABASE %%I', datname) WHERE NOT has_database_privilege(r.oid, d.oid, 'CONNECT')
+      UNION ALL SELECT nspowner, format('USAGE ON SCHEMA %%I', nspname) WHERE NOT has_schema_privilege(r.oid, n.oid, 'USAGE')
+      UNION ALL SELECT relowner, format('%%s ON %%I.%%I', privilege, nspname, relname)
+        WHERE NOT CASE col WHEN '' THEN has_table_privilege(r.oid, c.oid, privilege) WHEN '*' THEN has_any_column_privilege(r.oid, c.oid, privilege) END
+      UNION ALL SELECT relowner, format('%%s (%%I) ON %%I.%%I', privilege, col, nspname, relname)
+        WHERE NOT has_column_privilege(r.oid, c.oid, nullif(nullif(col, ''), '*'), privilege)) AS g (owner, what)
+    ORDER BY grantor, statement DESC`
+
+// Grant is a missing privilege.
+type Grant struct {
+	// Grantor is the role that can run Statement, quoted for SQL where necessary.
+	Grantor   string
+	Statement string
+}
+
+// Missing returns the grants that the role of a connection lacks, ordered by their grantors.
+func Missing(ctx context.Context, conn *pgconn.PgConn, needs []Need) ([]Grant, error) {
+	result := conn.ExecParams(ctx, MissingSQL("current_user", needs), nil, nil, nil, nil).Read()
+	if result.Err != nil {
+		return nil, fmt.Errorf("read the privileges of the role: %w", result.Err)
+	}
+
+	var grants []Grant
+	for _, row := range result.Rows {
+		grants = append(grants, Grant{Grantor: string(row[0]), Statement: string(row[1])})
+	}
+	return grants, nil
+}
+
+// Advice returns who has to run which statements, so that the role of a connection may read tables. It returns "" if no grant is missing,
+// or if the server does not answer.
+func Advice(ctx context.Context, conn *pgconn.PgConn, tables ...string) string {
+	grants, err := Missing(ctx, conn, ToRead(tables...))
+	if err != nil {
+		return ""
+	}
+	return Describe(grants)
+}
+
+// Describe returns grants as advice.
+func Describe(grants []Grant) string {
+	var words []string
+	for i, grant := range grants {
+		if i == 0 || grant.Grantor != grants[i-1].Grantor {
+			words = append(words, "as "+grant.Grantor+", run:")
+		}
+		words = append(words, grant.Statement+";")
+	}
+	return strings.Join(words, " ")
+}
