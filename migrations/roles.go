@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // Up and captures may be run by different roles, in any order, and each object belongs to the role that came first.
@@ -66,6 +67,9 @@ func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
 	}
 	if refusal.Hint != "" {
 		refusal.SchemaName = schema
+	}
+	if !ownsDatabase {
+		return errkind.OnlyLooks.Mark(failure)
 	}
 	return failure
 }

@@ -32,7 +32,7 @@ func (s *Server) Problems(c Config) (all []error) {
 	if !s.decodes() {
 		all = append(all, &RefusedError{
 			Check: CheckWALLevel, Seen: "it is " + s.WALLevel + ", and the slot needs logical",
-			Fix: "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL (managed services have a switch of their own, such as rds.logical_replication = 1)",
+			Fix: fixWALLevel,
 		})
 	}
 	if MatchesSynchronous(s.SynchronousNames, AppName(c.Slot)) {

@@ -1,12 +1,15 @@
 package slot
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
 
 // hinted is an error that carries its fix.
@@ -70,10 +73,21 @@ func hintServer(err error, pe *pgconn.PgError) string {
 			continue
 		}
 		if h.code == pe.Code && strings.Contains(pe.Message, h.text) {
-			return h.fix + hintToken(connect, pe)
+			return withNames(h.fix, connect) + hintToken(connect, pe)
 		}
 	}
 	return ""
+}
+
+// withNames writes the role and the database of a refused connection into a fix. connect may be nil.
+func withNames(fix string, connect *pgconn.ConnectError) string {
+	if connect == nil || connect.Config == nil {
+		return fix
+	}
+
+	role := connect.Config.User
+	database := cmp.Or(connect.Config.Database, role)
+	return strings.NewReplacer("<role>", pgquote.Ident(role), "<database>", pgquote.Ident(database)).Replace(fix)
 }
 
 // hintToken returns what to add if a login for replication is refused. By default, RDS takes an IAM token there for a wrong password.
@@ -95,34 +109,44 @@ func hintToken(connect *pgconn.ConnectError, pe *pgconn.PgError) string {
 }
 
 const (
-	fixReplication = "ALTER ROLE <role> REPLICATION; on RDS and Aurora: GRANT rds_replication TO <role>"
-	fixUseTLS      = "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"
-	fixBalancer    = "set app_name_redirect_preference_list = 'tidegate.*:primary' in pgpool.conf and restart Pgpool-II, or use the primary's own address in the URL"
-	fixStandby     = "after a switchover, wait until the address leads to the new primary; otherwise name the primary in postgres.url, or list all hosts there"
-	fixDirect      = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint"
+	// orWithoutSlot ends the fix for what a slot needs from the server.
+	orWithoutSlot = privilege.OnlyProvider + " " + privilege.WithoutSlot
+
+	fixReplication = "as an administrator, run: ALTER ROLE <role> REPLICATION; on RDS and Aurora: GRANT rds_replication TO <role>; " + orWithoutSlot
+	fixWALLevel    = "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL. " +
+		"Managed services have a switch of their own, such as rds.logical_replication = 1. " + orWithoutSlot
+	fixNoFreeSlot = "raise max_replication_slots, and restart PostgreSQL. " + orWithoutSlot +
+		". Drop no slot without asking its owner: an inactive slot may only wait for its reader"
+
+	fixUseTLS   = "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"
+	fixBalancer = "set app_name_redirect_preference_list = 'tidegate.*:primary' in pgpool.conf and restart Pgpool-II, or use the primary's own address in the URL"
+	fixStandby  = "after a switchover, wait until the address leads to the new primary; otherwise name the primary in postgres.url, or list all hosts there"
+	fixDirect   = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint, which your provider may not offer. " + privilege.WithoutSlot
 )
 
 // withoutTLS is in the message of a server whose pg_hba.conf has no entry for a connection without TLS.
 const withoutTLS = "no encryption"
 
 var serverHints = []serverHint{
-	{"55000", "wal_level", "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL (managed services have a switch of their own, such as rds.logical_replication = 1)"},
+	{"55000", "wal_level", fixWALLevel},
 	{"55000", "was not created in this database", "the slot belongs to another database: set slot.name to another name, or use the slot's database in postgres.url"},
 	{"55000", "requires a database connection", fixDirect},
 	{"55000", "recovery is in progress", "this server is a standby: list the primary in postgres.url"},
 	{"55000", "synchronized", "this server is a standby whose slot is synchronized from the primary: list the primary in postgres.url"},
 	{"0A000", "recovery", "this server is a standby: list the primary in postgres.url"},
 	{"42501", "output plugin", "output_plugin_libraries does not allow pgoutput: add it (the default includes it)"},
-	{"42501", "permission denied for database", "GRANT CONNECT ON DATABASE <database> TO <role>; creating a publication also needs GRANT CREATE"},
+	{"42501", "permission denied for database", "as the database's owner, run: GRANT CONNECT ON DATABASE <database> TO <role>;"},
 	{"42501", "must be owner of table", "run CREATE PUBLICATION as the table's owner, or grant the owner's role to this one"},
 	{"42501", "row-level security", "the table has row-level security, and rows hidden by it would look deleted: ALTER ROLE <role> BYPASSRLS"},
 	{"42501", "walsender", fixReplication},
 	{"42501", "WAL sender", fixReplication},
 	{"42501", "replication slots", fixReplication},
 	{"42501", "", "the role lacks a privilege: run the output of tidegate init --sql, which grants what this source needs"},
-	{"53400", "", "raise max_replication_slots, or find out whether the owner of a slot in pg_replication_slots still needs it: an inactive slot may only wait for its reader"},
-	{"53300", "max_wal_senders", "raise max_wal_senders, or stop unused replication clients"},
-	{"53300", "", "raise max_connections, or the role's CONNECTION LIMIT"},
+	{"53400", "", fixNoFreeSlot},
+	{"53300", "max_wal_senders", "raise max_wal_senders, and restart PostgreSQL. " + orWithoutSlot},
+	{"53300", "connections for role", "as an administrator, run: ALTER ROLE <role> CONNECTION LIMIT -1; " + privilege.OnlyProvider},
+	{"53300", "connections for database", "as the database's owner, run: ALTER DATABASE <database> CONNECTION LIMIT -1;"},
+	{"53300", "", "close other connections, or raise max_connections, or the CONNECTION LIMIT of the role or the database"},
 	{"42602", "", "use only a-z, 0-9 and _ in slot.name"},
 	{"42710", "replication slot", "the name is taken: use another slot.name. All databases of a server share the names of slots"},
 	{"28000", withoutTLS, fixUseTLS},
@@ -139,7 +163,7 @@ var serverHints = []serverHint{
 		"Only if the slot then cannot get past a row, drop the slot with pg_drop_replication_slot; " +
 		"tidegate recover then publishes the missing rows from the table"},
 	{"25001", "", "create the slot in a transaction that has not written anything"},
-	{"42P01", "", "create the table (tidegate migrate up), or correct its name in the configuration"},
+	{"42P01", "", "create the table (tidegate migrate up --url OWNER_URL), or correct its name in the configuration"},
 }
 
 // fixNoRole begins the advice for a refused login. PostgreSQL answers an unknown role as it does a wrong password.

@@ -30,6 +30,7 @@ const (
 	invalidPassword            = "28P01"
 	serializationFailure       = "40001"
 	insufficientPrivilege      = "42501"
+	syntaxError                = "42601"
 	undefinedObject            = "42704"
 	duplicateObject            = "42710"
 	configurationLimitExceeded = "53400"

@@ -101,7 +101,7 @@ func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (c
 	case pe.Code == insufficientPrivilege:
 		return false, &RefusedError{
 			Check: "publication " + name, Seen: pe.Message,
-			Fix: "the owner of the tables must run: " + sql, Err: err,
+			Fix: "run the output of tidegate init --sql. Or the owner of the tables must run: " + sql, Err: err,
 		}
 	}
 	return false, err
@@ -122,7 +122,7 @@ func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 	refuse := func(seen, fix string) error { return refuseTable(table, seen, fix) }
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return refuse("it does not exist", "create it (tidegate migrate up), or correct its name in outboxes")
+		return refuse("it does not exist", "create it (tidegate migrate up --url OWNER_URL), or correct its name in outboxes")
 	case err != nil:
 		return err
 	case kind != "r" && kind != "p":

@@ -65,6 +65,7 @@ func newDeliverCmd(s *settings) *cobra.Command {
 		}
 
 		s.consumer = &f.database
+		f.HasOwnRole = f.database.DatabaseURL != ""
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err

@@ -137,7 +137,8 @@ func addSample(facts *screen.Facts, o *setup.Found) {
 		label = "a row to publish"
 	}
 
-	if o.Problem != "" && !o.Empty {
+	isNoted := o.Denied && o.Kind != "table" // a note of the outbox says that its rows could not be read
+	if o.Problem != "" && !o.Empty && !isNoted {
 		facts.AddAll(label, o.Problem)
 		label = ""
 	}

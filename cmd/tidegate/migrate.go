@@ -22,7 +22,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
-const installPostGIS = "run CREATE EXTENSION postgis in this database as a superuser, then tidegate migrate up again"
+const installPostGIS = "run CREATE EXTENSION postgis in this database as a superuser or the service's administrator, then repeat this command"
 
 // migrateCmd holds what the migrate commands share.
 type migrateCmd struct {
@@ -85,7 +85,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		Args: noArgs,
 	}
 
-	postgis := cmd.Flags().Bool("postgis", false, "create the extension PostGIS if it is missing, which takes a superuser")
+	postgis := cmd.Flags().Bool("postgis", false, "create the extension PostGIS if it is missing, which takes a superuser or the service's administrator")
 	partition := cmd.Flags().String("partition", "", "create partitioned outbox tables: "+migrations.Daily+" or "+migrations.Hourly)
 	asJSON := addJSON(cmd)
 
@@ -217,7 +217,7 @@ func printMigrations(out *screen.Screen, list []migrations.Status) {
 	}
 	out.Table([]string{"VERSION", "NAME", "STATE", "APPLIED AT", "CREATES"}, table)
 	if pending > 0 {
-		out.Next("tidegate migrate up applies the pending ones; those that need PostGIS are only for map features")
+		out.Next("tidegate migrate up --url OWNER_URL applies the pending ones; those that need PostGIS are only for map features")
 	}
 }
 
@@ -292,6 +292,8 @@ func explainMigration(err error) error {
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
 	case pg != nil && pg.Code == "42501" && errkind.NoPostGIS.Is(err):
 		e.Hint = installPostGIS
+	case namesGrant(pg) && errkind.OnlyLooks.Is(err):
+		e.Hint = "run it as the owner of the database, with --url. If this role only has to see that no migration is pending: " + pg.Hint
 	case namesGrant(pg):
 		e.Hint = pg.Hint
 	case pg != nil && pg.Code == "42501" && !whileConnecting:

@@ -67,7 +67,7 @@ func (l *loader) addFile(named, text string) bool {
 		l.failed[path] = true
 		l.problems = append(l.problems, Problem{
 			Key: path, Origin: place(name, o.lines, path), Reason: "is a question that tidegate init could not answer from the table",
-			Hint: "replace the line with one of the answers below it, or repeat your tidegate init command on a terminal, with --force",
+			Hint: "replace the line with one of the answers below it, or repeat your tidegate init command on a terminal, with --force, which overwrites the file",
 		})
 	}
 	for _, p := range o.doubts {

@@ -192,7 +192,9 @@ func WaitingHint(err error) string {
 		return FindBlocker
 	case side == SideNATS:
 		return publish.Explain(err)
-	case slot.Transient(err) && !pgsession.IsStandby(err):
+	case pgsession.IsStandby(err), pgsession.IsFull(err):
+		return slot.Explain(err)
+	case slot.Transient(err):
 		return ""
 	}
 	return cmp.Or(slot.Explain(err), serverHint(err))

@@ -177,7 +177,11 @@ func (w *watcher) check(ctx context.Context) {
 		w.failed = failed
 		w.lapsed = lapsed
 		if failed {
-			w.Log.Warn("slot monitoring failed", "slot", w.Slot, "error", err)
+			log := w.Log
+			if hint := slot.Explain(err); hint != "" {
+				log = log.With("hint", hint)
+			}
+			log.Warn("slot monitoring failed", "slot", w.Slot, "error", err)
 		} else {
 			w.Log.Info("slot monitoring resumed", "slot", w.Slot)
 		}

@@ -64,7 +64,7 @@ func TestPostgresConnectionErrorsAreExplained(t *testing.T) {
 		},
 		"no REPLICATION": {
 			as("reader"),
-			refusal{exitcode.Postgres, []string{"42501", "to start", "sender"}, "ALTER ROLE <role> REPLICATION"},
+			refusal{exitcode.Postgres, []string{"42501", "to start", "sender"}, `" REPLICATION; on RDS`},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -110,7 +110,7 @@ func TestStatusNamesTheGrantThatPollingLacks(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Mode: env.Mark})
 	testkit.Exec(t, s.URL, "REVOKE ALL ON outbox FROM "+s.Role.Name)
-	if out := run(t, s, 5, "status"); !strings.Contains(out, "Next: GRANT") {
+	if out := run(t, s, 5, "status"); !strings.Contains(out, "Next: as postgres, run: GRANT") {
 		t.Errorf("the next step is not the grant:\n%s", out)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -122,17 +122,11 @@ func (c *Checker) checkReplication(ctx context.Context, src *source.Source) erro
 	stream, err := slot.Connect(ctx, src.Slot)
 	if err == nil {
 		_ = stream.Close() // nothing was sent on it
-	} else if !isCrowded(err) {
+	} else if !pgsession.IsFull(err) { // the active bridge frees its connections before a takeover
 		return err
 	}
 	c.replicates = true
 	return nil
-}
-
-// isCrowded reports whether PostgreSQL has no connection left. The active bridge frees its own before a takeover.
-func isCrowded(err error) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && refusal.Code == "53300"
 }
 
 // lookupTimeout bounds the trial of a look-up, which waits while its table is locked.

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -22,6 +23,8 @@ type Problem struct {
 	Seen string
 	// SQL fixes the problem. The table's owner runs it, or a superuser if it is ALTER ROLE.
 	SQL []string
+	// Grants takes the place of SQL if privileges are missing.
+	Grants []privilege.Grant
 	// Or is another fix, or "".
 	Or string
 	// OrderBy is what outboxes[].order_by must be set to after the SQL, as YAML. It is "" if the setting stays.
@@ -36,6 +39,10 @@ type Problem struct {
 }
 
 func (p *Problem) hint() string {
+	if len(p.Grants) > 0 {
+		return strings.TrimSuffix(privilege.Describe(p.Grants), ";")
+	}
+
 	steps := slices.Clone(p.SQL)
 	if p.OrderBy != "" {
 		steps = append(steps, "set outboxes[].order_by: "+p.OrderBy)
@@ -63,7 +70,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	if t, err = outboxsql.Open(ctx, sql, o.Spec()); errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", o.Table.Name),
-			Hint: "create it (tidegate migrate up), or correct outboxes[].table",
+			Hint: "create it (tidegate migrate up --url OWNER_URL), or correct outboxes[].table",
 		}
 	}
 	if err != nil {
@@ -95,8 +102,12 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		return nil, a, nil, err
 	}
 	if !a.Reads || !a.Writes {
+		grants, err := privilege.Missing(ctx, sql.PgConn(), append(privilege.ToRead(t.Name), t.ToFinish()...))
+		if err != nil {
+			return nil, a, nil, err
+		}
 		found = append(found, &Problem{
-			Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role),
+			Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", Grants: grants,
 			denied: true, ungranted: !a.Reads && !a.Writes,
 		})
 	}

@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -122,7 +121,6 @@ func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, er
 		if err != nil {
 			return 0, "", err
 		}
-		name := o.Spec().Quoted()
 		from := o.Spec().From()
 		if t != nil {
 			from += " WHERE " + t.Unpublished()
@@ -133,8 +131,8 @@ func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, er
 				return 0, "", err
 			}
 			hint := slot.Explain(err)
-			if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && pg.Code == "42501" && strings.Contains(pg.Message, "permission denied") {
-				hint = "GRANT SELECT ON " + pgquote.Table(name) + " TO the bridge's role, or set slot.snapshot: skip if existing rows need not be published"
+			if grants := privilege.Advice(ctx, sql.PgConn(), b.source.Slot.Tables...); grants != "" {
+				hint = grants + " or set slot.snapshot: skip if existing rows need not be published"
 			}
 			return 0, "", &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("count rows of %s: %w", o.Table.Name, err), Hint: hint}
 		}

@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -54,7 +56,7 @@ func classify(doing string, err error) error {
 	case class == "0A": // a change of the table invalidated the plan
 		return fmt.Errorf("%s: %w", doing, err)
 	case pg.Code == "42501": // insufficient privilege
-		return refuse(exitcode.Postgres, "GRANT USAGE on the schema and SELECT on the features table to the bridge's role")
+		return refuse(exitcode.Postgres, "let the owner of what the error names grant it to the bridge's role")
 	case class == "42", class == "3F": // a table, column, function or schema does not fit
 		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version, .geometry and .properties of the outbox")
 	case class == "28", class == "3D": // the login is refused, or the database is missing
@@ -62,6 +64,18 @@ func classify(doing string, err error) error {
 	default:
 		return &valueError{pg}
 	}
+}
+
+// adviseGrants replaces the hint of a denied look-up by the grants that the role lacks, if it lacks any. Other errors stay as they are.
+func (s *session) adviseGrants(ctx context.Context, err error) {
+	refusal, is := errors.AsType[*exitcode.Error](err)
+	if !is || !refusal.Denied || s == nil || s.asked == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	refusal.Hint = cmp.Or(privilege.Advice(ctx, s.conn, s.asked.Table, privilege.SpatialReferences), refusal.Hint)
 }
 
 // mayBeTimeout reports whether statement_timeout may have caused err. That includes every value error, because PostGIS can report the

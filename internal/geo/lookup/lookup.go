@@ -243,6 +243,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 			l.disconnect()
 			err = nil
 		case isFatal(err):
+			l.session.adviseGrants(ctx, err)
 			l.disconnect()
 			return err
 		default:
@@ -253,6 +254,9 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 			l.disconnect()
 			if hasWaitedEnough(ctx, began, err) {
 				return &waitError{cause, err}
+			}
+			if before, _ := l.Waiting(); before != cause && pgsession.IsFull(err) {
+				l.log.Warn("no connection is free for geometry look-ups; retrying", "error", brief(err), "hint", slot.Explain(err))
 			}
 			l.waitFor(cause)
 			err = unreachable.wait(ctx)

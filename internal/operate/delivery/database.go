@@ -94,7 +94,7 @@ func (r *run) prepareTables(ctx context.Context, pool *pgxpool.Pool) error {
 			return err
 		}
 		if !exist {
-			return missingTables(fmt.Errorf("role %s may not %w", role, err), "give --inbox-url the role of your application. Or, as the database's owner, run")
+			return r.refuseCreation(ctx, pool, fmt.Errorf("role %s may not %w", role, err))
 		}
 	}
 
@@ -102,6 +102,28 @@ func (r *run) prepareTables(ctx context.Context, pool *pgxpool.Pool) error {
 		r.source.Log.Info("tidegate consumers will not show why events wait", "hint", "as the tables' owner, run: "+receiver.AddWaitingSQL)
 	}
 	return nil
+}
+
+// creationSQL selects who has to grant what, so that the role may create the tables. It returns NULL if no grant is missing.
+const creationSQL = `SELECT string_agg(format('as %s, run: GRANT %s TO %I;', owner::regrole, what, current_user), ' ') FROM (
+	SELECT datdba, format('CREATE ON DATABASE %I', datname) FROM pg_database
+		WHERE datname = current_database() AND NOT has_database_privilege(oid, 'CREATE')
+	UNION ALL
+	SELECT nspowner, 'USAGE, CREATE ON SCHEMA tidegate_inbox' FROM pg_namespace
+		WHERE nspname = 'tidegate_inbox' AND NOT (has_schema_privilege(oid, 'USAGE') AND has_schema_privilege(oid, 'CREATE'))) AS missing (owner, what)`
+
+// refuseCreation returns the error for a role that may not create the tables.
+func (r *run) refuseCreation(ctx context.Context, pool *pgxpool.Pool, err error) error {
+	var grants string
+	if pool.QueryRow(ctx, creationSQL).Scan(&grants) != nil {
+		return missingTables(err, "as the owner of the schema tidegate_inbox, run")
+	}
+
+	hint := grants + " it can be revoked once the tables exist"
+	if !r.HasOwnRole {
+		hint = "give --inbox-url the role of your application. If this is that role: " + hint
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("deliver: %w", err), Hint: hint}
 }
 
 func missingTables(err error, advice string) error {

@@ -15,12 +15,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Options says what is delivered, and where.
@@ -29,6 +31,8 @@ type Options struct {
 	// Inbox has the stream of the configuration if its Stream is empty.
 	Inbox        inbox.Config
 	CreateTables bool
+	// HasOwnRole is set if the login is that of --inbox-url. Otherwise it may be the bridge's.
+	HasOwnRole bool
 	// NotifyURL and PingURL are optional. Each is a URL, or @ and the path of a file that has it.
 	NotifyURL, PingURL string
 }
@@ -161,7 +165,11 @@ func (r *run) await(ctx context.Context, step func() error) error {
 		r.monitoring.health.Report(health.ProblemSession, err.Error())
 		if err.Error() != logged {
 			logged = err.Error()
-			r.source.Log.Warn("cannot start yet; retrying", "error", err, "hint", "check --inbox-url and --nats-url, and that both servers run")
+			hint := "check --inbox-url and --nats-url, and that both servers run"
+			if pgsession.IsFull(err) {
+				hint = slot.Explain(err)
+			}
+			r.source.Log.Warn("cannot start yet; retrying", "error", err, "hint", hint)
 		}
 		if err := retry.Sleep(ctx, pause); err != nil {
 			return err

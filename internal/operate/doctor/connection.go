@@ -46,7 +46,7 @@ func checkReplication(_ context.Context, f *Facts) []Finding {
 
 	fix := f.fixConnection(f.replicationErr, url, key)
 	if f.isPooler(f.replicationErr) {
-		fix = []Step{step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")}
+		fix = f.orPoll(bypassPooler())
 	}
 	if f.refusesToken() {
 		fix = append(f.setting(iamForReplication, "1", false), fix...)
@@ -76,7 +76,8 @@ func (f *Facts) isPooler(err error) bool {
 	violatesProtocol := pg.Code == "08P01"
 	refusesParameter := strings.Contains(pg.Message, "startup parameter")
 	lacksDatabase := pg.Code == "55000" && strings.Contains(pg.Message, "database connection")
-	return violatesProtocol || refusesParameter || lacksDatabase
+	dropsParameter := pg.Code == "42601" // an ordinary session does not know the commands of replication
+	return violatesProtocol || refusesParameter || dropsParameter || lacksDatabase
 }
 
 // checkSame checks that both URLs lead to the same server and database.
@@ -116,11 +117,14 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 		return one(ok("%s; replication bypasses it", seen))
 	}
 
-	level := Warn
 	if f.replicationErr != nil {
-		level = Fail
+		return one(found(Fail, seen, f.orPoll(bypassPooler())...))
 	}
-	return one(found(level, seen, step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")))
+	return one(found(Warn, seen, bypassPooler()))
+}
+
+func bypassPooler() Step {
+	return step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")
 }
 
 // findBalancer returns the refusal of a further connection whose reads go to a standby. Pgpool-II draws a server for each session, so
@@ -187,20 +191,20 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 		}
 		return []Step{step(Do, "run the SQL that this command prints, which creates the role"), step(Command, "%s", script)}
 	case pg.Code == "42501" && strings.Contains(pg.Message, "permission denied for database"):
-		return []Step{step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
+		return []Step{as("the database's owner"), step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
 	case pg.Code == "42501":
 		return f.letReplicate(at.User)
 	case pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders"):
-		return f.setting("max_wal_senders", "20", true)
-	case pg.Code == "53300" && strings.Contains(pg.Message, "role"):
-		return []Step{step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", pgquote.Ident(at.User))}
+		return f.orPoll(f.setting("max_wal_senders", "20", true)...)
+	case pg.Code == "53300" && strings.Contains(pg.Message, "connections for role"):
+		return []Step{as("an administrator"), step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", pgquote.Ident(at.User))}
 	}
 	return []Step{step(Do, "%s", slot.Explain(err))}
 }
 
 func (f *Facts) letReplicate(role string) []Step {
 	if sql := grants.LetReplicate(f.provider, role); sql != "" {
-		return []Step{step(SQL, "%s", sql)}
+		return f.orPoll(as("an administrator"), step(SQL, "%s", sql))
 	}
 	if grants.OnRequest(f.provider) {
 		return []Step{step(Do, "ask the service's support to let role %s replicate, or set source.kind: poll", role)}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -223,7 +224,8 @@ type tableFacts struct {
 	rowSecurity         bool // row security applies to the role
 	read, usage, owner  bool // the role has SELECT, USAGE on the schema, and the owner's privileges
 	ownerName           string
-	rows                float64 // the planner's estimate; -1 before the first ANALYZE
+	missing             []privilege.Grant // what the role lacks to read the table
+	rows                float64           // the planner's estimate; -1 before the first ANALYZE
 	columns             []event.Column
 	leading             []string // the first column of each index that covers all rows
 
@@ -304,6 +306,12 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, er
 	})
 	if err != nil {
 		return nil, err
+	}
+
+	if !t.granted() {
+		if t.missing, err = privilege.Missing(ctx, sql.PgConn(), privilege.ToRead(name)); err != nil {
+			return nil, err
+		}
 	}
 
 	t.columns, err = outboxsql.Columns(ctx, sql, name)

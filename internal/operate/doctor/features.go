@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -54,11 +55,15 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
 			seeEverything(f.database.role))
 	case t.exists && !t.granted():
-		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), f.letRead(name, t)...)
+		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), granting(t.missing)...)
 	case errkind.NoPostGIS.Is(err):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
 	case !t.exists:
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))
+	}
+
+	if missing, _ := privilege.Missing(ctx, f.sql.PgConn(), privilege.ToRead(privilege.SpatialReferences)); len(missing) > 0 {
+		return found(Fail, fmt.Sprintf("role %s may not use PostGIS", f.database.role), granting(missing)...)
 	}
 	return found(Fail, oneLine(err), fixFeature(i, o.Features, t, exitcode.Hint(err))...)
 }

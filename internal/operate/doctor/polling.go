@@ -68,6 +68,7 @@ func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
 		return []Step{step(Do, "%s", p.Or), orAddColumn(strings.Join(p.SQL, "; "))}
 	}
 
+	fix = granting(p.Grants)
 	for _, sql := range p.SQL {
 		fix = append(fix, step(SQL, "%s", sql))
 	}

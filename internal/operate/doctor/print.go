@@ -28,15 +28,23 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	if len(shown) > 0 {
 		out.Break()
 	}
+	var advised []Finding
 	for _, f := range mergeSkipped(shown) {
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
 		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), f.name()+"  "+screen.Cause(f.Seen))
 
 		hasAdvice := !f.skipped && (f.Level != OK || len(f.Fix) > 0)
 		canWait := f.Level == OK || f.isGeneral()
-		if hasAdvice && (everything || !canWait) {
-			f.printFix(out, everything)
+		if !hasAdvice || canWait && !everything {
+			continue
 		}
+
+		if same := slices.IndexFunc(advised, f.hasSameFix); same >= 0 && !everything {
+			out.Labelled(screen.Plain, "         see: ", "the fix of "+advised[same].name()+", above")
+			continue
+		}
+		f.printFix(out, everything)
+		advised = append(advised, f)
 	}
 
 	more := ""
@@ -46,6 +54,11 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		more = "; --all shows every check, and every fix"
 	}
 	out.Say("%d ok, %d warn, %d fail, %d unknown%s", count[OK], count[Warn], count[Fail], count[Unknown], more)
+}
+
+// hasSameFix reports whether two findings have the same fix of several steps. One step is no longer than a reference to it.
+func (f Finding) hasSameFix(other Finding) bool {
+	return len(f.bestFix()) > 1 && slices.Equal(f.Fix, other.Fix)
 }
 
 // mergeSkipped keeps only the first of the checks that were skipped for the same reason, and names it after their number.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
 
 // selfHosted is the provider of a self-hosted PostgreSQL.
@@ -47,9 +48,24 @@ func (f *Facts) setting(name, value string, restart bool) []Step {
 	}
 	fix := []Step{step(SQL, "ALTER SYSTEM SET %s = %s", name, pgquote.Literal(value))}
 	if restart {
-		return append(fix, step(Restart, "restart PostgreSQL"))
+		fix = append(fix, step(Restart, "restart PostgreSQL"))
+	} else {
+		fix = append(fix, reload())
 	}
-	return append(fix, reload())
+	if !f.database.super {
+		fix = append(fix, step(Do, "without a superuser, use the settings of your managed service"))
+	}
+	return fix
+}
+
+// orPoll adds the way that remains if the user cannot get what a slot needs. Only a new source without tables can simply poll.
+func (f *Facts) orPoll(fix ...Step) []Step {
+	advice := "if you cannot do that, only your provider can"
+	hasSlot := f.server != nil && f.server.Slot != nil
+	if !hasSlot && len(f.config.Tables) == 0 {
+		advice += ". " + privilege.WithoutSlot
+	}
+	return append(fix, step(Do, "%s", advice))
 }
 
 func reload() Step { return step(SQL, "SELECT pg_reload_conf()") }

@@ -68,7 +68,8 @@ func (f *Facts) noPublication() Finding {
 			append([]Step{statement}, f.replaceSlot()...)...)
 	}
 	if why := f.whyCannotPublish(f.slot.Tables); why != "" {
-		return found(Fail, fmt.Sprintf("publication %s does not exist, and %s", name, why), statement)
+		return found(Fail, fmt.Sprintf("publication %s does not exist, and %s", name, why),
+			as("the owner of the tables, with CREATE on the database"), statement)
 	}
 	return ok("publication %s does not exist yet: tidegate run creates it, before the slot", name)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
 
 func checkRole(_ context.Context, f *Facts) []Finding {
@@ -31,4 +32,18 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 		return one(found(Warn, seen, grant).of(f.database.role))
 	}
 	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, grant))
+}
+
+// as names who has to run the SQL of the following steps.
+func as(role string) Step { return step(Do, "as %s, run:", role) }
+
+// granting returns the steps that give missing grants, each after the role that can give it.
+func granting(missing []privilege.Grant) (fix []Step) {
+	for i, grant := range missing {
+		if i == 0 || grant.Grantor != missing[i-1].Grantor {
+			fix = append(fix, as(grant.Grantor))
+		}
+		fix = append(fix, step(SQL, "%s", grant.Statement))
+	}
+	return fix
 }

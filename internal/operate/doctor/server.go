@@ -61,9 +61,9 @@ func checkWALLevel(_ context.Context, f *Facts) []Finding {
 	case r == nil:
 		return one(ok("%s", f.server.WALLevel))
 	case f.provider == selfHosted:
-		return one(found(Fail, r.Seen, f.setting("wal_level", "logical", true)...))
+		return one(found(Fail, r.Seen, f.orPoll(f.setting("wal_level", "logical", true)...)...))
 	}
-	return one(found(Fail, r.Seen, step(Do, "%s", strings.Join(grants.Prepare(f.provider), " "))))
+	return one(found(Fail, r.Seen, f.orPoll(step(Do, "%s", strings.Join(grants.Prepare(f.provider), " ")))...))
 }
 
 func checkSynchronous(_ context.Context, f *Facts) []Finding {
@@ -130,8 +130,8 @@ func checkKeepSize(_ context.Context, f *Facts) []Finding {
 	size := mebibytes << 20
 	unlimited := mebibytes < 0
 	walLimit := f.config.Monitor.WALLimit
-	fix := append(f.setting("max_slot_wal_keep_size", "10GB", false),
-		step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))
+	fix := []Step{step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space")}
+	fix = append(fix, f.setting("max_slot_wal_keep_size", "10GB", false)...)
 
 	switch {
 	case unlimited && walLimit > 0:
@@ -231,7 +231,8 @@ func (f *Facts) room(setting string, used int, have bool) Finding {
 			}
 		}
 	}
-	return found(Fail, seen, f.setting(setting, strconv.Itoa(max(limit, 5)*2), true)...)
+	raise := f.setting(setting, strconv.Itoa(max(limit, 5)*2), true)
+	return found(Fail, seen, f.orPoll(raise...)...)
 }
 
 // checkStandbys looks for a slot of the same name on the standbys in postgres.url. Such a slot makes the settings on the primary look
@@ -281,7 +282,7 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 		return one(ok("the slot will be created with slot.failover: %s", f.config.Slot.Failover))
 	case !ours.Failover:
 		return one(found(Warn, fmt.Sprintf("standbys are connected (%s), but slot %s is not synchronized to them", standbys, f.slot.Slot),
-			step(Do, "stop the bridge, then run on a replication connection: ALTER_REPLICATION_SLOT %s (FAILOVER true)", f.slot.Slot)))
+			step(Do, "stop the bridge, then run on a replication connection").withSQL("ALTER_REPLICATION_SLOT "+f.slot.Slot+" (FAILOVER true)")))
 	case !f.database.slotsync:
 		return one(found(Warn, fmt.Sprintf("standbys are connected (%s), but none synchronizes slots: a promoted one would have no slot", standbys),
 			step(Do, "on the standby that would be promoted, set sync_replication_slots = on, hot_standby_feedback = on, primary_slot_name, and a dbname in primary_conninfo"),

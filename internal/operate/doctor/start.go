@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -72,28 +70,17 @@ func (f *Facts) refusedStart(err error) []Finding {
 func (f *Facts) readOutboxes() (fix []Step) {
 	for _, o := range f.outboxes {
 		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			fix = append(fix, f.letReadAll(o.Table.Name, t)...)
+			fix = append(fix, f.letReadAll(t)...)
 		}
 	}
 	return fix
 }
 
 // letReadAll returns the steps that let the role read a table, and the rows that row security hides.
-func (f *Facts) letReadAll(name string, t *tableFacts) []Step {
-	fix := f.letRead(name, t)
+func (f *Facts) letReadAll(t *tableFacts) []Step {
+	fix := granting(t.missing)
 	if t.rowSecurity {
 		fix = append(fix, seeEverything(f.database.role))
-	}
-	return fix
-}
-
-func (f *Facts) letRead(name string, t *tableFacts) (fix []Step) {
-	if !t.usage {
-		schema, _, _ := strings.Cut(name, ".")
-		fix = append(fix, step(SQL, "GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(f.database.role)))
-	}
-	if !t.read {
-		fix = append(fix, step(SQL, "GRANT SELECT ON %s TO %s", pgquote.Table(name), pgquote.Ident(f.database.role)))
 	}
 	return fix
 }

@@ -106,7 +106,7 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 
 	count, err := f.countDistinct(ctx, o.Table.Name, columns, t)
 	if err != nil {
-		return couldNotSample("how many subjects its rows produce", err, f.letReadAll(o.Table.Name, t)...)
+		return couldNotSample("how many subjects its rows produce", err, f.letReadAll(t)...)
 	}
 
 	count *= math.Max(partitions, 1)

@@ -250,7 +250,7 @@ func (f *Facts) access(name string, t *tableFacts) Finding {
 		if f.config.Slot.Snapshot == "publish" && f.server.Slot == nil { // the first start has to read it
 			level = Fail
 		}
-		return found(level, fmt.Sprintf("role %s may not read it", role), f.letRead(name, t)...)
+		return found(level, fmt.Sprintf("role %s may not read it", role), granting(t.missing)...)
 	}
 
 	if t.rowSecurity {

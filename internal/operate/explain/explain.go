@@ -2,6 +2,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +18,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Explanation is where an outbox row is, and why.
@@ -175,7 +178,8 @@ func (x *explaining) read(ctx context.Context) error {
 				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(x.out.ID),
 			}
 		case pg.Code == "42501":
-			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.Spec().Quoted() + " TO the bridge's role; if the table has row security, the role must see every row"}
+			hint := cmp.Or(privilege.Advice(ctx, x.sql.PgConn(), x.out.Table), slot.Explain(err))
+			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 		}
 	}
 	if err != nil || row.Values == nil {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -243,10 +243,9 @@ func readColumns(ctx context.Context, sql *pgx.Conn, o *source.Outbox, out *inci
 }
 
 func grantsToRead(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (grants []string, err error) {
-	schema, name, _ := strings.Cut(o.Table.Name, ".")
-	rows, _ := sql.Query(ctx, `SELECT statement FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (VALUES
-			(has_schema_privilege(n.oid, 'USAGE'), format('GRANT USAGE ON SCHEMA %I TO %I', n.nspname, current_user)),
-			(has_table_privilege(c.oid, 'SELECT'), format('GRANT SELECT ON %I.%I TO %I', n.nspname, c.relname, current_user))) AS g (has, statement)
-		WHERE n.nspname = $1 AND c.relname = $2 AND NOT has`, schema, name)
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	missing, err := privilege.Missing(ctx, sql.PgConn(), privilege.ToRead(o.Table.Name))
+	for _, grant := range missing {
+		grants = append(grants, grant.Statement)
+	}
+	return grants, err
 }

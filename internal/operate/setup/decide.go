@@ -66,7 +66,7 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 	}
 	if searchError != nil {
 		d.note("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
-			". To search it, run init again with --force --url URL.")
+			". To search it, run init again with --force --url URL, which overwrites the file.")
 	}
 	d.addReplicas()
 	if err := d.addPasswordFile(); err != nil {

@@ -90,5 +90,5 @@ func walLevelNote(signs detect.Signs) string {
 	}
 
 	return "wal_level is " + level + ", and a slot needs logical, which takes a restart. " +
-		"If that is not possible, set source.kind: poll by running init again with --force --source-kind poll."
+		"If that is not possible, set source.kind: poll by running init again with --force --source-kind poll, which overwrites the file."
 }

@@ -29,8 +29,8 @@ func (d *decision) notePassword(urlHadPassword bool) {
 	role := d.options.Role
 	switch {
 	case role != "" && !d.roleExists():
-		d.note("The new role gets no password. If the server asks for one, run init again with --force --password-file FILE, " +
-			"or set one in psql with " + grants.SetPassword(role) + ".")
+		d.note("The new role gets no password. If the server asks for one, set one in psql with " + grants.SetPassword(role) + ", " +
+			"or run init again with --force --password-file FILE, which overwrites the configuration.")
 	case urlHadPassword:
 		d.note("The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
@@ -79,6 +80,7 @@ func (f *Found) readNewest(ctx context.Context, src *source.Source) {
 	newest, err := explain.Newest(ctx, src, f.Table)
 	if err != nil {
 		f.Problem = "cannot be shown: " + pgsession.OneLine(err).Error()
+		f.Denied = errorpolicy.PostgresFault(err) == errorpolicy.PostgresPermission
 		return
 	}
 	if newest == nil {
@@ -110,7 +112,7 @@ func (r *Result) readPlans(ctx context.Context, src *source.Source) {
 		if err == nil {
 			err = outbox.readPlan(ctx, conn, src)
 		}
-		if err != nil {
+		if err != nil && !outbox.Denied {
 			outbox.Notes = append(outbox.Notes, "Its rows were not counted: "+pgsession.OneLine(err).Error())
 		}
 	}

@@ -43,6 +43,8 @@ type Found struct {
 
 	// Empty means that it has no row, which is its only Problem.
 	Empty bool `json:"-"`
+	// Denied means that the role may not read it, which is its Problem.
+	Denied bool `json:"-"`
 	// Own means that tidegate migrate has created it, so nothing was guessed.
 	Own bool `json:"-"`
 	// Numbering is the SQL that gives its rows an order, or "". A note of the report may end with it.

@@ -108,5 +108,5 @@ func (d *decision) noteLayers() {
 
 	number := units.Count(len(layers), "layer", "layers")
 	d.note("Found " + number + " with a geometry: " + screen.Shorten(strings.Join(layers, ", "), 200) + ". " +
-		"To publish one without an outbox, run init again with --force --table NAME.")
+		"To publish one without an outbox, run init again with --force --table NAME, which overwrites the file.")
 }

@@ -90,3 +90,9 @@ func OneLine(err error) error {
 	text := strings.Join(strings.Fields(Decisive(err).Error()), " ")
 	return errors.New(strings.ReplaceAll(text, "failed to connect", "connect"))
 }
+
+// IsFull reports whether PostgreSQL has refused a connection because a limit of the role, the database or the server is reached.
+func IsFull(err error) bool {
+	refusal, is := errors.AsType[*pgconn.PgError](err)
+	return is && refusal.Code == "53300"
+}

@@ -25,6 +25,8 @@ const (
 	Excepted
 	// SnapshotTooLarge marks the refusal to export the snapshot of a new slot. Another attempt may succeed.
 	SnapshotTooLarge
+	// OnlyLooks marks a refused migration whose advised grants let the role see what is pending, but not apply it.
+	OnlyLooks
 )
 
 // Marks is embedded in public error types, under an unexported name. Such an error is marked in place, because a caller may assert its
