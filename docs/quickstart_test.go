@@ -93,6 +93,8 @@ func followQuickStart(t *testing.T, flags string) {
 type shell struct {
 	t            *testing.T
 	dir, printed string
+	// env has further variables, which override the usual ones.
+	env []string
 }
 
 func newShell(t *testing.T) *shell {
@@ -122,7 +124,7 @@ func (s *shell) saveEndpoint() string {
 
 func (s *shell) start(line string) *testkit.Process {
 	env := []string{"HOME=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH"), "LC_ALL=C", "PGPASSWORD=hunter2", "TIDEGATE_HTTP_LISTEN=127.0.0.1:0"}
-	return testkit.Command(s.t, env, "sh", "-c", "cd && "+line)
+	return testkit.Command(s.t, append(env, s.env...), "sh", "-c", "cd && "+line)
 }
 
 // want runs a line, and checks its exit code and output.

@@ -18,7 +18,8 @@ func TestEveryProviderOfTheManualIsAccepted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "---|\n")
+	_, section, _ := strings.Cut(string(page), "\n## Providers\n")
+	_, table, _ := strings.Cut(section, "---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	var listed []string
 	for row := range strings.Lines(table) {

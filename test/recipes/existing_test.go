@@ -32,8 +32,8 @@ func TestCapturedEventsReproduceTheTable(t *testing.T) {
 	w.awaitMore(t, 100)
 
 	for command := range strings.Lines(page.block(t, "Capture triggers", "sh")) {
-		args := strings.Fields(command)[1:]
-		if code, out := tidegate.Run(t, time.Minute, testkit.Call{Args: append(args, "--url", url)}); code != 0 {
+		args := strings.Fields(strings.ReplaceAll(command, `"$OWNER_URL"`, url))[1:]
+		if code, out := tidegate.Run(t, time.Minute, testkit.Call{Args: args}); code != 0 {
 			t.Fatalf("%s ended with %d: %s", command, code, out)
 		}
 	}

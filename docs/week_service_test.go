@@ -1,0 +1,204 @@
+package docs_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+// administrator is what the most powerful role of a user may do. It always owns the database.
+type administrator string
+
+const (
+	grantsMembership administrator = "grants rds_replication"
+	hasAttribute     administrator = "has REPLICATION" // and passes it on from PostgreSQL 16 on
+	createsRoles     administrator = "only creates roles"
+	onlyRole         administrator = "is the only role"
+)
+
+// circumstances describe a managed database and its user. In the zero value of each field, nothing is missing.
+type circumstances struct {
+	Administrator administrator
+	Polls         bool
+	SkipsDoctor   bool // so the advice is that of tidegate run
+
+	AppOwnsTables bool
+	Hardened      bool   // PUBLIC has no privileges
+	Revoked       string // what the bridge's role loses between the SQL and its first start
+	NoFreeSlot    bool
+	Connections   int  // a limit that is set at the same time
+	Pooled        bool // the user's address is that of a pooler which drops the parameter replication
+	OnlyPooled    bool // and there is no other
+}
+
+// drawCircumstances goes through all administrators with both source kinds in twelve seeds, and draws the rest.
+func drawCircumstances(seed int) circumstances {
+	r := rand.New(rand.NewPCG(uint64(seed), 0))
+	oneIn := func(n int) bool { return r.IntN(n) == 0 }
+
+	c := circumstances{
+		Administrator: []administrator{grantsMembership, hasAttribute, createsRoles, onlyRole}[seed%4],
+		Polls:         seed%3 == 2,
+		SkipsDoctor:   oneIn(2),
+		Hardened:      oneIn(2),
+		NoFreeSlot:    oneIn(4),
+		Pooled:        oneIn(3),
+	}
+	c.AppOwnsTables = c.Administrator != onlyRole && oneIn(2)
+	c.OnlyPooled = c.Pooled && oneIn(3)
+	if !c.Pooled && oneIn(3) {
+		c.Connections = 1 + r.IntN(3)
+	}
+
+	privileges := []string{"", "SELECT ON outbox", "SELECT ON features", "ALL ON feature_outbox"}
+	if c.Hardened {
+		privileges = append(privileges, "SELECT ON spatial_ref_sys", "USAGE ON SCHEMA public", "CONNECT ON DATABASE app")
+	}
+	c.Revoked = privileges[r.IntN(len(privileges))]
+	return c
+}
+
+// commonTables are the two outboxes that guides to the pattern print, with their relays' indexes.
+const commonTables = `
+	CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), aggregate_type text NOT NULL, aggregate_id text NOT NULL,
+		event_type text NOT NULL, payload jsonb NOT NULL, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
+	CREATE INDEX ON outbox (created_at) WHERE published_at IS NULL;
+
+	CREATE TABLE features (id bigint PRIMARY KEY, geom geometry(Geometry, 4326), version int NOT NULL DEFAULT 1);
+	CREATE TABLE feature_outbox (id bigserial PRIMARY KEY, feature_id bigint NOT NULL, feature_version int NOT NULL, event_type text NOT NULL,
+		routing_key text NOT NULL, schema_version int NOT NULL DEFAULT 2, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
+	CREATE INDEX ON feature_outbox (id) WHERE published_at IS NULL`
+
+// service imitates a managed database. Only the provider has the superuser, whose password the user does not know.
+type service struct {
+	circumstances
+
+	t  *testing.T
+	pg *testkit.PG
+	// provider is the superuser's URL, and endpoint has the address that the user is given.
+	provider, endpoint string
+	// application is the role of the application, and owner that of its tables.
+	application, owner string
+}
+
+func startService(t *testing.T, c circumstances) *service {
+	t.Helper()
+	slots := "10"
+	if c.NoFreeSlot {
+		slots = "1"
+	}
+	certs := testkit.NewCerts(t, "localhost")
+	pg := testkit.Postgres(t, testkit.HostedPG(certs), testkit.Conf("max_replication_slots", slots))
+
+	s := &service{circumstances: c, t: t, pg: pg, provider: pg.URL("app"), endpoint: pg.URL("app"), application: "app", owner: "admin"}
+	if c.Administrator == onlyRole {
+		s.application = "admin"
+	}
+	if c.AppOwnsTables {
+		s.owner = "app"
+	}
+
+	testkit.Exec(t, pg.URL("postgres"), "CREATE ROLE admin LOGIN PASSWORD 'hunter2'; CREATE ROLE app LOGIN PASSWORD 'hunter2';"+map[administrator]string{
+		grantsMembership: "ALTER ROLE admin CREATEROLE; CREATE ROLE rds_replication; GRANT rds_replication TO admin WITH ADMIN OPTION",
+		hasAttribute:     "ALTER ROLE admin CREATEROLE REPLICATION",
+		createsRoles:     "ALTER ROLE admin CREATEROLE",
+	}[c.Administrator])
+	testkit.Exec(t, pg.URL("postgres"), "CREATE DATABASE app OWNER admin")
+	s.provide("SELECT pg_create_physical_replication_slot('of_another')")
+	s.provide(`CREATE EXTENSION postgis; ALTER TABLE spatial_ref_sys OWNER TO admin;
+		GRANT CONNECT ON DATABASE app TO app; GRANT USAGE, CREATE ON SCHEMA public TO app; GRANT SELECT ON spatial_ref_sys TO app`)
+	s.provide("SET LOCAL ROLE " + s.owner + ";" + commonTables)
+
+	if c.Hardened {
+		s.provide("REVOKE ALL ON DATABASE app FROM PUBLIC; REVOKE ALL ON SCHEMA public FROM PUBLIC; REVOKE ALL ON ALL TABLES IN SCHEMA public FROM PUBLIC")
+	}
+	if c.Pooled {
+		s.endpoint = pg.HostedPooler(t, certs, s.provider, "ignore_startup_parameters = replication")
+	}
+	return s
+}
+
+// provide runs SQL as the superuser. It imitates the provider or the application, and never follows advice.
+func (s *service) provide(sql string) {
+	s.t.Helper()
+	testkit.Exec(s.t, s.provider, sql)
+}
+
+func (s *service) holds(condition string) bool {
+	s.t.Helper()
+	return testkit.Value[bool](s.t, s.provider, "SELECT "+condition)
+}
+
+// loginAt returns a URL with another role, and without a password.
+func (s *service) loginAt(address, role string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	u.User = url.User(role)
+	return u.String()
+}
+
+// administer calls do, which may change roles. RDS lets members of rds_replication replicate without the attribute. PostgreSQL itself does
+// not, so the bridge's role has the attribute at all other times.
+func (s *service) administer(do func()) {
+	const member = "EXISTS (SELECT FROM pg_auth_members WHERE roleid = to_regrole('rds_replication') AND member = to_regrole('tidegate'))"
+	if s.holds(member) {
+		s.provide("ALTER ROLE tidegate NOREPLICATION")
+	}
+	do()
+	if s.holds(member) {
+		s.provide("ALTER ROLE tidegate REPLICATION")
+	}
+}
+
+// runAs runs SQL as one of the user's roles.
+func (s *service) runAs(role, sql string) (err error) {
+	s.t.Helper()
+	if role != "admin" && role != s.application {
+		return fmt.Errorf("the user has no role %s", role)
+	}
+
+	s.t.Logf("as %s: %s", role, sql)
+	s.administer(func() {
+		var conn *pgx.Conn
+		if conn, err = pgx.Connect(s.t.Context(), s.provider); err != nil {
+			return
+		}
+		defer conn.Close(s.t.Context())
+		if _, err = conn.Exec(s.t.Context(), "SET SESSION AUTHORIZATION "+role); err == nil {
+			_, err = conn.Exec(s.t.Context(), sql)
+		}
+	})
+	return err
+}
+
+// restrict takes away what the circumstances say, once the bridge's role is set up.
+func (s *service) restrict() {
+	s.t.Helper()
+	if s.Revoked != "" && s.holds("to_regrole('tidegate') IS NOT NULL") {
+		s.provide("REVOKE " + s.Revoked + " FROM tidegate")
+	}
+
+	limit := fmt.Sprintf(" CONNECTION LIMIT %d", s.Connections)
+	if s.Connections > 0 && s.runAs("admin", "ALTER ROLE tidegate"+limit) != nil {
+		s.provide("ALTER DATABASE app" + limit)
+	}
+}
+
+// write commits three events to each outbox, of an age.
+func (s *service) write(age string) {
+	s.t.Helper()
+	for range 3 {
+		s.provide(fmt.Sprintf(`
+			INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, created_at) VALUES ('order', '1', 'Placed', '{}', now() - interval '%[1]s');
+			WITH feature AS (INSERT INTO features SELECT count(*) + 1, 'SRID=4326;POINT(13.405 52.52)' FROM features RETURNING id, version)
+			INSERT INTO feature_outbox (feature_id, feature_version, event_type, routing_key, created_at)
+			SELECT id, version, 'created', '881f1d4895fffff', now() - interval '%[1]s' FROM feature`, age))
+	}
+}
