@@ -61,6 +61,22 @@ func TestResetLeavesThePublicationsOfOthers(t *testing.T) {
 	}
 }
 
+func TestResetOfASourceThatPollsAfterARefusedStartDropsNoSlot(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "wal", testkit.Postgres(t, testkit.Conf("max_replication_slots", "1")), testkit.NATS(t))
+	s.exec("{admin}", createOutbox)
+	s.reset(0, forced...)
+	s.exec("postgres", "SELECT pg_create_physical_replication_slot('taken')")
+	s.run(5, "run")
+	s.kind = "poll"
+	s = s.withSource("app")
+
+	s.exec("postgres", "SELECT pg_drop_replication_slot('taken')")
+	s.exec("postgres", "SELECT pg_create_logical_replication_slot('{db}_app', 'pgoutput')")
+	s.reset(0, forced...)
+	s.wantTexts(s.belongings(), "slot at")
+}
+
 func TestResetAcceptsANewServerWithTheSameDatabaseName(t *testing.T) {
 	t.Parallel()
 	former := newSite(t, "wal", testkit.Postgres(t), testkit.NATS(t)).withSource("app")
