@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
@@ -102,7 +103,9 @@ func TestInterruptedReplaySaysSo(t *testing.T) {
 	cancel()
 
 	f := &replayFlags{verifyFlags: verifyFlags{settings: s}}
-	if err := f.replace(ctx, nil, b, nil, missing.Window{}, true); err != nil {
+	cmd := &cobra.Command{}
+	cmd.SetContext(ctx)
+	if err := f.replace(ctx, cmd, b, nil, missing.Window{}, true); err != nil {
 		t.Error(err)
 	}
 	wantAll(t, text.String(), []string{"stopped by a signal", "run this command again"})

@@ -145,7 +145,7 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 // private holds, for a public package, the internal ones that lie below it.
 var private = map[string][]string{
 	"slot": {
-		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote",
+		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry",
 	},
 	"publish": {

@@ -117,10 +117,11 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 		return one(ok("%s; replication bypasses it", seen))
 	}
 
+	level := Warn
 	if f.replicationErr != nil {
-		return one(found(Fail, seen, f.orPoll(bypassPooler())...))
+		level = Fail
 	}
-	return one(found(Warn, seen, bypassPooler()))
+	return one(found(level, seen, bypassPooler()))
 }
 
 func bypassPooler() Step {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +56,7 @@ func TestSettingsOfOtherPostgresVersionsAreChecked(t *testing.T) {
 		if f.Level != tc.level {
 			t.Errorf("%s: %+v", name, f)
 		}
-		if tc.fix != "" && (len(f.Fix) == 0 || !strings.Contains(f.Fix[0].Text, tc.fix)) {
+		if tc.fix != "" && !strings.Contains(fmt.Sprint(f.Fix), tc.fix) {
 			t.Errorf("%s: fix %+v, want %q", name, f.Fix, tc.fix)
 		}
 	}

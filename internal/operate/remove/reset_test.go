@@ -153,8 +153,8 @@ func TestResetThatCannotFinishDeletesNothingAndItsAdviceCures(t *testing.T) {
 		{"publication of the application", "wal", "{admin}", "ALTER PUBLICATION app OWNER TO {app}", 5},
 		{"no CREATE on the database", "wal", "{app}", appOwnsAll, 5},
 		{"role is gone", "wal", "{admin}", "DROP OWNED BY {bridge}; DROP ROLE {bridge}", 5},
-		{"closed database", "wal", "{app}", appOwnsAll + "REVOKE ALL ON DATABASE {db} FROM PUBLIC, {bridge}; GRANT ALL ON DATABASE {db} TO {app}", 2},
-		{"closed schema", "poll", "{app}", appOwnsTable + "REVOKE ALL ON SCHEMA public FROM PUBLIC, {bridge}; GRANT ALL ON SCHEMA public TO {app}", 2},
+		{"closed database", "wal", "{app}", appOwnsAll + "REVOKE ALL ON DATABASE {db} FROM PUBLIC, {bridge}; GRANT ALL ON DATABASE {db} TO {app}", 5},
+		{"closed schema", "poll", "{app}", appOwnsTable + "REVOKE ALL ON SCHEMA public FROM PUBLIC, {bridge}; GRANT ALL ON SCHEMA public TO {app}", 5},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
