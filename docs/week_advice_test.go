@@ -54,6 +54,7 @@ func (w *week) try(line string) (refusal string) {
 	}
 
 	w.t.Logf("$ %s\n%s", line, p.Log())
+	w.printed = p.Log()
 	if code == 0 {
 		return ""
 	}

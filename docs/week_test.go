@@ -60,6 +60,8 @@ type week struct {
 
 	// first is the command that has written the configuration, and grants the one that runs its SQL.
 	first, grants string
+	// printed is the output of the last command that has ended.
+	printed string
 	// running has the commands that do not end, and addresses their HTTP ports, by the word after tidegate.
 	running   map[string]*testkit.Process
 	addresses map[string]string
@@ -123,6 +125,9 @@ func (w *week) publishFirstEvents() {
 
 	w.write("30 days")
 	w.do(w.first)
+	if n := strings.Count(w.printed, "permission denied for table outbox"); n > 1 {
+		w.t.Errorf("init says %d times that it may not read the outbox", n)
+	}
 	w.do(w.grants)
 	w.restrict()
 	if !w.SkipsDoctor {

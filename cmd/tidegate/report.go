@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -40,6 +41,9 @@ func report(errs *screen.Screen, err error, args []string) {
 		errs.Advice(screen.Bad, "tidegate: ", text)
 	}
 	printHint(errs, maskArguments(exitcode.Hint(err), args))
+	if _, is := errors.AsType[*slot.DriftError](err); is && errkind.FixIsSQL.Is(err) {
+		errs.Labelled(screen.Plain, "  role: ", "the SQL needs the owner of the publication and of its tables")
+	}
 }
 
 func printHint(errs *screen.Screen, hint string) {

@@ -188,7 +188,7 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 	add("parked", c.Parked, "tidegate parked lists "+them(c.Parked)+", and says what to do; --state discarded lists the others")
 	add("unpublished", c.Unpublished, "the bridge has not published "+them(c.Unpublished)+" yet: tidegate status shows why")
 	add("not due", c.NotDue, units.Agree(c.NotDue, "it waits for its", "they wait for their")+" time, which is in the column of outboxes[].due")
-	add("late", c.Late, "published after newer events, and marked Tidegate-Late")
+	add("late", c.Late, "marked Tidegate-Late: newer events may have come first")
 	add("redelivered", c.Redelivered, "published again on request, by replay --redeliver")
 	add("superseded", c.Superseded, "the stream keeps only the newest messages of a subject")
 	add("older", c.Older-c.UnknownAge, "older than the stream's first message, so not checked; --all checks "+them(c.Older-c.UnknownAge))

@@ -129,7 +129,7 @@ func Grants(role string) []string {
 
 // GrantHint says what to do if a role lacks one of the Grants.
 func GrantHint(role string) string {
-	return "pass the consumer's own database URL with --inbox-url, or run: " + strings.Join(Grants(role), "; ") + ";"
+	return "pass the consumer's own database URL with --inbox-url, or as the owner of its tables, run: " + strings.Join(Grants(role), "; ") + ";"
 }
 
 // Close closes databases.

@@ -21,6 +21,7 @@ func (e *KeyError) Unwrap() error { return e.SchemaError }
 func (e *KeyError) Hint() string {
 	if e.Key == "order_by" {
 		return "remove " + e.Column + " from outboxes[].order_by, or add the column again and keep your ORM's migrations from dropping it. " +
+			"If no column is left in order_by, name the one with the creation time. " +
 			"Then run tidegate doctor, which checks the order, and restart the bridge"
 	}
 	return "correct outboxes[]." + e.Key + " or the table, and restart the bridge"

@@ -120,7 +120,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	case altered != nil:
 		altered.SQL = append(altered.SQL, a.CreateIndex...)
 	default:
-		found = append(found, &Problem{Seen: "no index of unpublished rows: one batch runs at a time, and may read the whole table", SQL: a.CreateIndex, Mild: true})
+		found = append(found, &Problem{Seen: "no index of unpublished rows by aggregate: one batch runs at a time, and may read the whole table", SQL: a.CreateIndex, Mild: true})
 	}
 	return t, a, found, nil
 }

@@ -2,6 +2,7 @@ package missing
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -71,7 +72,8 @@ func (r *run) beginAtCuts(context.Context) error {
 // Each case alone rules the Cut out. Their order only chooses the reason that is shown.
 func (f *facts) whyNoProof(gap *Gap, dismissed time.Time) string {
 	cut := f.Cut
-	counts := f.sql.GrowthOf(cut.Column).Grows() && cut.Column != f.sql.CreatedName()
+	counts := f.counts(cut.Column)
+	order, _ := f.sql.Order() // without one, it has no columns
 	switch {
 	case f.keepsOnlyNewest() || f.RemovesConsumed():
 		return "stream " + f.Stream.Name + " removes messages that are consumed or superseded"
@@ -79,12 +81,19 @@ func (f *facts) whyNoProof(gap *Gap, dismissed time.Time) string {
 		return "no transaction id shows where the gap begins"
 	case cut.Column == "" || f.sql.TypeOf(cut.Column) != cut.Type || f.As.Moved.After(cut.At):
 		return "no record shows how far the bridge had verified " + f.Table.Name
+	case !counts && f.isDated() && slices.ContainsFunc(order.Columns, f.counts):
+		return "the bridge has last verified " + f.Table.Name + " by " + cut.Column + ", and not by its counter"
 	case !counts || !f.isDated():
 		return f.Table.Name + " does not have both created_at and another column that grows with each insert"
 	case !dismissed.Before(cut.At):
 		return "rows were dismissed since the bridge last verified " + f.Table.Name
 	}
 	return whyIncomplete(f.Stream.Name, f.stream.State, cut.Seq)
+}
+
+// counts reports whether a column other than created_at grows with each insert.
+func (f *facts) counts(column string) bool {
+	return f.sql.GrowthOf(column).Grows() && column != f.sql.CreatedName()
 }
 
 // whyIncomplete returns why a stream may lack a message that it has stored after a sequence, or "".

@@ -119,11 +119,16 @@ func (r *run) refuseCreation(ctx context.Context, pool *pgxpool.Pool, err error)
 		return missingTables(err, "as the owner of the schema tidegate_inbox, run")
 	}
 
-	hint := grants + " it can be revoked once the tables exist"
-	if !r.HasOwnRole {
-		hint = "give --inbox-url the role of your application. If this is that role: " + hint
-	}
+	hint := r.unlessBridgeRole(grants + " it can be revoked once the tables exist")
 	return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("deliver: %w", err), Hint: hint}
+}
+
+// unlessBridgeRole returns advice that grants to the role. If that may be the bridge's, another role is advised first.
+func (r *run) unlessBridgeRole(advice string) string {
+	if r.HasOwnRole {
+		return advice
+	}
+	return "give --inbox-url the role of your application. If this is that role: " + advice
 }
 
 func missingTables(err error, advice string) error {
@@ -169,7 +174,8 @@ func (r *run) explainDatabase(ctx context.Context, pool *pgxpool.Pool, err error
 		to := " TO " + pgquote.Ident(role) + ";"
 		return &exitcode.Error{
 			Code: exitcode.Postgres, Err: fmt.Errorf("deliver: role %s may not use the schema tidegate_inbox: %w", role, server),
-			Hint: "as the schema's owner, run: GRANT USAGE ON SCHEMA tidegate_inbox" + to + " GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox" + to,
+			Hint: r.unlessBridgeRole("as the schema's owner, run: GRANT USAGE ON SCHEMA tidegate_inbox" + to +
+				" GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox" + to),
 		}
 	}
 	return err

@@ -195,7 +195,7 @@ func tableChecks() []check {
 		},
 		{
 			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, the index of unpublished rows, foreign tables that read partitions, and whether a slot may publish the same table",
-			"without them `tidegate run` does not start, or each batch reads the whole table; rows that a slot publishes too are stored twice",
+			"`tidegate run` needs privileges and columns to start, and an index of its own to be fast; rows that a slot publishes too are stored twice",
 			[]need{withPolling(), sql, server},
 			checkPolling,
 		},

@@ -20,7 +20,7 @@ func checkInboxes(ctx context.Context, f *Facts) []Finding {
 	case readable:
 		return one(ok("the bridge watches the consumers whose tables are in this database"))
 	}
-	var fix []Step
+	fix := []Step{as("the owner of the schema tidegate_inbox")}
 	for _, grant := range consumers.Grants(f.database.role) {
 		fix = append(fix, step(SQL, "%s", grant))
 	}

@@ -47,6 +47,10 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		advised = append(advised, f)
 	}
 
+	if slices.ContainsFunc(advised, Finding.beginsWithSQL) {
+		out.Say("Unless a fix names a role, run its SQL as the owner of what it changes.")
+	}
+
 	more := ""
 	if n := TimedOut(all); n > 0 {
 		more = fmt.Sprintf("; %d timed out", n)
@@ -55,6 +59,8 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	}
 	out.Say("%d ok, %d warn, %d fail, %d unknown%s", count[OK], count[Warn], count[Fail], count[Unknown], more)
 }
+
+func (f Finding) beginsWithSQL() bool { return len(f.Fix) > 0 && f.Fix[0].Kind == SQL }
 
 // hasSameFix reports whether two findings have the same fix of several steps. One step is no longer than a reference to it.
 func (f Finding) hasSameFix(other Finding) bool {

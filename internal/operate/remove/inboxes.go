@@ -79,7 +79,7 @@ func (r *Removal) foreseeInboxGrants(ctx context.Context) error {
 	}
 	if !granted {
 		r.NextStart = append(r.NextStart, "if tidegate deliver or an inbox uses this database, let it create its tables. "+
-			"So that tidegate consumers and the alerts see it, then run: "+strings.Join(consumers.ReadGrants(r.role), "; ")+";")
+			"So that tidegate consumers and the alerts see it, then run as their owner: "+strings.Join(consumers.ReadGrants(r.role), "; ")+";")
 	}
 	return nil
 }

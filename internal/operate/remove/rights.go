@@ -58,6 +58,8 @@ func (r *Removal) adviseActingAs(ctx context.Context, role string) string {
 	var suffices bool
 	_ = r.admin.QueryRow(ctx, membership, role, r.tables()).Scan(&grant, &grantor, &suffices) // the last advice is always true
 	switch {
+	case grantor == r.admin.Config().User && suffices:
+		return adviseSQL(grantor, grant) + "\nThat membership holds in every database. To do without it, try role " + role + " in --admin-url."
 	case grantor == r.admin.Config().User:
 		return adviseSQL(grantor, grant)
 	case suffices:

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -26,7 +28,17 @@ func (r *Removal) planGrants(ctx context.Context) error {
 
 	r.SetUp = &SetUp{Role: r.role, Database: r.here.Database, Address: r.here.Address, NATS: r.natsServer(), RecordedOwner: r.recordedOwner}
 	r.keep("your tables with their rows, and inboxes in other databases")
+	r.foreseeUnfitTables(ctx)
 	return nil
+}
+
+// foreseeUnfitTables says if a recreated outbox lacks a column of the configuration, such as one that was added by hand.
+func (r *Removal) foreseeUnfitTables(ctx context.Context) {
+	for _, o := range r.source.Outboxes {
+		if _, err := outboxsql.Open(ctx, r.admin, o.Spec()); errorpolicy.IsSchema(err) {
+			r.NextStart = append(r.NextStart, fmt.Sprintf("tidegate run will refuse to start (%v). tidegate doctor shows the fix", err))
+		}
+	}
 }
 
 // rehearse refuses a reset whose script would fail, or would leave the bridge without access. It runs the script in a transaction that it

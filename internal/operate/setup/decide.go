@@ -28,6 +28,8 @@ type Result struct {
 	NewPasswordFile string
 
 	url string // of the database that the draft is for; "" if none was searched
+	// nextIfDenied replaces Report.Next if the preview may not read a table.
+	nextIfDenied string
 }
 
 // Questions returns the outboxes about which the user has to decide something, each with its Questions.

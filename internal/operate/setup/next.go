@@ -6,8 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
-// next returns what to do after the file is written.
-func (d *decision) next() string {
+// next returns what to do after the file is written. denied says that the searching role may not read a table.
+func (d *decision) next(denied bool) string {
 	r := d.Report
 	doctor := "tidegate doctor" + ConfigFlag(r.File)
 	if !d.searched() {
@@ -27,7 +27,7 @@ func (d *decision) next() string {
 		edits += "set slot.snapshot in the file, then "
 	}
 
-	needsGrants := d.polls || d.options.Role != "" || len(r.Tables) > 0
+	needsGrants := denied || d.polls || d.options.Role != "" || len(r.Tables) > 0
 	if needsGrants {
 		return edits + d.grantsCommand(url)
 	}

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"os"
@@ -9,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
@@ -38,6 +39,9 @@ func (r *Result) Preview(ctx context.Context) {
 				found.Problem = "the file is not valid yet: " + pgsession.OneLine(invalid).Error()
 			case found.Summary == nil:
 				found.readNewest(ctx, src)
+			}
+			if found.Denied {
+				r.Report.Next = r.nextIfDenied
 			}
 		}
 	}
@@ -80,7 +84,8 @@ func (f *Found) readNewest(ctx context.Context, src *source.Source) {
 	newest, err := explain.Newest(ctx, src, f.Table)
 	if err != nil {
 		f.Problem = "cannot be shown: " + pgsession.OneLine(err).Error()
-		f.Denied = errorpolicy.PostgresFault(err) == errorpolicy.PostgresPermission
+		refusal, isAnswer := errors.AsType[*pgconn.PgError](err)
+		f.Denied = isAnswer && refusal.Code == "42501"
 		return
 	}
 	if newest == nil {

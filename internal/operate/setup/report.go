@@ -137,7 +137,8 @@ func (d *decision) finishReport() {
 	r.SourceKind = cmp.Or(d.Draft.Values["source.kind"], "wal")
 	r.Notes = append([]string{}, d.Draft.Notes...)
 	if r.File != Stdout {
-		r.Next = d.next()
+		r.Next = d.next(false)
+		d.nextIfDenied = d.next(true)
 	}
 
 	// Only the file gets these notes, because the report has the tables in Skipped.
