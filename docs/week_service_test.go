@@ -36,24 +36,25 @@ type circumstances struct {
 	OnlyPooled    bool // and there is no other
 }
 
-// drawCircumstances goes through all administrators with both source kinds in twelve seeds, and draws the rest.
+// drawCircumstances takes the main obstacle from the seed, so that sixteen seeds have each with and without the doctor. It draws the rest.
 func drawCircumstances(seed int) circumstances {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
-	oneIn := func(n int) bool { return r.IntN(n) == 0 }
+	replicating := []administrator{grantsMembership, hasAttribute}[r.IntN(2)]
+	obstacles := []circumstances{
+		{Administrator: onlyRole},
+		{Administrator: replicating, Pooled: true},
+		{Administrator: replicating, NoFreeSlot: true},
+		{Administrator: replicating, Connections: 1 + r.IntN(3)},
+		{Administrator: createsRoles, Polls: true, Connections: 1 + r.IntN(3)},
+		{Administrator: replicating, Pooled: true, OnlyPooled: true},
+		{Administrator: createsRoles},
+		{Administrator: hasAttribute},
+	}
 
-	c := circumstances{
-		Administrator: []administrator{grantsMembership, hasAttribute, createsRoles, onlyRole}[seed%4],
-		Polls:         seed%3 == 2,
-		SkipsDoctor:   oneIn(2),
-		Hardened:      oneIn(2),
-		NoFreeSlot:    oneIn(4),
-		Pooled:        oneIn(3),
-	}
-	c.AppOwnsTables = c.Administrator != onlyRole && oneIn(2)
-	c.OnlyPooled = c.Pooled && oneIn(3)
-	if !c.Pooled && oneIn(3) {
-		c.Connections = 1 + r.IntN(3)
-	}
+	c := obstacles[seed%len(obstacles)]
+	c.SkipsDoctor = seed/len(obstacles)%2 == 0
+	c.Hardened = r.IntN(2) == 0
+	c.AppOwnsTables = c.Administrator != onlyRole && r.IntN(2) == 0
 
 	privileges := []string{"", "SELECT ON outbox", "SELECT ON features", "ALL ON feature_outbox"}
 	if c.Hardened {

@@ -29,7 +29,7 @@ func TestFirstWeekNeedsNoSuperuser(t *testing.T) {
 
 	seeds, err := strconv.Atoi(os.Getenv("SEEDS"))
 	if err != nil {
-		seeds = testkit.Repeats(2, 24)
+		seeds = testkit.Repeats(2, 16)
 	}
 	for seed := 1; seed <= seeds; seed++ {
 		weeks[fmt.Sprint("seed ", seed)] = drawCircumstances(seed)

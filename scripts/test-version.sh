@@ -58,7 +58,7 @@ test_postgres() {
 	run internal/operate/grants -test.run 'TestScriptAdds|TestScriptNever|TestScriptNeeds|TestEveryProvider'
 	if [ -e "$place/share/extension/postgis.control" ]; then
 		run internal/geo/lookup
-		SEEDS=12 run docs -test.run TestFirstWeek
+		run docs -test.run TestFirstWeek
 	fi
 	run internal/pg/pgcatalog
 	run internal/pg/pgsession -test.run TestBalancer

@@ -60,6 +60,8 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
 	case pe.Code == notInPrerequisiteState && lostText(pe):
 		return &LostError{Slot: c.Slot, Reason: pe.Message, Err: err}
+	case pe.Code == syntaxError && replicationCommand.MatchString(pe.Message):
+		return &RefusedError{Check: "replication connection", Seen: "the server has opened an ordinary session instead", Fix: fixDirect, Err: err}
 	case Transient(err):
 		return err
 	}
@@ -68,6 +70,9 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 	}
 	return err
 }
+
+// replicationCommand matches the first commands on a replication connection. An ordinary session quotes them in a syntax error.
+var replicationCommand = regexp.MustCompile(`IDENTIFY_SYSTEM|_REPLICATION_SLOT`)
 
 // disagrees reports whether two of the slot's publications send different columns of a table. The slot can pass with one of them.
 func disagrees(pe *pgconn.PgError) bool {

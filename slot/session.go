@@ -135,9 +135,6 @@ func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
 // identify reads the server's identity, its version and wal_sender_timeout.
 func (s *Stream) identify(ctx context.Context) error {
 	id, err := pglogrepl.IdentifySystem(ctx, s.pg)
-	if pe, is := errors.AsType[*pgconn.PgError](err); is && pe.Code == syntaxError {
-		return &RefusedError{Check: "replication connection", Seen: "the server has opened an ordinary session instead", Fix: fixDirect, Err: err}
-	}
 	if err != nil {
 		return err
 	}

@@ -192,7 +192,11 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 	printList(out, "Kept:", p.Kept)
 	if !acted || p.SetUp != nil {
 		printList(out, "At a new start:", p.NextStart)
-		if acted && len(open) == 0 {
+		switch {
+		case !acted || len(open) > 0:
+		case p.SetUp.Unfit:
+			out.Next("tidegate doctor")
+		default:
 			out.Next("start the bridge with tidegate run, and then the consumers")
 		}
 		return

@@ -117,11 +117,10 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 		return one(ok("%s; replication bypasses it", seen))
 	}
 
-	level := Warn
 	if f.replicationErr != nil {
-		level = Fail
+		return one(found(Fail, seen, f.orPoll(bypassPooler())...))
 	}
-	return one(found(level, seen, bypassPooler()))
+	return one(found(Warn, seen, bypassPooler()))
 }
 
 func bypassPooler() Step {

@@ -21,8 +21,8 @@ var (
 	executed sync.Map // set of file:line
 
 	buildsSQL = regexp.MustCompile(`(\bstep\(|\{|\bKind:)\s*SQL,.*`)
-	// Only some releases have output_plugin_libraries. The reader of a slot is unknown only if it ends during the check.
-	notExecutable = regexp.MustCompile(`^(server\.go:.*output_plugin_libraries|slot\.go:.*GRANT pg_monitor)`)
+	// Only some releases have output_plugin_libraries.
+	notExecutable = regexp.MustCompile(`^server\.go:.*output_plugin_libraries`)
 )
 
 // TestMain fails a run of all tests if the package builds an SQL step in a place from which no test executed one.

@@ -38,15 +38,16 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 
 	list := strings.Join(functions, ", ")
 	grant := step(SQL, "GRANT EXECUTE ON FUNCTION %s TO %s", list, pgquote.Ident(f.database.role))
+	asSuperuser := as("a superuser, or else through your provider")
 	switch {
 	case !ours:
-		return one(found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), grant))
+		return one(found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), asSuperuser, grant))
 	case anybody && f.provider != selfHosted:
 		return one(ok("every role may write logical messages, and this service does not allow changing that"))
 	case anybody:
 		return one(found(Warn, "every role can write logical messages",
 			step(Do, "if other roles write logical messages, such as those of Debezium or another bridge, first grant them these functions"),
-			step(SQL, "REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC", list), grant,
+			asSuperuser, step(SQL, "REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC", list), grant,
 			step(Do, "run both in every other database of the server too")))
 	}
 	return one(ok("role %s may write logical messages, and PUBLIC may not", f.database.role))

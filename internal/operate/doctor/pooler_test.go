@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -101,7 +102,7 @@ func TestPoolerIsDetected(t *testing.T) {
 	all := s.runDoctor()
 	s.find(all, expected{check: "postgres-replication", level: doctor.Fail, seen: "unsupported startup parameter"})
 	fix := s.find(all, expected{check: "postgres-pooler", level: doctor.Fail, seen: "through a pooler"}).Fix
-	if len(fix) != 1 || fix[0].Kind != doctor.Config {
+	if len(fix) != 2 || fix[0].Kind != doctor.Config || !strings.Contains(fix[1].Text, "source.kind: poll") {
 		t.Fatalf("fix: %+v", fix)
 	}
 	s.set("postgres.replication_url", direct) // replaces the text in angle brackets

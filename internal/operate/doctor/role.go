@@ -26,12 +26,18 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 	if f.database.super || f.database.monitor {
 		return one(ok("%s sees other sessions", f.database.role))
 	}
-	grant := step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))
 	if f.server != nil && f.server.SynchronousNames != "" {
 		const seen = "synchronous_standby_names is set, and without pg_monitor the bridge cannot see commits that wait for a standby"
-		return one(found(Warn, seen, grant).of(f.database.role))
+		return one(found(Warn, seen, f.letMonitor()...).of(f.database.role))
 	}
-	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, grant))
+	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, f.letMonitor()...))
+}
+
+func (f *Facts) letMonitor() []Step {
+	return []Step{
+		as("an administrator who may grant pg_monitor, or else through your provider"),
+		step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)),
+	}
 }
 
 // as names who has to run the SQL of the following steps.

@@ -10,7 +10,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -86,7 +85,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	var app *string
 	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
 		return couldNotCheck(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil,
-			step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
+			f.letMonitor()...)
 	}
 
 	if *app == slot.AppName(f.slot.Slot) {

@@ -48,6 +48,9 @@ type SetUp struct {
 
 	NATS          string `json:"nats"`           // the URL of the server, without credentials
 	RecordedOwner string `json:"recorded_owner"` // the database to which NATS says the source belongs; "" if it has no record
+
+	// Unfit is set if an outbox does not fit the configuration, so that the bridge cannot start yet.
+	Unfit bool `json:"-"`
 }
 
 // Step removes one thing. It has either SQL or a command with the same effect.

@@ -37,6 +37,7 @@ func (r *Removal) foreseeUnfitTables(ctx context.Context) {
 	for _, o := range r.source.Outboxes {
 		if _, err := outboxsql.Open(ctx, r.admin, o.Spec()); errorpolicy.IsSchema(err) {
 			r.NextStart = append(r.NextStart, fmt.Sprintf("tidegate run will refuse to start (%v). tidegate doctor shows the fix", err))
+			r.SetUp.Unfit = true
 		}
 	}
 }
