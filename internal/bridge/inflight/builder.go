@@ -23,6 +23,8 @@ type Builder struct {
 	// Parks means that rows which are Unpublishable will be parked. Large bodies that were made for them are then freed at once, and
 	// no row keeps its geometries.
 	Parks bool
+	// Observe is called with the geometry of each row that has got its message. It must not keep f. It may be nil.
+	Observe func(r *Row, f *geometry.Feature)
 
 	batch []*lookup.Row
 	spare []*geo
@@ -69,6 +71,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 		if r.Unpublishable != nil && b.Parks && !r.shared {
 			r.dropBodies()
 		}
+		b.observe(r)
 		b.takeBack(r)
 	}
 	return nil

@@ -47,7 +47,7 @@ func (r *Row) addChangeLookups(batch []*lookup.Row) []*lookup.Row {
 // changedFeature is FinishLookups for a change. Geometries give way to properties, the previous one first.
 func (r *Row) changedFeature() *geometry.Feature {
 	feature := &r.geo.feature
-	if r.geo.before.lookup.Given {
+	if r.hasPreviousGeometry() {
 		feature.Previous = r.lookedUpPrevious()
 	}
 	r.makeRoom(len(r.Event.Payload), len(r.Event.Column(changes.PreviousColumn)))

@@ -131,6 +131,21 @@ func (r *Row) FinishLookups() *geometry.Feature {
 	return feature
 }
 
+// observe passes the geometry of a built row to Observe.
+func (b *Builder) observe(r *Row) {
+	if b.Observe != nil && r.Unpublishable == nil && r.Outbox.Features != nil {
+		b.Observe(r, &r.geo.feature)
+	}
+}
+
+// hasPreviousGeometry reports whether r.geo.before holds a previous geometry. It is valid between the look-up and FinishLookups.
+func (r *Row) hasPreviousGeometry() bool {
+	if r.isChange() {
+		return r.geo.before.lookup.Given
+	}
+	return r.Previous != nil
+}
+
 // foundSuccessor reports whether the look-up for a removed feature found a later one with the same id. A feature that is only flagged as
 // removed has the event's version, and keeps its place or has none.
 func (r *Row) foundSuccessor() bool {
@@ -170,7 +185,7 @@ func (r *Row) lookedUpPrevious() *geometry.Feature {
 	if looksTheSame && r.Outbox.SameCell(r.Event.RoutingKey, now, before) {
 		return nil
 	}
-	if most := r.Outbox.Features.MaxBytes; most > 0 && len(now.JSON)+len(before.JSON) > most {
+	if most := r.geometryLimit(); most > 0 && len(now.JSON)+len(before.JSON) > most {
 		*before = geometry.Feature{
 			Status: geometry.StatusOmittedTooLarge, BBox: before.BBox, HasBBox: before.HasBBox, Lon: before.Lon, Lat: before.Lat, HasPoint: before.HasPoint,
 		}

@@ -32,18 +32,30 @@ func IsLimit(err error) bool {
 // ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
 var ErrStreamChanged = errors.New("settings of a stream changed")
 
-// omitsByFormerLimit reports whether the look-up has left out a row's geometry, and the stream's limit has been raised since the session
+// omitsByFormerLimit reports whether the look-up has left out a part of a row, and a limit of its message has been raised since the session
 // began. An operator may have done that to retry this row. The look-up keeps the limit with which the session began, so Build then returns
 // ErrStreamChanged.
 func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
 	if !b.canRenewGeometryLimit(r) {
 		return false
 	}
-	if r.geo.feature.Status != geometry.StatusOmittedTooLarge {
+	if !r.lookupOmitted() {
 		return false
 	}
 	now := b.current(ctx, Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload})
-	return r.Outbox.GeometryLimit(now.Stream, b.MaxPayload) > r.Outbox.GeometryLimit(r.Pub.Stream, b.MaxPayload)
+	return r.Outbox.GeometryLimit(now.Stream, now.MaxPayload) > r.Outbox.GeometryLimit(r.Pub.Stream, b.MaxPayload)
+}
+
+// lookupOmitted reports whether the row's geometry, its previous geometry or its properties were too large for the look-up.
+func (r *Row) lookupOmitted() bool {
+	const omitted = geometry.StatusOmittedTooLarge
+	if r.hasPreviousGeometry() && r.geo.before.feature.Status == omitted {
+		return true
+	}
+	if r.hasProperties() && r.geo.lookup.PropertiesStatus() == omitted {
+		return true
+	}
+	return r.geo.feature.Status == omitted
 }
 
 // canRenewGeometryLimit reports whether the row has a geometry, and a stream whose current limits can be read.

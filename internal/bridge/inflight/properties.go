@@ -7,24 +7,41 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// renewLimit reads the current limits before a geometry gives way to properties. An operator may have raised them to retry this row.
+// renewLimit reads the current limits before a geometry gives way to properties or to another geometry. An operator may have raised them
+// to retry this row.
 func (b *Builder) renewLimit(ctx context.Context, r *Row) {
 	if !b.canRenewGeometryLimit(r) {
 		return
 	}
-	if most := r.Outbox.Features.MaxBytes; most > 0 && len(r.Event.Payload)+len(r.geo.lookup.Properties)+len(r.geo.feature.JSON) > most {
+	if most := r.Outbox.Features.MaxBytes; most > 0 && r.wholeSize() > most {
 		now := b.current(ctx, Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload})
 		r.geo.limit = r.Outbox.GeometryLimit(now.Stream, now.MaxPayload)
 	}
 }
 
+// wholeSize returns the bytes of the present and the previous geometry and properties, as they were looked up.
+func (r *Row) wholeSize() int {
+	size := len(r.Event.Payload) + len(r.geo.lookup.Properties) + len(r.geo.feature.JSON)
+	if !r.hasPreviousGeometry() {
+		return size
+	}
+	if r.isChange() {
+		size += len(r.Event.Column(changes.PreviousColumn))
+	}
+	return size + len(r.geo.before.feature.JSON)
+}
+
+// geometryLimit returns the most bytes that the row's geometries and properties may take together. 0 means no limit.
+func (r *Row) geometryLimit() int { return cmp.Or(r.geo.limit, r.Outbox.Features.MaxBytes) }
+
 // makeRoom omits the geometries that do not fit into the limit. size and previous are the bytes of the present and the previous properties.
 // The present geometry must fit beside the present properties. The previous one must fit beside all three, even if the present geometry was
 // omitted.
 func (r *Row) makeRoom(size, previous int) {
-	most := cmp.Or(r.geo.limit, r.Outbox.Features.MaxBytes)
+	most := r.geometryLimit()
 	for f := &r.geo.feature; f != nil; f = f.Previous {
 		size += len(f.JSON)
 		if most > 0 && size > most && f.JSON != nil {
