@@ -53,3 +53,23 @@ func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away s
 	}
 	return l.Away(), err
 }
+
+// sampleBytes is the size above which LookUpSample reads only the place of a geometry.
+const sampleBytes = 1 << 20
+
+// LookUpSample returns the geometries of a few features, without versions and properties. It asks the primary, on a connection of its own.
+func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids []string) ([]geometry.Feature, error) {
+	l, err := lookup.NewWithLogin(cfg.Postgres.Lookup(), "", cfg.Login, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	defer l.Close()
+
+	table := &lookup.Table{Table: t.Table, ID: t.ID, Geom: t.Geom, AssumeSRID: t.AssumeSRID, MaxBytes: sampleBytes}
+	sample := make([]geometry.Feature, len(ids))
+	rows := make([]*lookup.Row, len(ids))
+	for i, id := range ids {
+		rows[i] = &lookup.Row{Table: table, ID: []byte(id), Feature: &sample[i]}
+	}
+	return sample, l.Batch(ctx, rows)
+}

@@ -18,7 +18,8 @@ import (
 // checkChanges checks each table of tables[] with run's own code.
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Tables {
-		all = append(all, f.changes(ctx, i, o).of(o.Changes.Table))
+		published := f.changes(ctx, i, o).of(o.Changes.Table)
+		all = append(all, f.withRealGeometries(ctx, o, published)...)
 		if o.Shape != nil && o.Shape.LackingValue() != "" {
 			finding := found(Warn, o.Shape.LackingValue(), step(Do, "correct tables[%d].only, unless a migration will add the value", i))
 			finding.Why = "the value selects no row; if it was renamed, the table is suspended"

@@ -222,7 +222,7 @@ func tableChecks() []check {
 			checkReads,
 		},
 		{
-			"features", "whether geometry can be looked up, by a trial look-up", "feature events need it; a feature hidden by row security would look deleted",
+			"features", "whether geometry can be looked up, by a trial look-up, and whether some real geometries are usable", "feature events need it; a feature hidden by row security would look deleted",
 			[]need{sql, server, writable},
 			checkFeatures,
 		},
@@ -237,7 +237,7 @@ func tableChecks() []check {
 			checkFollowing,
 		},
 		{
-			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication; generated columns that [PostgreSQL 18](incidents/major-upgrade.md#to-postgresql-18-or-later) will refuse",
+			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication, some real geometries; generated columns that [PostgreSQL 18](incidents/major-upgrade.md#to-postgresql-18-or-later) will refuse",
 			"the table's changes are not published",
 			[]need{withSlot(), sql, server},
 			checkChanges,

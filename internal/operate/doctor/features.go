@@ -14,12 +14,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// checkFeatures looks up feature 0, which need not exist, in the same way as run looks up features.
+// checkFeatures looks up feature 0, which need not exist, and some real features, in the same way as run looks up features.
 func checkFeatures(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
 	for i, o := range f.outboxes {
 		if o.Features != nil {
-			all = append(all, f.features(ctx, i, o).of(o.Features.Table))
+			trial := f.features(ctx, i, o).of(o.Features.Table)
+			all = append(all, f.withRealGeometries(ctx, o, trial)...)
 		}
 	}
 	if len(all) == 0 {
