@@ -58,6 +58,7 @@ const (
 func (r *Resources) NewPreparer(budget *inflight.Budget, l *lookup.Lookup, maxPayload int) *Preparer {
 	p := &Preparer{Lookup: l, budget: budget, tails: map[*publish.Stream]*publish.Tail{}, source: r.Config.Source.Name, metrics: r.Metrics}
 	p.Builder = inflight.Builder{LookUp: p.lookUpBatch, MaxPayload: maxPayload, ReadLimits: r.readLimits, Parks: true}
+	p.Builder.Observe = r.observeGeometry
 	r.Pool.LimitChanges(r.Config.Publish.MaxRow, maxPayload)
 	return p
 }

@@ -52,6 +52,7 @@ type Resources struct {
 	Server  owner.Server
 	contest *contest
 	damage  *damage
+	layers  *layers
 
 	Pool   inflight.Pool
 	hasGap atomic.Bool
@@ -71,6 +72,7 @@ func NewResources(src *source.Source) *Resources {
 		Guard:   src.NewGuard(),
 		contest: &contest{},
 		damage:  &damage{byKey: map[string]*kvrecord.DamagedError{}},
+		layers:  &layers{byTable: map[string]*layer{}},
 		Health:  health.NewHealth(src.Config.HTTP.ReadyGrace),
 		Metrics: metrics.New(src.Config.Slot.Name),
 	}
@@ -92,6 +94,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
 		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Tally: r.Tally, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
+		layers: r.layers,
 	}, nil
 }
 

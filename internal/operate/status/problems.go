@@ -36,6 +36,7 @@ var titles = map[string]string{
 	health.ProblemLock:       "An outbox is locked, so its rows wait",
 	health.ProblemForeign:    "An outbox is stopped, because a foreign table of it reads partitions",
 	health.ProblemRecord:     "A record in NATS is damaged",
+	health.ProblemGeometry:   "Events are published without their geometry",
 	health.ProblemCapture:    captureTitle,
 	health.ProblemTableCheck: "The bridge cannot check the published tables",
 	health.ProblemCopy:       "The copy of a table does not advance",

@@ -122,7 +122,7 @@ func ownStep(p health.Problem) string {
 		return "create a consumer for the subject that is shown, with nats consumer add"
 	case health.ProblemContested:
 		return "stop the other environment's bridge, or correct its configuration"
-	case health.ProblemRecord, health.ProblemKey:
+	case health.ProblemRecord, health.ProblemKey, health.ProblemGeometry:
 		return "take the step that is shown"
 	case health.ProblemCopy:
 		return "end the cause that is shown; the copy then goes on by itself"

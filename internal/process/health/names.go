@@ -16,7 +16,8 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemForeign and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is followed by its key.
+// ProblemForeign, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// followed by its key.
 const (
 	ProblemGap        = "gap"
 	ProblemUnsent     = "unsent"
@@ -28,6 +29,7 @@ const (
 	ProblemLock       = "lock"
 	ProblemForeign    = "foreign"
 	ProblemRecord     = "record"
+	ProblemGeometry   = "geometry"
 	ProblemCapture    = "capture"
 	ProblemTables     = "tables"
 	ProblemTableCheck = "table check"
