@@ -1,6 +1,7 @@
 package area_test
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -74,8 +75,8 @@ func (r region) cover(t *testing.T, resolution, most int) *area.Cover {
 
 // difficultRegions returns regions where longitudes wrap, meridians meet, or H3 cells are irregular.
 func difficultRegions() map[string]region {
-	pentagon := h3.Pentagons(8)[3].LatLng()
-	corner := h3.LatLngToCell(h3.LatLng{Lat: 52.5, Lng: 13.4}, 0).Boundary()[0] // three base cells meet there
+	pentagon := mustH3(mustH3(h3.Pentagons(8))[3].LatLng())
+	corner := mustH3(mustH3(h3.LatLngToCell(h3.LatLng{Lat: 52.5, Lng: 13.4}, 0)).Boundary())[0] // three base cells meet there
 	return map[string]region{
 		"a town":                      {13.1, 52.4, 13.3, 52.5},
 		"smaller than a cell":         {13.4, 52.52, 13.4001, 52.5201},
@@ -260,3 +261,11 @@ func TestInvalidAreasAndOptionsAreRefused(t *testing.T) {
 
 // errOf returns the error of a call with two results.
 func errOf[T any](_ T, err error) error { return err }
+
+// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
+func mustH3[T any](value T, errs ...error) T {
+	if err := errors.Join(errs...); err != nil {
+		panic(err)
+	}
+	return value
+}

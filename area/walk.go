@@ -3,6 +3,7 @@
 package area
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
@@ -12,14 +13,19 @@ import (
 // closest returns the cover with the finest resolution that needs at most limit filters, and the cells of those filters. H3's own polygon
 // fill is not used: it omits cells whose centre lies outside the polygon, although parts of them lie inside.
 func (a *Area) closest(finest, limit int, reach float64) (*Cover, []uint64, error) {
-	base := h3.Res0Cells()
+	base, err := h3Result(h3.Res0Cells())
+	if err != nil {
+		return nil, nil, fmt.Errorf("list H3 base cells: %w", err)
+	}
 	var best *walk
 	fewest := len(base)
 	for res := 0; res <= finest; res++ {
 		// Complete sets of children are merged into their parent, so more than limit cells may be examined. left bounds this work.
 		w := &walk{area: a, resolution: res, reach: reach, left: len(base) + 16*limit}
 		for _, c := range base {
-			w.add(c)
+			if _, err := w.add(c); err != nil {
+				return nil, nil, err
+			}
 		}
 		if w.left < 0 {
 			break
@@ -54,30 +60,42 @@ type walk struct {
 
 // add appends the descendants of c that cover the area, or c itself if all of them do. It reports whether c itself was appended.
 // Once w.left is negative, it appends nothing more. The cells are then incomplete, and closest discards the walk.
-func (w *walk) add(c h3.Cell) bool {
-	place := placeOf(c, w.reach)
+func (w *walk) add(c h3.Cell) (bool, error) {
+	place, err := placeOf(c, w.reach)
+	if err != nil {
+		return false, fmt.Errorf("locate H3 cell %v: %w", c, err)
+	}
 	relation := w.area.relate(place.box)
 	if relation == apart || w.left < 0 {
-		return false
+		return false, nil
 	}
 	if relation == within {
 		w.cells = append(w.cells, c)
-		return true
+		return true, nil
 	}
 	if c.Resolution() == w.resolution {
 		w.left--
 		w.cells = append(w.cells, c)
 		w.margin = max(w.margin, place.reach)
-		return true
+		return true, nil
+	}
+
+	children, err := h3Result(c.Children(c.Resolution() + 1))
+	if err != nil {
+		return false, fmt.Errorf("divide H3 cell %v: %w", c, err)
 	}
 	start, all := len(w.cells), true
-	for _, child := range c.Children(c.Resolution() + 1) {
-		all = w.add(child) && all
+	for _, child := range children {
+		whole, err := w.add(child)
+		if err != nil {
+			return false, err
+		}
+		all = all && whole
 	}
 	if all {
 		w.cells = append(w.cells[:start], c)
 	}
-	return all
+	return all, nil
 }
 
 // place bounds the positions of the features in a cell.
@@ -91,9 +109,18 @@ type place struct {
 const bulge = 1.1
 
 // placeOf returns the place of a cell, widened by so many metres.
-func placeOf(c h3.Cell, wider float64) place {
-	centre, radius := c.LatLng(), 0.0
-	for _, corner := range c.Boundary() {
+func placeOf(c h3.Cell, wider float64) (place, error) {
+	centre, err := h3Result(c.LatLng())
+	if err != nil {
+		return place{}, err
+	}
+	corners, err := h3Result(c.Boundary())
+	if err != nil {
+		return place{}, err
+	}
+
+	radius := 0.0
+	for _, corner := range corners {
 		radius = max(radius, bulge*h3.GreatCircleDistanceRads(centre, corner))
 	}
 	radius += 1.01 * wider / earthRadius // distances on the spheroid differ by less than 1 %
@@ -108,5 +135,8 @@ func placeOf(c h3.Cell, wider float64) place {
 	for _, lat := range []float64{b.south, b.north} {
 		corner = max(corner, h3.GreatCircleDistanceRads(centre, h3.LatLng{Lat: lat, Lng: b.east}))
 	}
-	return place{box: b, reach: (radius + corner) * earthRadius}
+	return place{box: b, reach: (radius + corner) * earthRadius}, nil
 }
+
+// h3Result accepts the results of a call of h3-go in both forms: version 4.1 returns a value, and later versions also an error.
+func h3Result[T any](value T, errs ...error) (T, error) { return value, errors.Join(errs...) }

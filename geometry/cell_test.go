@@ -1,6 +1,7 @@
 package geometry
 
 import (
+	"errors"
 	"math"
 	"strconv"
 	"strings"
@@ -50,7 +51,7 @@ func checkTokens(t *testing.T, row h3Row, cell uint64) {
 		}
 		parent := h3.Cell(cell)
 		if res < row.Res {
-			parent = parent.Parent(res)
+			parent = mustH3(parent.Parent(res))
 		}
 		if got := joinTokens(t, tokens); got != uint64(parent) {
 			t.Errorf("%s at %d: tokens %v are cell %x, want %x", row.Cell, res, tokens, got, uint64(parent))
@@ -142,11 +143,19 @@ func FuzzCellTokens(f *testing.F) {
 		}
 		want := h3.Cell(cell)
 		if r := int(res % 16); r < want.Resolution() {
-			want = want.Parent(r)
+			want = mustH3(want.Parent(r))
 		}
 		tokens := strings.Split(string(AppendCellTokens(nil, cell, int(res%16))), ".")
 		if got := joinTokens(t, tokens); got != uint64(want) {
 			t.Fatalf("%q at %d: tokens %v are cell %x, want %x", s, res%16, tokens, got, uint64(want))
 		}
 	})
+}
+
+// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
+func mustH3[T any](value T, errs ...error) T {
+	if err := errors.Join(errs...); err != nil {
+		panic(err)
+	}
+	return value
 }

@@ -3,6 +3,7 @@
 package geometry
 
 import (
+	"errors"
 	"math"
 	"strconv"
 
@@ -15,7 +16,10 @@ func Cell(lon, lat float64, res int) (h3.Cell, bool) {
 	if !(math.Abs(lon) <= maxLon && math.Abs(lat) <= 90) || res < 0 || res > MaxResolution {
 		return 0, false
 	}
-	c := h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, res)
+	c, err := h3Result(h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, res))
+	if err != nil {
+		return 0, false
+	}
 	return c, c.IsValid()
 }
 
@@ -31,3 +35,6 @@ func ParseCell(s []byte) (uint64, bool) {
 	}
 	return n, true
 }
+
+// h3Result accepts the results of a call of h3-go in both forms: version 4.1 returns a value, and later versions also an error.
+func h3Result[T any](value T, errs ...error) (T, error) { return value, errors.Join(errs...) }

@@ -30,7 +30,7 @@ func statement(ctx context.Context, tx any, sql string, args ...any) func() erro
 
 // cellAt returns the H3 cell of a position, computed with the H3 library as a consumer would.
 func cellAt(lon, lat float64, resolution int) string {
-	return h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, resolution).String()
+	return mustH3(h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, resolution)).String()
 }
 
 const featureEvents = "SELECT concat_ws(' ', feature_id, event_type, feature_version, coalesce(routing_key, '-'), schema_version, previous_place) FROM feature_outbox ORDER BY seq"
@@ -245,4 +245,12 @@ func TestFeatureTablesAndColumnsAreConfigurable(t *testing.T) {
 			t.Errorf("%s: %s", d.name, fmt.Sprintf("%q", got))
 		}
 	}
+}
+
+// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
+func mustH3[T any](value T, errs ...error) T {
+	if err := errors.Join(errs...); err != nil {
+		panic(err)
+	}
+	return value
 }

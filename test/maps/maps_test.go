@@ -5,6 +5,7 @@ package maps_test
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -205,7 +206,7 @@ func (l *layer) checkAreas() {
 	var id int
 	var at h3.LatLng
 	_, err := pgx.ForEachRow(rows, []any{&id, &at.Lng, &at.Lat}, func() error {
-		cells, want := have[strconv.Itoa(id)], string(geometry.AppendCellTokens(nil, uint64(h3.LatLngToCell(at, resolution)), resolution))
+		cells, want := have[strconv.Itoa(id)], string(geometry.AppendCellTokens(nil, uint64(mustH3(h3.LatLngToCell(at, resolution))), resolution))
 		if delete(have, strconv.Itoa(id)); len(cells) != 1 || cells[0] != want && !l.far[id] {
 			l.Errorf("%s: feature %d is in the cells %v, want %s", l, id, cells, want)
 		}
@@ -243,4 +244,12 @@ func (l *layer) checkTiles(before []string, listed map[[3]int]bool) {
 	if len(stale) > 0 || len(after) == 0 {
 		l.Errorf("%s: %d changed tiles are not listed, and %d are drawn: %v", l, len(stale), len(after), stale)
 	}
+}
+
+// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
+func mustH3[T any](value T, errs ...error) T {
+	if err := errors.Join(errs...); err != nil {
+		panic(err)
+	}
+	return value
 }

@@ -25,7 +25,7 @@ func TestOracleOfAreasAndTilesFails(t *testing.T) {
 		at   h3.LatLng
 	}{{"cologne", h3.LatLng{Lat: 50.94, Lng: 6.96}}, {"bonn", h3.LatLng{Lat: 50.73, Lng: 7.1}}} {
 		testkit.Exec(t, url, "UPDATE piers SET geom = ST_SetSRID(ST_MakePoint($1, $2), 4326)", place.at.Lng, place.at.Lat)
-		cells[place.name] = string(geometry.AppendCellTokens(nil, uint64(h3.LatLngToCell(place.at, resolution)), resolution))
+		cells[place.name] = string(geometry.AppendCellTokens(nil, uint64(mustH3(h3.LatLngToCell(place.at, resolution))), resolution))
 		drawn[place.name] = plantedLayer(t).drawn()
 		tile := [3]int{zoom}
 		if _, err := fmt.Sscan(drawn[place.name][0], &tile[1], &tile[2]); err != nil || len(drawn[place.name]) != 1 {
