@@ -31,6 +31,7 @@ func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
 	if len(r.key) == 0 {
 		r.key = append(r.key, r.before.key...)
 	}
+	r.locateByDecimalKeys(ev)
 }
 
 // locateNow determines where the feature is. The row's key takes precedence. If that key is a cell, it is also the
