@@ -44,8 +44,12 @@ func printExplained(out *screen.Screen, x *explain.Explanation, shown int) {
 
 // addFinds adds the stored messages, the parked row and the notes.
 func addFinds(facts *screen.Facts, x *explain.Explanation) {
-	for _, c := range x.Copies {
-		facts.Add("stored", "%s sequence %d at %s, subject %s%s", c.Stream, c.Seq, render.Time(c.At), screen.Printable(c.Subject), lateText(c))
+	for _, c := range x.Stored() {
+		marks := lateText(c)
+		if c == x.StoredLeft {
+			marks = ", action left" + marks
+		}
+		facts.Add("stored", "%s sequence %d at %s, subject %s%s", c.Stream, c.Seq, render.Time(c.At), screen.Printable(c.Subject), marks)
 	}
 	if p := x.Parked; p != nil {
 		facts.Add("parked row", "%d, %s, since %s", p.Queue, p.State, render.Time(p.ParkedAt))

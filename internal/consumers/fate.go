@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -20,6 +21,8 @@ type Event struct {
 	Seq         uint64
 	At          time.Time
 	NotSearched bool
+	// Left is the message for the place that the event's feature has left, or nil.
+	Left *Event
 }
 
 // What a consumer has made of an event.
@@ -53,22 +56,17 @@ func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, stream string, 
 	return fates, s.Unseen
 }
 
-// fatesOf returns what each consumer has made of an event. The tables of an inbox decide first, because it finishes events beyond its saved
-// position. The position decides only if they have no record.
+// fatesOf returns what each consumer has made of an event. For a consumer of only the old area, that is about the left message.
 func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 	fates := make([]Fate, len(s.Consumers))
 	for i, c := range s.Consumers {
-		f := &fates[i]
-		f.Identity = c.Identity
-		if c.Kind == Inbox {
-			c.recall(ctx, f, e.ID)
+		f := c.fateOf(ctx, e)
+		takesOnlyLeft := e.Left != nil && !c.takes(e.Subject) && c.takes(e.Left.Subject)
+		if f.State == NotSubscribed && takesOnlyLeft {
+			f = c.fateOf(ctx, *e.Left)
+			f.Detail = fmt.Sprintf("the left message (sequence %d): %s", e.Left.Seq, f.Detail)
 		}
-		if f.State == "" {
-			f.State, f.Detail = c.byPosition(e)
-		}
-		if f.State == Parked || f.State == Waiting {
-			f.Wait = c.Wait
-		}
+		fates[i] = f
 	}
 	for _, c := range s.OnlyInNATS {
 		fates = append(fates, Fate{Identity: c.Identity, State: undecided, Detail: Reading + "; " + moreWithURL})
@@ -79,6 +77,22 @@ func (s *survey) fatesOf(ctx context.Context, e Event) []Fate {
 		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Name, b.Name))
 	})
 	return fates
+}
+
+// fateOf returns what the consumer has made of one message. The tables of an inbox decide first, because it finishes events beyond its saved
+// position. The position decides only if they have no record.
+func (c *Consumer) fateOf(ctx context.Context, e Event) Fate {
+	f := Fate{Identity: c.Identity}
+	if c.Kind == Inbox {
+		c.recall(ctx, &f, e.ID)
+	}
+	if f.State == "" {
+		f.State, f.Detail = c.byPosition(e)
+	}
+	if f.State == Parked || f.State == Waiting {
+		f.Wait = c.Wait
+	}
+	return f
 }
 
 // recall sets the state of an event if an inbox has a record of it, or if its records cannot be read.

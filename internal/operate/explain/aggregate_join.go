@@ -54,11 +54,13 @@ func (f *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
 }
 
 // addMessages attaches messages to their events, also those of replays. A message that fits no event becomes one of its own. So does one that is
-// marked as reusing an id, if the event has a message already. The extra message for the place that a feature has left is skipped.
+// marked as reusing an id, if the event has a message already. The left message before an event's first message becomes its StoredLeft.
 func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
+	others := map[string]*publish.Message{} // by id; the left messages are among them
 	for _, m := range messages {
 		id, ok := missing.RowMessageID(m, source, f.outbox.Table.Name)
 		if !ok {
+			others[event.OwnMsgID(m.MsgID())] = m
 			continue
 		}
 		e := f.find(id.Key, func(row *event.Event) bool { return f.as.IsOf(m, id.Key, row) })
@@ -66,6 +68,10 @@ func (f *outboxEvents) addMessages(source string, messages []*publish.Message) {
 		if e == nil || another {
 			eventType, _ := event.DecodeHeaderValue(m.Header.Get(event.HeaderEventType))
 			e = f.addWithoutRow(source, id.Key, eventType)
+		}
+		if len(e.Copies) == 0 {
+			e.StoredLeft = others[leftID(m)]
+			delete(others, leftID(m)) // a later event may reuse the id
 		}
 		e.Copies = append(e.Copies, m)
 	}

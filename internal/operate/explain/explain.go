@@ -50,6 +50,9 @@ type Explanation struct {
 	Parked  *parking.Row // regardless of State: a row that was published may have been discarded before
 	Notes   []string     // what could not be checked
 
+	// StoredLeft is the left message that precedes the one for which Consumers are shown, or nil.
+	StoredLeft *publish.Message
+
 	Consumers []consumers.Fate // of a row that was published
 	Unseen    []consumers.Unseen
 }

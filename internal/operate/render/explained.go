@@ -59,6 +59,9 @@ func Explained(x *explain.Explanation) *Explanation {
 	for _, c := range x.Copies {
 		out.Stored = append(out.Stored, Copy{c.Stream, c.Seq, Time(c.At), c.Subject, c.Header.Get(event.HeaderPosition), c.Header.Get(event.HeaderLate)})
 	}
+	if out.Left == "" && x.StoredLeft != nil {
+		out.Left = x.StoredLeft.Subject
+	}
 	if x.Parked != nil {
 		row := rowOf(x.Parked)
 		out.Parked = &row
