@@ -19,7 +19,7 @@ import (
 // replayFlags holds the flags of replay.
 type replayFlags struct {
 	verifyFlags
-	follow, dryRun, redeliver bool
+	follow, redeliver bool
 }
 
 func newReplayCmd(s *settings) *cobra.Command {
@@ -148,6 +148,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		b.FinishReplay = func(ctx context.Context) error {
 			return verify.FinishInBridge(ctx, v.Source.Config, v.Source.Log, f.rate)
 		}
+		printCaveats(out, f.noLeft)
 		return b.Run(ctx)
 	}
 
@@ -180,6 +181,9 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	if replay.NotExamined > 0 {
 		out.Say("Not examined: %s without a message, older than the stream or more than a day older than the gap. "+
 			"tidegate recover shows whether any is missing.", units.Rows(replay.NotExamined))
+	}
+	if replay.Missing > 0 {
+		printCaveats(out, f.noLeft)
 	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
@@ -244,6 +248,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 			return nil
 		}
 		out.Verdict(screen.Plain, "", units.Rows(n)+" would be published again. Nothing was changed.")
+		printCaveats(out, f.noLeft)
 		f.printParked(parked)
 		f.printLeftOut()
 		out.Next("this command without --dry-run publishes " + units.Agree(n, "it", "them"))
@@ -270,6 +275,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 	}
 	out.Verdict(screen.Good, "", "Published "+units.Rows(done.Rows)+" again.")
 	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)
+	printCaveats(out, f.noLeft)
 	f.printParked(done.Parked)
 	printRefused(out, done.Refused)
 	f.printLeftOut()

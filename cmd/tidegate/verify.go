@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -26,13 +27,15 @@ type verifyFlags struct {
 	settings   *settings
 	timeout    time.Duration
 	repair     bool
+	dryRun     bool   // of replay
 	late       string // value of the Tidegate-Late header on rows that a repair publishes
 	rate       float64
 	list, json *bool
-	polls      bool     // the messages have no position, so their order is not checked
-	leftOut    []string // outboxes whose rows are deleted, and tables
-	tables     []string // the published tables among leftOut
-	zones      []string // sentences that name the zones in which --since and --until are compared
+	polls      bool            // the messages have no position, so their order is not checked
+	leftOut    []string        // outboxes whose rows are deleted, and tables
+	tables     []string        // the published tables among leftOut
+	zones      []string        // sentences that name the zones in which --since and --until are compared
+	noLeft     []incident.Cost // of the outboxes whose left messages need the WAL
 	gap        func() *records.OpenGap
 }
 
@@ -110,11 +113,18 @@ func (f *verifyFlags) checkZones(ctx context.Context, v *verify.Verifier) {
 	}
 }
 
-// describe notes what the output says about the source: the tables that are not compared, and the gap.
+// describe notes what the output says about the source: the tables that are not compared, the gap, and the left messages that may be lost.
 func (f *verifyFlags) describe(v *verify.Verifier) {
 	f.tables = v.Source.TableNames()
 	f.leftOut = append(v.Source.LeftOut(), f.tables...)
 	f.gap = v.Gap
+
+	f.noLeft = nil
+	for _, o := range v.Source.Outboxes {
+		if o.LeftNeedsWAL() && o.Replayable() == nil {
+			f.noLeft = append(f.noLeft, incident.NoLeft(o.Table.Name))
+		}
+	}
 }
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -38,6 +39,9 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 		}
 	}
 	printRefused(out, r.Published.Refused)
+	if repaired || f.dryRun {
+		printCaveats(out, ofMissingRows(f.noLeft, r.Before))
+	}
 	f.printLeftOut()
 	if r.ClosedGap {
 		out.Say("Closed the gap, and dismissed %s. Rows that were deleted before the repair are lost, if there were any.", units.Rows(r.After.LeftOut()))
@@ -199,4 +203,21 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 	add("row deleted", c.BeforeTable, "messages that are older than the table's oldest row, so not checked")
 	add("without id", c.WithoutID, units.Agree(c.WithoutID, "its id is NULL, so it", "their id is NULL, so they")+" cannot be published")
 	return facts
+}
+
+// printCaveats prints costs as sentences.
+func printCaveats(out *screen.Screen, costs []incident.Cost) {
+	for _, caveat := range incident.Caveats(costs) {
+		out.Say("%s", sentence(caveat))
+	}
+}
+
+// ofMissingRows returns the costs of the tables that have missing rows.
+func ofMissingRows(costs []incident.Cost, found *missing.Found) (kept []incident.Cost) {
+	for _, c := range costs {
+		if slices.ContainsFunc(found.Tables, func(t missing.Counts) bool { return t.Table == c.Table && t.Missing > 0 }) {
+			kept = append(kept, c)
+		}
+	}
+	return kept
 }

@@ -91,6 +91,9 @@ func (p *Plan) count(s *State) {
 			p.loseOf("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from ", " are lost, and cannot be counted")
 		}
 		p.countLost(s, o)
+		if o.LeftNeedsWAL && s.toPublish(o) > 0 {
+			p.Lost = append(p.Lost, NoLeft(o.Table))
+		}
 		p.countTwice(s, o)
 	}
 

@@ -121,6 +121,8 @@ type Outbox struct {
 	OtherIDs bool
 	// DatedIDs means that a change of created_at changes its message ids.
 	DatedIDs bool
+	// LeftNeedsWAL means that a row which is read from the table may send no left message.
+	LeftNeedsWAL bool
 
 	// Missing counts the rows that the stream lacks and should have.
 	Missing int64

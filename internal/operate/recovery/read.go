@@ -183,7 +183,7 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 	}
 	defer source.CloseSQL(ctx, sql)
 	for _, o := range r.verifier.Source.Outboxes {
-		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil}
+		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil, LeftNeedsWAL: o.LeftNeedsWAL()}
 		if out.Kept {
 			grants, err := grantsToRead(ctx, sql, o)
 			if err != nil {
