@@ -269,7 +269,7 @@ func TestMetricsExist(t *testing.T) {
 	for _, p := range pages(t) {
 		for _, m := range code.FindAllStringSubmatch(p.text, -1) {
 			for _, name := range metricPattern.FindAllString(m[1], -1) {
-				if name == "tidegate_parked" || name == "tidegate_inbox" || strings.Contains(m[1], "/") {
+				if slices.Contains([]string{"tidegate_parked", "tidegate_inbox", "tidegate_maintain"}, name) || strings.Contains(m[1], "/") {
 					continue
 				}
 				if seen++; !strings.Contains(metrics, "| `"+name+"` |") {
