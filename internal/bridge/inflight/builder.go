@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"sort"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
@@ -13,8 +14,8 @@ import (
 
 // Builder makes the messages of rows. It writes nothing to PostgreSQL or NATS. It is not safe for concurrent use.
 type Builder struct {
-	// LookUp looks geometries up. It is called only if a row needs that.
-	LookUp func(ctx context.Context, batch []*lookup.Row) error
+	// LookUp looks up the first geometries of a batch, at least one, and returns their number. It is called only if a row needs that.
+	LookUp func(ctx context.Context, batch []*lookup.Row) (int, error)
 	// MaxPayload is max_payload of the NATS server.
 	MaxPayload int
 	// ReadLimits returns the current limits, which may have been raised. It is called before a row is refused for its size, at most
@@ -27,6 +28,8 @@ type Builder struct {
 	Observe func(r *Row, f *geometry.Feature)
 
 	batch []*lookup.Row
+	// ends holds, for each row, the length of batch after its look-ups.
+	ends  []int
 	spare []*geo
 	// limits holds what ReadLimits has returned during this Build.
 	limits map[*publish.Stream]Limits
@@ -36,20 +39,55 @@ type Builder struct {
 // A row that can never be published becomes Unpublishable. An error is not the fault of a row. After one, only some rows are built. It is
 // an error of LookUp, ErrStreamChanged, or a *publish.NotCoveredError.
 func (b *Builder) Build(ctx context.Context, rows []*Row) error {
-	b.batch = b.batch[:0]
+	for len(rows) > 0 {
+		n, err := b.BuildNext(ctx, rows)
+		if err != nil {
+			return err
+		}
+		rows = rows[n:]
+	}
+	return nil
+}
+
+// BuildNext is Build for as many of the first rows as one look-up answers, and returns their number. The others stay as they are.
+func (b *Builder) BuildNext(ctx context.Context, rows []*Row) (int, error) {
 	b.limits = nil
+	n, err := b.lookUp(ctx, rows)
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range rows[n:] {
+		b.takeBack(r)
+	}
+	return n, b.fill(ctx, rows[:n])
+}
+
+// lookUp returns how many of the first rows have all their geometries now. That is at least one, unless there are none.
+func (b *Builder) lookUp(ctx context.Context, rows []*Row) (int, error) {
+	b.batch, b.ends = b.batch[:0], b.ends[:0]
 	for _, r := range rows {
 		if r.Unpublishable == nil {
 			b.lend(r)
 			b.batch = r.AddLookups(b.batch)
 		}
-	}
-	if len(b.batch) > 0 {
-		if err := b.LookUp(ctx, b.batch); err != nil {
-			return err
-		}
+		b.ends = append(b.ends, len(b.batch))
 	}
 
+	// If the answer ends within a row, as between its present and its previous geometry, the rest of that row is asked for.
+	filled := 0
+	for wanted := len(b.batch); filled < wanted; {
+		n, err := b.LookUp(ctx, b.batch[filled:wanted])
+		if err != nil {
+			return 0, err
+		}
+		filled += n
+		wanted = b.ends[sort.SearchInts(b.ends, filled)]
+	}
+	return sort.SearchInts(b.ends, filled+1), nil
+}
+
+// fill makes the messages of rows whose look-ups are done.
+func (b *Builder) fill(ctx context.Context, rows []*Row) error {
 	for i, r := range rows {
 		prefetchBuffers(rows[i:])
 		if r.Unpublishable == nil && r.needsGeo() {
@@ -77,33 +115,27 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 	return nil
 }
 
-// lend gives a row the buffers for its geometries. They are larger than its message, and only needed until that is made.
+// lend gives a row what it needs for its look-ups, until its message is made.
 func (b *Builder) lend(r *Row) {
 	if n := len(b.spare) - 1; n >= 0 && r.geo == nil && r.needsGeo() {
 		r.geo, b.spare = b.spare[n], b.spare[:n]
 	}
 }
 
-// takeBack keeps the buffers of a row's geometries for the next rows, unless they have grown large. Without Parks it does nothing, and the
-// row keeps them.
+// takeBack frees a row's geometries, and keeps their structure for the next rows. Without Parks it does nothing, and the row keeps them.
 func (b *Builder) takeBack(r *Row) {
 	if r.geo == nil || !b.Parks {
 		return
 	}
-	held := 0
 	for g := r.geo; g != nil; g = g.before {
 		g.lookup = lookup.Row{}
-		g.feature.Previous = nil
-		held += cap(g.feature.JSON)
+		g.feature.Previous, g.feature.JSON = nil, nil
 	}
-	if held <= maxKeptBody && len(b.spare) < maxSpare {
+	if len(b.spare) < lookup.MostRows {
 		b.spare = append(b.spare, r.geo)
 	}
 	r.geo = nil
 }
-
-// maxSpare is about the rows of one Build.
-const maxSpare = 256
 
 // route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place. That message
 // is Pub.First. The row's look-ups must be done. An error means that the row is unpublishable.

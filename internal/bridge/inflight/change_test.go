@@ -52,7 +52,7 @@ func newPiers(tb testing.TB, layer, described bool) *piers {
 	noError(tb, err)
 	l, err := src.NewLookup(1 << 20)
 	noError(tb, err)
-	p.builder.LookUp = l.Batch
+	p.builder.LookUp = func(ctx context.Context, rows []*lookup.Row) (int, error) { return l.Next(ctx, rows, 1<<20) }
 	return p
 }
 
@@ -167,9 +167,9 @@ func TestNoGeometryIsOmittedForALimitThatWasRaised(t *testing.T) {
 	for limit, want := range map[int]error{10_000: nil, -1: ErrStreamChanged} {
 		p := newPiers(t, true, true)
 		p.builder.MaxPayload = 1 << 20
-		p.builder.LookUp = func(_ context.Context, rows []*lookup.Row) error {
+		p.builder.LookUp = func(_ context.Context, rows []*lookup.Row) (int, error) {
 			rows[0].Feature.Status = geometry.StatusOmittedTooLarge
-			return nil
+			return len(rows), nil
 		}
 		p.builder.ReadLimits = func(_ context.Context, known Limits) Limits {
 			return Limits{&publish.Stream{MaxMsgSize: limit}, known.MaxPayload}

@@ -15,12 +15,14 @@ type Queue struct {
 	Ready chan struct{}
 	// Taken is called when the items of a long queue were taken.
 	Taken func()
+	// LongAt is the number of items at which the queue is long. It must not change once the queue is in use.
+	LongAt int
 }
 
 // NewQueue returns an empty queue.
-func NewQueue() *Queue { return &Queue{Ready: make(chan struct{}, 1), Taken: func() {}} }
+func NewQueue() *Queue { return &Queue{Ready: make(chan struct{}, 1), Taken: func() {}, LongAt: long} }
 
-// long is the number of items at which a queue is long. It keeps the transformer busy with look-ups while the queue is refilled.
+// long is the usual LongAt. It keeps the reader busy while the queue is refilled.
 const long = 512
 
 // Long reports whether the reader is far behind, so that more items would only fill memory.
@@ -38,7 +40,7 @@ func (q *Queue) Put(items ...Item) {
 		items = items[1:]
 	}
 	q.items = append(q.items, items...)
-	q.long.Store(len(q.items) >= long)
+	q.long.Store(len(q.items) >= q.LongAt)
 	q.mu.Unlock()
 	if first {
 		select {

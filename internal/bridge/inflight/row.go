@@ -42,13 +42,17 @@ type Row struct {
 	// Admitted means that the row has passed the barrier of its published table. Postponed is set on the begin or end of a copy that is
 	// finished without being stored, because its table has parked rows. It has to be published again.
 	Admitted, Postponed bool
+	// Screened means that the Preparer has checked whether the row is stored.
+	Screened bool
 
-	// Owner, Parked and Stored are for rows that do not come from the slot.
+	// Owner, Parked, Unfinished and Stored are for rows that do not come from the slot.
 
 	// Owner is the record that the parker or the copier keeps of the row.
 	Owner any
 	// Parked means that the row comes from the bucket of parked rows.
 	Parked bool
+	// Unfinished is a count from which the row is subtracted when it is finished, or nil.
+	Unfinished *atomic.Int64
 	// Stored is called when a write to that bucket is acknowledged.
 	Stored func(seq uint64, now time.Time)
 
@@ -106,6 +110,11 @@ type Item struct {
 	Milestone decoder.LSN
 	// LastCommit is the end of the last transaction that the milestone covers. It is 0 if that covers only the WAL of an idle server.
 	LastCommit decoder.LSN
+}
+
+// NeedsLookup reports whether the item is a row whose geometry may have to be looked up.
+func (it Item) NeedsLookup() bool {
+	return it.Row != nil && it.Row.Outbox != nil && it.Row.Outbox.Features != nil
 }
 
 // AppendMilestone appends a milestone. Milestones without a row between them are merged, so that transactions without outbox
@@ -166,6 +175,9 @@ func (p *Pool) Put(r *Row) {
 	}
 
 	r.unshare()
+	if body := r.Pub.Msg.Body; cap(body) > slimBody+2*len(body) { // with uneven sizes, every row would grow to the largest that it has met
+		r.DropMessages()
+	}
 	r.Pub.Reset()
 	for g := r.geo; g != nil; g = g.before {
 		g.lookup = lookup.Row{}
@@ -175,6 +187,8 @@ func (p *Pool) Put(r *Row) {
 	r.Previous = nil
 	r.Admitted = false
 	r.Postponed = false
+	r.Screened = false
+	r.Unfinished = nil
 	if r.left != nil {
 		r.left.Reset()
 	}
@@ -222,9 +236,13 @@ func (r *Row) Shed() {
 
 // dropBodies frees the messages of a row that will not be published, if they are large.
 func (r *Row) dropBodies() {
-	if cap(r.Pub.Msg.Body) <= maxKeptBody {
-		return
+	if cap(r.Pub.Msg.Body) > maxKeptBody {
+		r.DropMessages()
 	}
+}
+
+// DropMessages frees the bodies of a row's messages, which must not be in flight.
+func (r *Row) DropMessages() {
 	r.Pub.Msg.Body = nil
 	if r.left != nil {
 		r.left.Body = nil

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,8 @@ type Preparer struct {
 	Renumbered map[CommitRow]uint64
 
 	budget *inflight.Budget
+	// room is how many bytes one look-up may return.
+	room int
 	// tails holds what each stream has stored of the rows that may come again.
 	tails map[*publish.Stream]*publish.Tail
 	// overlap is nil unless SkipOverlap was called.
@@ -35,8 +38,6 @@ type Preparer struct {
 	lookingUp atomic.Bool
 
 	batch []*inflight.Row
-	// largest is the size of the largest geometry of recent look-ups, in bytes. It decays slowly.
-	largest int64
 	// key is the buffer for the message id of the row that SkipStored examines.
 	key []byte
 }
@@ -48,15 +49,17 @@ type CommitRow struct {
 }
 
 const (
-	// chunk is the most items that are processed together. All of them wait for the slowest look-up.
+	// chunk is the most rows without a look-up that are processed together.
 	chunk = 256
-	// lookupMemory bounds the size of the geometries in one batch of look-ups, estimated from the largest recent one.
-	lookupMemory = 8 << 20
+	// lookupShare divides publish.max_in_flight_bytes into the room for one look-up. Its GeoJSON and the messages for two places take
+	// four times as much, and three pollers work at once. Together they then exceed the budget by half at most.
+	lookupShare = 24
 )
 
 // NewPreparer returns a Preparer for the source's rows. l may be nil if no outbox looks geometries up.
 func (r *Resources) NewPreparer(budget *inflight.Budget, l *lookup.Lookup, maxPayload int) *Preparer {
 	p := &Preparer{Lookup: l, budget: budget, tails: map[*publish.Stream]*publish.Tail{}, source: r.Config.Source.Name, metrics: r.Metrics}
+	p.room = int(r.Config.Publish.MaxInFlightBytes / lookupShare)
 	p.Builder = inflight.Builder{LookUp: p.lookUpBatch, MaxPayload: maxPayload, ReadLimits: r.readLimits, Parks: true}
 	p.Builder.Observe = r.observeGeometry
 	r.Pool.LimitChanges(r.Config.Publish.MaxRow, maxPayload)
@@ -72,56 +75,79 @@ func (p *Preparer) Tail(s *publish.Stream) *publish.Tail { return p.tails[s] }
 // LookingUp reports whether a look-up is in progress. Any goroutine may call it.
 func (p *Preparer) LookingUp() bool { return p.lookingUp.Load() }
 
-// ChunkSize returns how many items to process together, and whether any of them needs a look-up. There are fewer if their
-// geometries may be large. n is at least 1, unless items is empty.
-func (p *Preparer) ChunkSize(items []inflight.Item) (n int, features bool) {
-	perLookup := int(max(1, min(chunk, lookupMemory/max(p.largest, 1<<10))))
-	items = items[:min(len(items), chunk)]
-	lookups := 0
-	for i, it := range items {
-		if it.Row != nil && it.Row.Outbox != nil && it.Row.Outbox.Features != nil {
+// ChunkSize returns how many items to pass to Prepare at once, and whether any of them needs a look-up. n is at least 1, unless items is empty.
+func ChunkSize(items []inflight.Item) (n int, features bool) {
+	lookups, others := 0, 0
+	for n < len(items) && lookups < lookup.MostRows && others < chunk {
+		switch {
+		case items[n].NeedsLookup():
 			lookups++
-			if it.Row.Previous != nil {
-				lookups++
-			}
-			if lookups > perLookup {
-				return max(i, 1), true
-			}
+		case items[n].Row != nil || lookups == 0:
+			others++
 		}
+		n++
 	}
-	return len(items), lookups > 0
+	return n, lookups > 0
 }
 
-// Prepare fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable). It adds the memory of the
+// Prepare processes the first items, and returns their number. That is less than all if their geometries are large or slow, but at least one. The
+// caller passes the others again.
+//
+// It fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable). It adds the memory of the
 // messages to the budget, also after an error. Items that are no rows of an outbox or a table are skipped.
-func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
-	p.batch = p.batch[:0]
+func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) (int, error) {
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
+	if err := p.screen(ctx, items); err != nil {
+		return 0, err
+	}
 
+	built, err := p.Builder.BuildNext(ctx, p.batch)
+	if err := p.account(ctx, p.batch[:built], err); err != nil {
+		return 0, err
+	}
+	if built == len(p.batch) {
+		return len(items), nil
+	}
+	return slices.IndexFunc(items, func(it inflight.Item) bool { return it.Row == p.batch[built] }), nil
+}
+
+// screen skips the rows that are stored already, and collects those that need a message in p.batch. It examines each row only once.
+func (p *Preparer) screen(ctx context.Context, items []inflight.Item) error {
+	p.batch = p.batch[:0]
 	for i, it := range items {
 		inflight.PrefetchEvents(items[i:])
 		r := it.Row
 		if r == nil || r.Outbox == nil {
 			continue
 		}
-		p.Identify(r)
-		p.SkipStored(r)
-		if err := p.skipOverlapping(ctx, r, false); err != nil {
-			return err
+
+		isNew := !r.Screened
+		r.Screened = true
+		if isNew {
+			p.Identify(r)
+			p.SkipStored(r)
+			if err := p.skipOverlapping(ctx, r, false); err != nil {
+				return err
+			}
 		}
 		if r.Unpublishable != nil || r.Pub.Done {
 			continue
 		}
+
 		walLackedGeometry := r.Geometry == nil && r.Outbox.FeatureTable != nil && r.Event.XID != 0
-		if walLackedGeometry {
+		if walLackedGeometry && isNew {
 			p.metrics.LookupFallbacks.Inc()
 		}
 		p.batch = append(p.batch, r)
 	}
+	return nil
+}
 
-	err := p.Builder.Build(ctx, p.batch)
-	for _, r := range p.batch {
+// account adds built rows to the budget, and looks for their messages among the stored ones. err is the builder's. It is returned, or else
+// the first error of that search.
+func (p *Preparer) account(ctx context.Context, rows []*inflight.Row, err error) error {
+	for _, r := range rows {
 		p.budget.Grow(r)
 		hasMessage := r.Unpublishable == nil || inflight.IsLimit(r.Unpublishable) // the limit may have been higher when it was stored
 		if err == nil && hasMessage {
@@ -266,22 +292,23 @@ func (p *Preparer) skip(r *inflight.Row, seq uint64) {
 	p.metrics.Skipped.Inc()
 }
 
-// lookUpBatch looks up the geometries of the batch. It also updates p.largest, by which ChunkSize limits the next one.
-func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) error {
+// lookUpBatch is Builder.LookUp.
+func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, error) {
 	start := time.Now()
 	p.lookingUp.Store(true)
 	defer p.lookingUp.Store(false)
-	if err := p.Lookup.Batch(ctx, batch); err != nil {
-		return err
+	n, err := p.Lookup.Next(ctx, batch, p.room)
+	if err != nil {
+		return 0, err
 	}
+	batch = batch[:n]
+
 	p.metrics.Lookup.Observe(time.Since(start).Seconds())
 	p.metrics.LookupsByPrimary.Add(float64(p.Lookup.ByPrimary()))
-	p.largest -= p.largest / 64
 	for _, l := range batch {
 		if !l.Given || l.Version != nil { // not a previous geometry
 			p.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
-		p.largest = max(p.largest, int64(len(l.Feature.JSON)+len(l.Values)+len(l.Properties)))
 	}
-	return nil
+	return n, nil
 }

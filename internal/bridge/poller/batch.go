@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -410,31 +411,52 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 // sendRows sends the rows of a batch, as many at a time as the memory allows.
 func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 	clear(p.waiting)
-	p.sendUntil = time.Now().Add(sendTime)
+	began := time.Now()
+	p.sendUntil = began.Add(sendTime)
 	defer func() { p.sendUntil = time.Time{} }()
 	for begin := 0; begin < len(b.rows); {
-		n, _ := p.preparer.ChunkSize(b.items[begin:]) // geometries may be large
+		n, err := p.prepare(ctx, b, begin)
+		if err != nil {
+			return err
+		}
 		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {
 			return err
 		}
 		begin += n
-		if p.budget.Full() {
+
+		timeIsUp := time.Since(began) > sendTime && begin < len(b.rows)
+		if p.budget.Full() || timeIsUp {
 			if err := p.send(ctx); err != nil {
 				return err
 			}
 			p.free(b.rows[:begin])
+			clear(b.items[:begin])
+		}
+		if timeIsUp {
+			return errTimeIsUp
 		}
 	}
 	return p.send(ctx)
 }
 
-// enqueue passes some rows of a batch to the publisher, and parks those that cannot be published. It does not wait for answers: send does. Rows
+// prepare makes the messages of some rows from an index on, and returns their number. The time of their look-up is not taken from the time to
+// send them, so that a batch makes progress however slow PostGIS is.
+func (p *Poller) prepare(ctx context.Context, b *batch, from int) (int, error) {
+	began := time.Now()
+	n, _ := instance.ChunkSize(b.items[from:])
+	n, err := p.preparer.Prepare(ctx, b.items[from:from+n])
+	if took := time.Since(began); err == nil && took > pingEvery {
+		p.sendUntil = p.sendUntil.Add(took)
+		p.res.Health.Beat()
+		err = b.timeLimit.extend(ctx, p.confirmLocks)
+	}
+	return n, err
+}
+
+// enqueue passes prepared rows of a batch to the publisher, and parks those that cannot be published. It does not wait for answers: send does. Rows
 // that are stored already or discarded are finished at once, even if their aggregate waits, because they send nothing.
 func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	p.skipStored(b, b.rows[from:to])
-	if err := p.preparer.Prepare(ctx, b.items[from:to]); err != nil {
-		return err
-	}
 	if ctx.Err() != nil {
 		return errorpolicy.FromNATS(context.Cause(ctx))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -49,8 +50,9 @@ func (p *Poller) matchMessages(ctx context.Context, t *table, rows []*row, found
 		}
 	}
 	for len(items) > 0 {
-		n, _ := p.preparer.ChunkSize(items)
-		if err := p.preparer.Prepare(ctx, items[:n]); err != nil {
+		n, _ := instance.ChunkSize(items)
+		n, err := p.preparer.Prepare(ctx, items[:n])
+		if err != nil {
 			return err
 		}
 		all, ctx := errgroup.WithContext(ctx)

@@ -209,8 +209,8 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 // publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
 // the next call, which recognizes those that are stored. The results are those of publishNext, or both false if another instance has the lock.
 func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
-	defer cancel()
+	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
+	defer func() { err = limit.end(ctx, err) }()
 	if err := p.begin(ctx); err != nil {
 		return false, false, err
 	}
@@ -300,16 +300,36 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 }
 
 // publishLate publishes requested rows, except those that the stream already has at or after the sequence from. It sets row.finished for each
-// row that is stored, now or before. It must be called through whileLocked.
+// row that is stored, now or before. It may leave the last rows to the next call. It must be called through whileLocked.
 func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
 	tail, err := stream.ReadTail(ctx, from-1, p.res.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	p.preparer.SetTail(stream, tail)
-	if err := p.preparer.Prepare(ctx, items); err != nil {
-		return err
+	clear(p.waiting)
+	for began := time.Now(); len(items) > 0 && time.Since(began) < sendTime; {
+		n, err := p.preparer.Prepare(ctx, items)
+		if err != nil {
+			return err
+		}
+		if err := p.sendLate(ctx, items[:n]); err != nil {
+			return err
+		}
+		for _, it := range items[:n] {
+			it.Row.DropMessages()
+		}
+		items = items[n:]
+
+		if len(p.waiting) > 0 { // a row was taken back, and the later ones of its aggregate must not overtake it
+			break
+		}
 	}
+	return nil
+}
+
+// sendLate sends requested rows that are prepared, and takes them out of the budget.
+func (p *Poller) sendLate(ctx context.Context, items []inflight.Item) error {
 	now := time.Now()
 	for _, it := range items {
 		defer p.budget.Add(-it.Row.Pub.Size)

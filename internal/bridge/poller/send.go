@@ -40,6 +40,12 @@ func (p *Poller) send(ctx context.Context) error {
 	p.res.AddInFlight(rows, bytes)
 	defer p.res.AddInFlight(-rows, -bytes)
 
+	// Answers may have arrived during a slow look-up. A Tick before they are read would take them for overdue.
+	unread := 0
+	if p.lookup != nil {
+		unread = len(p.acks.C)
+	}
+
 	checked, begun := time.Now(), make(chan struct{}, 1)
 	begun <- struct{}{} // rows that the publisher has gathered wait for a Tick
 	for !p.publisher.Idle() {
@@ -51,6 +57,7 @@ func (p *Poller) send(ctx context.Context) error {
 		case <-ctx.Done():
 			return errorpolicy.FromNATS(context.Cause(ctx))
 		case m := <-p.acks.C:
+			unread--
 			err = p.answered(ctx, m)
 		case <-p.res.Link.Changed:
 		case <-begun:
@@ -59,7 +66,7 @@ func (p *Poller) send(ctx context.Context) error {
 		}
 
 		now := time.Now()
-		if err == nil {
+		if err == nil && unread <= 0 {
 			err = p.publisher.Tick(now)
 			if unsent := (*ordered.SendError)(nil); errors.As(err, &unsent) {
 				err = p.parkOrFail(unsent.Row, err, now)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -17,10 +18,19 @@ type timeLimit struct {
 	extendedAt time.Time
 }
 
+// newTimeLimit starts the limit. When the time is up, cause says why. If it returns nil, it is asked again after a while.
 func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *timeLimit) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(batchTimeout, func() { cancel(cause()) })
-	return ctx, &timeLimit{timer: timer, cancel: cancel, extendedAt: time.Now()}
+	l := &timeLimit{cancel: cancel, extendedAt: time.Now()}
+	l.timer = time.AfterFunc(math.MaxInt64, func() {
+		if why := cause(); why != nil || ctx.Err() != nil {
+			cancel(why)
+			return
+		}
+		l.timer.Reset(sendTime)
+	})
+	l.timer.Reset(batchTimeout) // only now may the function read l.timer
+	return ctx, l
 }
 
 // extend lets the time begin again. It confirms the locks first, which also keeps the server from ending the transaction as idle.
@@ -49,13 +59,17 @@ func (l *timeLimit) end(ctx context.Context, err error) error {
 	return err
 }
 
-// whyOverdue returns the cause with which the limit ends a batch. It is safe for concurrent use.
+// whyOverdue returns the cause with which the limit ends a batch. It returns nil while PostGIS works on a look-up, which has time limits of its own.
+// It is safe for concurrent use.
 func (p *Poller) whyOverdue() error {
 	if p.lookup == nil {
 		return errUnknownOutcome
 	}
 	if why, waiting := p.lookup.Waiting(); waiting {
 		return fmt.Errorf("look up geometries: %w: %s", errorpolicy.ErrHeldUp, why)
+	}
+	if p.preparer.LookingUp() {
+		return nil
 	}
 	return errUnknownOutcome
 }

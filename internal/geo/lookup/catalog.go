@@ -29,7 +29,7 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 	}
 
 	if q.given {
-		c.source = given(c.postgis)
+		c.source = given
 		return c, nil
 	}
 
@@ -50,7 +50,7 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 		}
 		keyTypes = append(keyTypes, keyType)
 	}
-	c.source = t.features(c.postgis, keyTypes)
+	c.source = t.features(keyTypes)
 	return c, nil
 }
 
@@ -78,7 +78,11 @@ func (s *session) columnType(ctx context.Context, t *Table, column string) (stri
 	return "", drift
 }
 
-const lockTimeout = "55P03"
+// SQLSTATEs of a statement that has waited too long.
+const (
+	lockTimeout = "55P03"
+	cancelled   = "57014"
+)
 
 // lockHolder returns which process has locked the table that was last queried; "" if that is unknown.
 func (s *session) lockHolder(ctx context.Context) string {

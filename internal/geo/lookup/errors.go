@@ -23,6 +23,9 @@ var errStandby = errors.New("the server is a standby; a standby can only be used
 // errSilent is transient: a new connection may work.
 var errSilent = errors.New("PostgreSQL does not respond and is not executing the look-up; reconnecting")
 
+// errKeyChanged is transient: a new session reads the types again. See Table.hasKeys.
+var errKeyChanged = errors.New("the type of the feature's id has changed")
+
 // valueError is a server error that a value in the statement caused.
 type valueError struct{ err *pgconn.PgError }
 
@@ -80,7 +83,7 @@ func (s *session) adviseGrants(ctx context.Context, err error) {
 
 // mayBeTimeout reports whether statement_timeout may have caused err. That includes every value error, because PostGIS can report the
 // cancellation as another error. Only the elapsed time tells them apart.
-func mayBeTimeout(err error) bool { return isValueError(err) || sqlState(err) == "57014" }
+func mayBeTimeout(err error) bool { return isValueError(err) || sqlState(err) == cancelled }
 
 func sqlState(err error) string {
 	var pg *pgconn.PgError
@@ -112,7 +115,7 @@ func brief(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "PostgreSQL does not answer"
 	}
-	for _, known := range []error{errStandby, errSilent, errBehind, errUnrelatedServer} {
+	for _, known := range []error{errStandby, errSilent, errKeyChanged, errBehind, errUnrelatedServer} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}

@@ -43,7 +43,7 @@ type Table struct {
 	Properties []string // columns that are read with the geometry
 }
 
-// Row is one feature to look up. Batch fills Feature, which must not be nil. Its slices stay valid until it is filled again.
+// Row is one feature to look up. Next fills Feature, which must not be nil. Its slices stay valid until it is filled again.
 type Row struct {
 	Table   *Table
 	ID      []byte      // key of the feature, as text
@@ -56,10 +56,13 @@ type Row struct {
 	Geometry []byte
 	Feature  *geometry.Feature
 	// Values holds the columns Table.Properties: the OIDs of their types, and the text of a record, as in `23 25 (7,"a b")`. It is
-	// given or read with the geometry. Batch writes it to Properties as a JSON object, unless that is too large.
+	// given or read with the geometry. Next writes it to Properties as a JSON object, unless that is too large.
 	Values, Properties []byte
 	// Unreadable is set if PostgreSQL cannot convert a property to UTF-8. The row must not be published without it.
 	Unreadable error
+
+	// postponed is set if the last round has ended before this row.
+	postponed bool
 }
 
 // statementKey is what rows must have in common to be answered by one statement.
@@ -82,6 +85,7 @@ type Lookup struct {
 	session   *session
 	asked     []*Row // rows of the last batch that need a server
 	pending   []*Row
+	reach     int // how many rows Next may ask for
 	cause     atomic.Pointer[string]
 }
 
@@ -113,7 +117,7 @@ func newLookup(at server, log *slog.Logger) (*Lookup, error) {
 		}
 		at.login = func(_ context.Context, url string, connect func(string) error) error { return connect(url) }
 	}
-	return &Lookup{server: at, log: log, silence: silence}, nil
+	return &Lookup{server: at, log: log, silence: silence, reach: MostRows}, nil
 }
 
 // Login supplies the current credentials, like slot.Config.Login.
@@ -157,7 +161,7 @@ func (l *Lookup) Close() {
 	}
 }
 
-// Waiting returns what Batch is waiting for, and whether it is waiting at all.
+// Waiting returns what Next is waiting for, and whether it is waiting at all.
 func (l *Lookup) Waiting() (string, bool) {
 	if c := l.cause.Load(); c != nil {
 		return *c, true
@@ -176,16 +180,52 @@ func (l *Lookup) Away() string {
 	return l.replica.lastFailure
 }
 
-// ByPrimary returns how many rows of the last Batch the replica left to the primary.
+// ByPrimary returns how many rows of the last Next the replica left to the primary.
 func (l *Lookup) ByPrimary() int { return l.byPrimary }
 
-// Batch fills the Feature of every row. It retries with backoff, without a time limit, while the server cannot be reached or a
-// row's transaction is not visible. It returns only the errors of ctx and *exitcode.Error. Some rows may be filled by then.
-// With the limits of package waitlimit, it also returns the error of a wait that has reached them.
+// MostRows is how many rows Next fills at most. A round trip of some milliseconds then takes less time than PostGIS needs for small shapes.
+const MostRows = 1024
+
+// Batch is Next for all rows, without a limit on their memory.
 func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
+	for len(rows) > 0 {
+		n, err := l.Next(ctx, rows, math.MaxInt32)
+		if err != nil {
+			return err
+		}
+		rows = rows[n:]
+	}
+	return nil
+}
+
+// Next fills the Feature of the first rows, and returns their number, which is at least 1 unless there are none. It stops when their geometries
+// and properties reach room bytes, and at a row that is slow. The other rows may be changed too, and have to be passed again.
+//
+// It retries with backoff, without a time limit, while the server cannot be reached or a row's transaction is not visible. It returns only the
+// errors of ctx and *exitcode.Error. With the limits of package waitlimit, it also returns the error of a wait that has reached them.
+func (l *Lookup) Next(ctx context.Context, rows []*Row, room int) (int, error) {
+	rows = rows[:min(len(rows), l.reach)]
+	if err := l.fillWithin(ctx, rows, max(room, 1)); err != nil {
+		return 0, err
+	}
+
+	// The server also searches for the rows that it does not answer, so they must not outnumber the others by far.
+	const growth = 8
+	n := slices.IndexFunc(rows, func(r *Row) bool { return r.postponed })
+	if n < 0 {
+		l.reach = min(growth*l.reach, MostRows)
+		return len(rows), nil
+	}
+	l.reach = min(growth*n, MostRows)
+	return n, nil
+}
+
+// fillWithin fills each row or postpones it. It never postpones the first.
+func (l *Lookup) fillWithin(ctx context.Context, rows []*Row, room int) error {
 	l.asked = l.asked[:0]
 	l.refreshSnapshot(ctx, rows)
 	for _, r := range rows {
+		r.postponed = false
 		needsServer := !r.Given || r.Values != nil || !l.sees(r)
 		if needsServer || !fillWithoutServer(r) {
 			l.asked = append(l.asked, r)
@@ -194,10 +234,10 @@ func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 
 	rows, l.byPrimary = l.asked, 0
 	if l.replica != nil && len(rows) > 0 {
-		rows = l.replica.answer(ctx, l, rows)
+		rows = l.replica.answer(ctx, l, rows, room)
 		l.byPrimary = len(rows)
 	}
-	return l.fillWithRetries(ctx, rows)
+	return l.fillWithRetries(ctx, rows, room)
 }
 
 // sees reports whether a row's transaction is known to be visible.
@@ -218,7 +258,7 @@ func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
 // fillWithRetries fills rows from this server, and asks again for those whose commit is not visible yet. On the primary, it also reconnects after
 // transient errors. On a replica it returns them, so that the primary answers instead. A fatal error on an older connection is tried once
 // more on a new one, and then returned. It also ends with the cause of ctx, or with a *waitError: see hasWaitedEnough.
-func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
+func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) error {
 	defer l.cause.Store(nil)
 	l.pending = append(l.pending[:0], rows...)
 	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
@@ -226,7 +266,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 
 	for len(l.pending) > 0 {
 		wasConnected := l.session != nil
-		err := l.queryPending(ctx)
+		err := l.queryPending(ctx, room)
 		switch {
 		case ctx.Err() != nil:
 			l.disconnect()
@@ -248,6 +288,9 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row) error {
 			return err
 		default:
 			cause := "geometry look-up: " + brief(err)
+			if sqlState(err) == cancelled {
+				cause = "geometry look-up: PostGIS has not answered in time"
+			}
 			if sqlState(err) == lockTimeout {
 				cause = "geometry look-up: lock timeout" + l.session.lockHolder(ctx)
 			}
@@ -287,9 +330,9 @@ func (e *waitError) Error() string { return e.cause }
 func (e *waitError) Unwrap() error { return e.last }
 
 // queryPending connects if needed, and answers the pending rows in groups of one statementKey. Afterwards only the rows whose transaction
-// was not visible are pending. After an error all rows stay pending, possibly reordered, and the next call fills them again. Their order
-// does not matter, because each Row holds its own result.
-func (l *Lookup) queryPending(ctx context.Context) error {
+// was not visible are pending. After an error all rows stay pending, possibly reordered, and the next call fills them again. The first
+// row stays the first. Rows beyond room are postponed, and are not pending any more.
+func (l *Lookup) queryPending(ctx context.Context, room int) error {
 	if l.session == nil {
 		s, err := l.connect(ctx)
 		if err != nil {
@@ -298,15 +341,18 @@ func (l *Lookup) queryPending(ctx context.Context) error {
 		l.session = s
 	}
 	l.session.invisible = l.session.invisible[:0]
+	l.session.received = 0
 	for rest := l.pending; len(rest) > 0; {
-		groupSize := partition(rest)
-		if err := l.session.answer(ctx, rest[:groupSize]); err != nil {
+		group := rest[:partition(rest)]
+		rest = rest[len(group):]
+
+		share := room - l.session.received
+		if len(rest) > 0 { // the rows of the other groups may lie between these
+			share -= share / 2
+		}
+		if err := l.session.fillGroup(ctx, group, share); err != nil {
 			return err
 		}
-		if err := l.session.writeProperties(ctx, rest[:groupSize]); err != nil {
-			return err
-		}
-		rest = rest[groupSize:]
 	}
 	l.pending = append(l.pending[:0], l.session.invisible...)
 	return nil

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"strings"
+	"sync"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 )
@@ -50,12 +51,21 @@ func fill(r *Row, values [][]byte) {
 	}
 }
 
-// encode returns no error. If the encoder cannot read what PostGIS wrote, the kind of geometry is unsupported.
+// encoders holds features for their buffers, which are several times as large as the GeoJSON.
+var encoders = sync.Pool{New: func() any { return new(geometry.Feature) }}
+
+// encode fills f, which then holds no memory but its GeoJSON. If the encoder cannot read what PostGIS wrote, the kind of geometry is unsupported.
 func encode(f *geometry.Feature, ewkb []byte, t *Table) {
-	if err := geometry.Encode(f, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes}); err != nil {
-		f.Reset()
+	encoded, _ := encoders.Get().(*geometry.Feature)
+	defer encoders.Put(encoded)
+	if err := geometry.Encode(encoded, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes}); err != nil {
 		f.Status = geometry.StatusUnsupported
+		return
 	}
+
+	f.Status, f.JSON = encoded.Status, bytes.Clone(encoded.JSON)
+	f.BBox, f.HasBBox = encoded.BBox, encoded.HasBBox
+	f.Lon, f.Lat, f.HasPoint = encoded.Lon, encoded.Lat, encoded.HasPoint
 }
 
 // compare sets the status if the feature's version is not that of the event. A status other than ok stays.

@@ -3,6 +3,7 @@ package lookup
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -36,13 +37,13 @@ type replica struct {
 
 // answer fills rows, and returns those that the primary has to fill. After any error those are all rows, even if some were filled, and the
 // replica is not asked for r.pause. The result is valid until the next call.
-func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row) []*Row {
+func (r *replica) answer(ctx context.Context, primary *Lookup, rows []*Row, room int) []*Row {
 	if time.Now().Before(r.retryAt) {
 		return rows
 	}
 	err := r.awaitReplay(ctx, primary, rows)
 	if err == nil {
-		err = r.fill(ctx, rows)
+		err = r.fill(ctx, rows, room)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -132,22 +133,26 @@ func (r *replica) reconnect(ctx context.Context, primary *Lookup) error {
 
 // fill asks the server. Rows that were read from their table have no commit LSN. They are not sent to a standby, which may not
 // have the commit yet. Those rows go to r.forPrimary, and so do the rows that a standby reports as missing or stale.
-func (r *replica) fill(ctx context.Context, rows []*Row) error {
-	r.asked, r.forPrimary = r.asked[:0], r.forPrimary[:0]
-	for _, row := range rows {
-		if r.session.standby && row.Commit == 0 && !row.Given {
-			r.forPrimary = append(r.forPrimary, row)
-		} else {
-			r.asked = append(r.asked, row)
-		}
-	}
-	if err := r.fillWithRetries(ctx, r.asked); err != nil || !r.session.standby {
+// They keep their order.
+func (r *replica) fill(ctx context.Context, rows []*Row, room int) error {
+	isStandby := r.session.standby
+	needsPrimary := func(row *Row) bool { return isStandby && row.Commit == 0 && !row.Given }
+	r.asked = slices.DeleteFunc(append(r.asked[:0], rows...), needsPrimary)
+	r.forPrimary = r.forPrimary[:0]
+	if err := r.fillWithRetries(ctx, r.asked, room); err != nil || !isStandby {
 		return err
 	}
-	for _, row := range r.asked {
-		if s := row.Feature.Status; s == geometry.StatusMissing || s == geometry.StatusStale || row.PropertiesStatus() == geometry.StatusStale {
+
+	for _, row := range rows {
+		if needsPrimary(row) || !row.postponed && row.mayBeBehind() {
 			r.forPrimary = append(r.forPrimary, row)
 		}
 	}
 	return nil
+}
+
+// mayBeBehind reports whether the primary may have a better answer for a filled row.
+func (r *Row) mayBeBehind() bool {
+	status := r.Feature.Status
+	return status == geometry.StatusMissing || status == geometry.StatusStale || r.PropertiesStatus() == geometry.StatusStale
 }

@@ -28,19 +28,18 @@ const (
 // catalog is what the statements need from the server's catalog.
 type catalog struct {
 	postgis string // quoted schema of the PostGIS extension
-	source  string // the FROM item of the statements
+	source  string // the FROM item of the statements: ord, found, version, vals and geom, in the order of ord
 }
 
-// given returns the FROM item for a parameter that holds the geometries themselves, as PostgreSQL writes them. No table is
+// given is the FROM item for a parameter that holds the geometries themselves, as PostgreSQL writes them. No table is
 // read.
-func given(postgis string) string {
-	return fmt.Sprintf(`(SELECT ord, true AS found, NULL::text AS version, NULL::text AS vals, value::%s.geometry AS geom
-          FROM unnest($1::text[]) WITH ORDINALITY AS k(value, ord) OFFSET 0) AS t`, postgis)
-}
+const given = `(SELECT ord, true AS found, NULL::text AS version, NULL::text AS vals, geom
+          FROM unnest($1::text[]) WITH ORDINALITY AS k(geom, ord) ORDER BY ord OFFSET 0) AS t`
 
 // features returns the FROM item for a parameter that holds ids. keys are the types of the id columns. Because of the LEFT
-// JOIN, a missing feature still gets a row.
-func (t *Table) features(postgis string, keys []string) string {
+// JOIN, a missing feature still gets a row. The subquery around the parameter hides the number of ids from the planner, which would
+// otherwise read a whole table for each large batch.
+func (t *Table) features(keys []string) string {
 	version := "NULL::text"
 	if t.Version != "" {
 		version = pgquote.Ident(t.Version) + "::text"
@@ -49,9 +48,21 @@ func (t *Table) features(postgis string, keys []string) string {
 	for i, column := range t.ID {
 		fmt.Fprintf(&ids, "%s AS id%d, ", pgquote.Ident(column), i+1)
 	}
-	return fmt.Sprintf(`unnest($1::text[]) WITH ORDINALITY AS k(id, ord)
-          LEFT JOIN (SELECT true AS found, %s%s AS version, %s AS vals, %s::%s.geometry AS geom FROM %s) AS t ON %s`,
-		ids.String(), version, t.values(), pgquote.Ident(t.Geom), postgis, pgquote.Table(t.Table), match(keys))
+	return fmt.Sprintf(`(SELECT ord, found, version, vals, geom FROM unnest((SELECT $1::text[])) WITH ORDINALITY AS k(id, ord)
+          LEFT JOIN (SELECT true AS found, %s%s AS version, %s AS vals, %s AS geom FROM %s) AS t ON %s
+          WHERE %s ORDER BY ord OFFSET 0) AS t`,
+		ids.String(), version, t.values(), pgquote.Ident(t.Geom), pgquote.Table(t.Table), match(keys), t.hasKeys(keys))
+}
+
+// hasKeys returns the condition that the id columns still have their types. The server checks it before it casts an id. Without it, an id that
+// needs a widened column would overflow, and its feature would look deleted.
+func (t *Table) hasKeys(keys []string) string {
+	conditions := make([]string, len(keys))
+	for i, key := range keys {
+		column := "(SELECT " + pgquote.Ident(t.ID[i]) + " FROM " + pgquote.Table(t.Table) + " WHERE false)"
+		conditions[i] = "pg_catalog.pg_typeof(" + column + ") = " + pgquote.Literal(key) + "::pg_catalog.regtype"
+	}
+	return strings.Join(conditions, " AND ")
 }
 
 // match returns the condition under which a feature t has the key k.id.
@@ -73,9 +84,12 @@ func match(keys []string) string {
 // what is below it more than once. ST_CollectionExtract leaves out empty members, because ST_PointOnSurface of points or lines with one
 // crashes the server (GEOS 3.11). Without checkValidity, valid is null.
 //
-// Read it from the inside out: "asked" turns curves into lines, "parted" splits collections and surfaces into simple parts, "flattened"
-// chooses which form to transform, and "placed" checks validity and transforms to SRID 4326. The outermost SELECT returns the geometry,
-// or only the bbox and a point of a big one.
+// Read it from the inside out: "admitted" stops at the limit, "loaded" unpacks each geometry once, "asked" turns curves into lines, "parted"
+// counts the bytes and splits collections and surfaces into simple parts, "flattened" chooses which form to transform, and "placed" checks
+// validity and transforms to SRID 4326. The outermost SELECT returns the geometry, or only the bbox and a point of a big one.
+//
+// It answers the first row, and further ones until their bytes reach $2. PostgreSQL takes one row at a time through all levels, and a setting
+// of the transaction carries the sum back to "admitted". A window function would unpack every geometry, also those beyond the limit.
 func (t *Table) sql(c catalog, checkValidity bool) string {
 	valid := "NULL::bool"
 	if checkValidity {
@@ -86,7 +100,7 @@ func (t *Table) sql(c catalog, checkValidity bool) string {
 		point = "ST_Centroid"
 	}
 	return strings.NewReplacer(
-		"{source}", c.source, "{gis}", c.postgis,
+		"{source}", c.source, "{gis}", c.postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
 		"{assume}", strconv.Itoa(t.AssumeSRID), "{max}", strconv.Itoa(t.maxBytes()), "{point}", point, "{valid}", valid,
 	).Replace(`
 SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
@@ -104,28 +118,39 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
                     WHEN (SELECT true FROM {gis}.spatial_ref_sys AS r WHERE r.srid = flattened.srid)
                     THEN {gis}.ST_Transform({gis}.ST_SetSRID(wanted, srid), 4326) END AS geom
   FROM (SELECT *, CASE WHEN big THEN flat ELSE linear END AS wanted
-  FROM (SELECT *, CASE WHEN kind NOT IN ('GEOMETRYCOLLECTION', 'POLYHEDRALSURFACE', 'TIN', 'TRIANGLE') THEN linear
-                       ELSE (SELECT {gis}.ST_Collect(CASE {gis}.GeometryType(part.geom) WHEN 'TRIANGLE'
-                                                     THEN {gis}.ST_MakePolygon({gis}.ST_ExteriorRing(part.geom)) ELSE part.geom END)
-                               FROM {gis}.ST_Dump(linear) AS part WHERE NOT {gis}.ST_IsEmpty(part.geom)) END AS flat
-  FROM (SELECT ord::int4, t.found, t.version, t.vals, {gis}.ST_SRID(t.geom) AS stored,
-               COALESCE(NULLIF({gis}.ST_SRID(t.geom), 0), {assume}) AS srid,
-               {gis}.ST_MemSize(t.geom) > {max} AS big, {gis}.GeometryType(t.geom) AS kind,
-               CASE WHEN {gis}.GeometryType(t.geom) IN
-                         ('CIRCULARSTRING', 'COMPOUNDCURVE', 'CURVEPOLYGON', 'MULTICURVE', 'MULTISURFACE', 'GEOMETRYCOLLECTION')
-                    THEN {gis}.ST_CurveToLine(t.geom) ELSE t.geom END AS linear
-          FROM {source}
+  FROM (SELECT *, size > {max} OR {gis}.ST_MemSize(linear) > {maxLines} AS big,
+               CASE WHEN kind NOT IN ('GEOMETRYCOLLECTION', 'POLYHEDRALSURFACE', 'TIN', 'TRIANGLE') THEN linear
+                    ELSE (SELECT {gis}.ST_Collect(CASE WHEN {gis}.GeometryType(part.geom) IN ('TRIANGLE', 'TRIANGLEM')
+                                                  THEN {gis}.ST_MakePolygon({gis}.ST_ExteriorRing(part.geom)) ELSE part.geom END)
+                            FROM {gis}.ST_Dump(linear) AS part WHERE NOT {gis}.ST_IsEmpty(part.geom)) END AS flat
+  FROM (SELECT ord, found, version, vals, stored, kind, COALESCE(NULLIF(stored, 0), {assume}) AS srid, {gis}.ST_MemSize(geom) AS size,
+               CASE WHEN kind IN ('CIRCULARSTRING', 'COMPOUNDCURVE', 'CURVEPOLYGON', 'MULTICURVE', 'MULTISURFACE', 'GEOMETRYCOLLECTION')
+                    THEN {gis}.ST_CurveToLine(geom) ELSE geom END AS linear
+  FROM (SELECT ord, found, version, vals, {gis}.ST_SRID(geom) AS stored, pg_catalog.rtrim({gis}.GeometryType(geom), 'M') AS kind,
+               {gis}.ST_SetSRID(geom, 0) AS geom
+  FROM (SELECT ord::int4, found, version, vals, geom::{gis}.geometry AS geom FROM {source}
+         WHERE ord = 1 OR {spent} < $2::int8
+        OFFSET 0) AS admitted
+        OFFSET 0) AS loaded
         OFFSET 0) AS asked
+         WHERE pg_catalog.set_config('tidegate.looked_up',
+               ({spent} + COALESCE({gis}.ST_MemSize(linear), 0) + COALESCE(pg_catalog.octet_length(vals), 0))::text, true) IS NOT NULL
         OFFSET 0) AS parted
                  ) AS flattened
         OFFSET 0) AS placed`)
 }
+
+// spentBytes is the size of the rows that the statement has answered so far.
+const spentBytes = "COALESCE(NULLIF(pg_catalog.current_setting('tidegate.looked_up', true), ''), '0')::int8"
+
+// maxLines returns the size in bytes above which the lines of a curve are not transferred. No message could hold their GeoJSON.
+func (t *Table) maxLines() int64 { return 4 * int64(max(t.maxBytes(), 1<<20)) }
 
 // plainSQL returns the statement for one row whose geometry made the server refuse the other statement. It reads only whether
 // the feature exists, its version and its SRID.
 func (t *Table) plainSQL(c catalog) string {
 	return strings.NewReplacer("{source}", c.source, "{gis}", c.postgis).Replace(`
 SELECT ord::int4, pg_catalog.pg_current_snapshot()::text,
-       t.found, t.version, {gis}.ST_SRID(t.geom), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals
+       t.found, t.version, {gis}.ST_SRID(t.geom::{gis}.geometry), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals
   FROM {source}`)
 }

@@ -251,7 +251,7 @@ func (x *explaining) openStream(ctx context.Context) (err error) {
 }
 
 // lookUp looks up where the row's feature is and was.
-func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) error {
+func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) (int, error) {
 	x.out.LookedUp = true
 	places := *x.outbox.Places // a copy, because the console explains several rows at once
 	places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.maxPayload())
@@ -260,8 +260,8 @@ func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) error {
 	}
 	l, err := lookup.NewWithLogin(x.Source.Config.Postgres.Lookup(), x.Source.Config.Postgres.LookupURL, x.Source.Config.Login, x.Source.Log)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer l.Close()
-	return l.Batch(ctx, rows)
+	return len(rows), l.Batch(ctx, rows)
 }

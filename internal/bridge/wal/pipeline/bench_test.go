@@ -189,7 +189,7 @@ type noDrift struct{ Drift }
 func (noDrift) SafeLSN() decoder.LSN { return math.MaxUint64 }
 
 // findPolygon answers every look-up with a polygon of 65 vertices.
-func findPolygon(b *testing.B) func(context.Context, []*lookup.Row) error {
+func findPolygon(b *testing.B) func(context.Context, []*lookup.Row) (int, error) {
 	var ring []float64
 	for i := range 65 {
 		sin, cos := math.Sincos(2 * math.Pi * float64(i%64) / 64)
@@ -199,14 +199,14 @@ func findPolygon(b *testing.B) func(context.Context, []*lookup.Row) error {
 	if err != nil {
 		b.Fatal(err)
 	}
-	return func(_ context.Context, batch []*lookup.Row) error {
+	return func(_ context.Context, batch []*lookup.Row) (int, error) {
 		for _, r := range batch {
 			r.Feature.Reset()
 			if err := geometry.Encode(r.Feature, polygon, geometry.Options{}); err != nil {
-				return err
+				return 0, err
 			}
 		}
-		return nil
+		return len(batch), nil
 	}
 }
 

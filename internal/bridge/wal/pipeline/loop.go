@@ -182,6 +182,9 @@ func (s *Session) FinishRow(r *inflight.Row) {
 	if copied, ok := r.Owner.(CopiedRows); ok {
 		copied.Finished(r)
 	}
+	if r.Unfinished != nil { // before the budget wakes the transformer
+		r.Unfinished.Add(-1)
+	}
 	s.budget.Finish(r.Pub.Size)
 	s.Resources.Pool.Put(r)
 }

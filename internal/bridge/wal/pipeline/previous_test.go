@@ -279,7 +279,7 @@ func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	items := l.items()
 	r := items[0].Row
 	r.Event.XID = 0 // there is no transaction to wait for
-	if err := l.transformer.Prepare(t.Context(), items); err != nil {
+	if _, err := l.transformer.Prepare(t.Context(), items); err != nil {
 		t.Fatal(err)
 	}
 	if r.Unpublishable != nil || r.Pub.First == nil {
@@ -297,7 +297,7 @@ func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	items = l.items()
 	next := items[0].Row
 	next.Event.XID = 0
-	if err := l.transformer.Prepare(t.Context(), items); err != nil || next != r || next.Pub.First != nil || strings.Contains(string(next.Pub.Msg.Body), `"previous"`) {
+	if _, err := l.transformer.Prepare(t.Context(), items); err != nil || next != r || next.Pub.First != nil || strings.Contains(string(next.Pub.Msg.Body), `"previous"`) {
 		t.Errorf("the next row that uses this memory has the previous geometry of this one: %s, %v", next.Pub.Msg.Body, err)
 	}
 }

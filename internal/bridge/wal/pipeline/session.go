@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -326,6 +327,9 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	b := s.Resources
 	if s.transformer.Lookup, err = b.Source.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
+	}
+	if s.transformer.Lookup != nil {
+		s.in.LongAt = 2 * lookup.MostRows // a whole look-up, with a milestone after each row
 	}
 	s.receiver.storedUpTo = s.saved.Position
 	s.receiver.storedBefore = history.CoveredBefore(&s.saved)

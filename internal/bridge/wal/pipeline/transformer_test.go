@@ -53,7 +53,7 @@ func newTestTransformer(f *testReceiver, out *inflight.Queue) *transformer {
 func (l *testPipeline) transform() ([]inflight.Item, error) {
 	l.t.Helper()
 	items := l.items()
-	if err := l.transformer.Prepare(l.t.Context(), items); err != nil {
+	if _, err := l.transformer.Prepare(l.t.Context(), items); err != nil {
 		return nil, err
 	}
 	l.budget.AddInLoop(items)
@@ -74,7 +74,7 @@ func TestRowAllocatesOnlyTheTextOfItsMessage(t *testing.T) {
 		for i := range items {
 			items[i].Row = l.pool.Row(rec)
 		}
-		if err := l.transformer.Prepare(t.Context(), items); err != nil || items[0].Row.Pub.Msg.Subject == "" {
+		if _, err := l.transformer.Prepare(t.Context(), items); err != nil || items[0].Row.Pub.Msg.Subject == "" {
 			t.Fatal("no message:", err)
 		}
 		for _, it := range items {
@@ -295,7 +295,7 @@ func TestOvertakenParkedRowIsNotTakenForRemoved(t *testing.T) {
 		items := l.items()
 		r := items[0].Row
 		r.Parked, r.Pub.OutOfOrder, r.Event.Late = true, true, late
-		if err := l.transformer.Prepare(t.Context(), items); err != nil || r.Pub.Done != want {
+		if _, err := l.transformer.Prepare(t.Context(), items); err != nil || r.Pub.Done != want {
 			t.Errorf("%s: done %v, %v", late, r.Pub.Done, err)
 		}
 	}

@@ -1,0 +1,97 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+var (
+	binaryFormat = []int16{1}
+	// parameterTypes are text[] for the keys, and int8 for the room.
+	parameterTypes = []uint32{1009, 20}
+)
+
+// keptKeys is the size of the largest parameter, in bytes, whose memory is reused. It may contain geometries.
+const keptKeys = 1 << 20
+
+// ask runs one statement, and fills rows as the answers arrive. It returns how many it has filled, also after an error. It reads the result
+// to its end, so that no lock or snapshot is held while the rows wait for NATS.
+func (s *session) ask(ctx context.Context, rows []*Row, room int, exec func(context.Context, [][]byte) *pgconn.ResultReader) (filled int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	ctx, stop := s.watch.during(ctx, s.log)
+	defer stop()
+
+	s.keys = appendKeys(s.keys[:0], rows)
+	result := exec(ctx, [][]byte{s.keys, binary.BigEndian.AppendUint64(nil, uint64(room))})
+	if cap(s.keys) > keptKeys {
+		s.keys = nil
+	}
+
+	var bad error
+	for result.NextRow() && bad == nil {
+		s.watch.pause()
+		filled, bad = s.read(rows, filled, result.Values())
+		s.watch.resume()
+	}
+
+	doing := "look up " + rows[0].Table.Table
+	if _, err := result.Close(); err != nil {
+		if errors.Is(context.Cause(ctx), errSilent) {
+			err = errSilent
+		}
+		return filled, classify(doing, err)
+	}
+	if filled == 0 {
+		return 0, fmt.Errorf("%s: %w", doing, cmp.Or(bad, errKeyChanged))
+	}
+	return filled, nil
+}
+
+// read fills the row that one result row answers, and returns how many are filled then, or 0 with an error. An id that is not unique has several
+// answers. If the result row carries the statement's snapshot, read also replaces s.snapshot.
+func (s *session) read(rows []*Row, filled int, values [][]byte) (int, error) {
+	if len(values) != columns || len(values[colOrdinal]) != 4 {
+		return 0, errors.New("unexpected columns in the result")
+	}
+	ordinal := int(binary.BigEndian.Uint32(values[colOrdinal]))
+	if ordinal < max(filled, 1) || ordinal > min(filled+1, len(rows)) {
+		return 0, fmt.Errorf("unexpected row %d of %d in the result", ordinal, len(rows))
+	}
+	if values[colSnapshot] != nil {
+		if err := s.snapshot.parse(string(values[colSnapshot])); err != nil {
+			return 0, err
+		}
+	}
+
+	s.received += len(values[colEWKB]) + len(values[colValues])
+	fill(rows[ordinal-1], values)
+	return ordinal, nil
+}
+
+// appendKeys writes the ids, or the given geometries, as a text[] in binary format. Nulls need not be announced: the server
+// finds them.
+func appendKeys(dst []byte, rows []*Row) []byte {
+	const textOID = 25
+	for _, v := range [...]uint32{1, 0, textOID, uint32(len(rows)), 1} { // dimensions, no nulls announced, type, length, lower bound
+		dst = binary.BigEndian.AppendUint32(dst, v)
+	}
+	for _, r := range rows {
+		key := r.ID
+		if r.Given {
+			if key = r.Geometry; key == nil {
+				dst = binary.BigEndian.AppendUint32(dst, math.MaxUint32)
+				continue
+			}
+		}
+		dst = binary.BigEndian.AppendUint32(dst, uint32(len(key)))
+		dst = append(dst, key...)
+	}
+	return dst
+}
