@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
 
-.PHONY: bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+.PHONY: bench bench-durable bench-cluster bench-layers bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
 
 # 0.3.0 and 0.4.0 take turns with today's build.
 RIVALS := bin/released/$(V0_3)/tidegate bin/released/$(V0_4)/tidegate
@@ -16,6 +16,14 @@ bench-durable: setup build $(RIVALS) ## measure with fsync and sync_interval: al
 
 bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a millisecond apart
 	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,$(V0_3),$(V0_4),raw publish'
+
+LAYERS = bench/run -released bin/released/$(LAST_RELEASE) -rows 40000 -rounds $(or $(ROUNDS),5)
+
+bench-layers: setup build bin/released/$(LAST_RELEASE)/tidegate ## measure geometries with a long tail and of equal size, near and 4 ms away, in turn with the last release
+	$(LAYERS) -shapes T -distance 4ms -near-nats
+	$(LAYERS) -shapes G -distance 4ms -near-nats -rows 100000
+	$(LAYERS) -shapes T
+	$(LAYERS) -shapes G
 
 bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
 	bench/run -cost -rows 200000 -duration 30s -released bin/released/$(V0_4)

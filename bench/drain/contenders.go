@@ -77,7 +77,7 @@ func (p *pass) bridge(ctx context.Context, r rival) (f figures, err error) {
 	if f, err = p.watchBridge(ctx, proc); err != nil {
 		return f, err
 	}
-	if err := p.noteLookups(ctx); err != nil {
+	if err := p.noteLookups(ctx, r); err != nil {
 		return f, err
 	}
 	if err := proc.stop(); err != nil {
@@ -100,7 +100,7 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 		outbox += ", columns: {aggregate_id: {column: payload, path: order_id}, event_type: {column: payload, path: event_type}}"
 	}
 	if p.spatial {
-		outbox = `kind: feature, feature: {table: public.features}, subject: "outbox.{collection}.{event_type}.{h3}"`
+		outbox = spatialOutbox
 	}
 	text := fmt.Sprintf(bridgeConfig, p.slot, p.pgURL, p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
 	for i := range p.tables {

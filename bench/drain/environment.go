@@ -142,7 +142,7 @@ func (e *environment) startNATS(ctx context.Context, o *options) error {
 			return err
 		}
 	}
-	if o.distance > 0 {
+	if o.distance > 0 && !o.nearNATS {
 		var err error
 		if addresses[0], err = e.delay(direct, o.distance); err != nil {
 			return err

@@ -25,6 +25,7 @@ type options struct {
 	cluster  bool          // publish to a cluster at a distance
 	sync     bool          // both servers sync each write
 	distance time.Duration // by which a round trip to either server takes longer
+	nearNATS bool          // the distance applies only to PostgreSQL
 	limit    time.Duration // the longest turn of a bridge; 0: until it has drained the backlog
 	tidegate string        // path of the program; if empty, it is built
 	rivals   []rival
@@ -63,14 +64,16 @@ type shape struct {
 	name     string
 	perTx    int
 	describe string
-	spatial  bool // the rows refer to geometries, which the bridge looks up
+	spatial  bool   // the rows refer to geometries, which the bridge looks up
+	vertices string // of a spatial row
 	size
 }
 
 var shapes = []shape{
 	{name: "S", perTx: 1, describe: "one row a transaction"},
 	{name: "B", perTx: 100, describe: "100 rows a transaction"},
-	{name: "G", perTx: 1, describe: "polygons of 65 vertices, one a transaction", spatial: true},
+	{name: "G", perTx: 1, describe: "polygons of 65 vertices, one a transaction", spatial: true, vertices: equalVertices},
+	{name: "T", perTx: 1, describe: "polygons with a long tail of sizes, one a transaction", spatial: true, vertices: tailVertices},
 }
 
 // mostBytes limits the payloads of a backlog whose size is varied: it has fewer rows if they are large.
@@ -156,7 +159,11 @@ func (o *options) describe() string {
 		text += fmt.Sprintf(" The stream has 3 replicas. A round trip to a server, or between two, takes %v longer than over loopback.", distance)
 	}
 	if o.distance > 0 {
-		text += fmt.Sprintf(" A bridge's round trip to either server takes %v longer.", o.distance)
+		server := "either server"
+		if o.nearNATS {
+			server = "PostgreSQL"
+		}
+		text += fmt.Sprintf(" A bridge's round trip to %s takes %v longer.", server, o.distance)
 	}
 	return text
 }
@@ -190,9 +197,10 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.cluster, "cluster", false, "publish with 3 replicas to a cluster of three servers; between all of them a round trip takes 1 ms longer")
 	flags.BoolVar(&o.sync, "sync", false, "run PostgreSQL with fsync, and nats-server with sync_interval: always")
 	flags.DurationVar(&o.distance, "distance", 0, "make a bridge's round trips to PostgreSQL and to NATS this much longer")
+	flags.BoolVar(&o.nearNATS, "near-nats", false, "apply -distance only to PostgreSQL")
 	flags.DurationVar(&o.limit, "limit", 0, "end a bridge's turn after this time, and count what it has published (default: no limit)")
 	flags.IntVar(&o.window, "window", 4096, "messages in flight, of the bridge and of the raw publish")
-	names := flags.String("shapes", "S,B", "S: one row a transaction; B: 100 rows a transaction; G: polygons of 65 vertices")
+	names := flags.String("shapes", "S,B", "S: one row a transaction; B: 100 rows a transaction; G: polygons of 65 vertices; T: polygons with a long tail of sizes")
 	flags.StringVar(&o.tidegate, "tidegate", "", "the program to measure (default: built from this module)")
 	flags.StringVar(&o.profile, "profile", "", "`folder` for CPU and allocation profiles of the bridge, which then runs inside a child of this program")
 	flags.BoolVar(&o.polling, "polling", true, "also compare a polling bridge with a plain loop: publish a row, wait, publish the next")
@@ -241,7 +249,7 @@ func (o *options) complete(names, vary []string) (err error) {
 	for _, name := range names {
 		i := slices.IndexFunc(shapes, func(s shape) bool { return s.name == name })
 		if i < 0 {
-			return fmt.Errorf("unknown shape %q: S, B and G are known", name)
+			return fmt.Errorf("unknown shape %q: S, B, G and T are known", name)
 		}
 		s := shapes[i]
 		s.size = o.size

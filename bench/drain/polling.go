@@ -40,7 +40,7 @@ const pollConfig = `
 source: {name: %q, kind: poll}
 postgres: {url: %q}
 streams: [{name: %q}]
-outboxes: [{table: public.polled, stream: %[3]q, subject: "outbox.{aggregate_type}.{aggregate_id}"}]
+outboxes: [{table: public.polled, stream: %[3]q, %[7]s}]
 nats: {url: %[4]q}
 publish: {max_in_flight: %[5]d}
 http: {listen: "127.0.0.1:%[6]d"}
@@ -49,7 +49,7 @@ http: {listen: "127.0.0.1:%[6]d"}
 // pollers returns the contenders that poll the backlog number i: the bridges, and the loop that most documents show: read some rows,
 // publish each and wait, mark them.
 func pollers(i int, o *options) (list []contender) {
-	if !o.polling || o.varied || o.tables > 1 || i > 0 || o.shapes[i].spatial {
+	if !o.polling || o.varied || o.tables > 1 || i > 0 {
 		return nil
 	}
 	for _, r := range o.bridges() {
@@ -57,7 +57,7 @@ func pollers(i int, o *options) (list []contender) {
 			list = append(list, contender{name, func(ctx context.Context, p *pass) (figures, error) { return p.polling(ctx, r) }})
 		}
 	}
-	if len(list) > 0 && !o.omits(nameLoop) {
+	if len(list) > 0 && !o.omits(nameLoop) && !o.shapes[i].spatial {
 		list = append(list, contender{nameLoop, func(ctx context.Context, p *pass) (figures, error) { return p.plainLoop(ctx) }})
 	}
 	return list
@@ -77,7 +77,11 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}
-	if err := p.fillPolled(ctx, p.rows, outboxsql.Index("public.polled", "aggregate_id", "seq", true)); err != nil {
+	aggregate, outbox := "aggregate_id", `subject: "outbox.{aggregate_type}.{aggregate_id}"`
+	if p.spatial {
+		aggregate, outbox = "feature_id", spatialOutbox
+	}
+	if err := p.fillPolled(ctx, p.rows, outboxsql.Index("public.polled", aggregate, "seq", true)); err != nil {
 		return f, err
 	}
 	port, err := pgcluster.FreePort()
@@ -85,7 +89,7 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 		return f, err
 	}
 	file := filepath.Join(p.held.Dir(), "tidegate.yaml")
-	text := fmt.Sprintf(pollConfig, p.slot, p.pgURL, streamName, p.natsURL, p.options.window, port)
+	text := fmt.Sprintf(pollConfig, p.slot, p.pgURL, streamName, p.natsURL, p.options.window, port, outbox)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return f, err
 	}

@@ -4,16 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
+const nameLookups = "PostGIS alone"
+
+// These are SQL expressions for the vertices of feature i, without the one that closes its ring.
 const (
-	nameLookups = "PostGIS alone"
-	// lookupBatch is the most rows that the bridge looks up with one statement.
-	lookupBatch = 256
+	equalVertices = "64"
+	// tailVertices draws from a Pareto distribution, with the seed 1. It has the median, the 99th percentile and the maximum of the polygons of
+	// Natural Earth's countries: about 21, 2,118 and 22,849.
+	tailVertices = "least(21 * (2 * ((hashint8extended(i, 1) & 1048575) + 1) / 1048576::float8) ^ -1.18, 22849)::int"
 )
 
-// spatialTables creates an outbox whose rows refer to polygons of 65 vertices, and fills both. Every feature has one event, in a
+// spatialOutbox has the keys of a spatial outbox.
+const spatialOutbox = `kind: feature, feature: {table: public.features}, subject: "outbox.{collection}.{event_type}.{h3}"`
+
+// spatialTables creates an outbox whose rows refer to polygons, and fills both. Every feature has one event, in a
 // transaction of its own. The order of the events has nothing to do with the order of the features.
 const spatialTables = `
 CREATE EXTENSION IF NOT EXISTS postgis;
@@ -25,7 +35,8 @@ CREATE TABLE outbox (
 	created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 CREATE PUBLICATION drain FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root = true);
 INSERT INTO features (id, geom)
-SELECT i, ST_Buffer(ST_SetSRID(ST_MakePoint(6 + i %% 9000 / 1000.0, 47 + i / 9000 / 10.0), 4326), 0.0005, 16) FROM generate_series(1, %d) AS i;
+SELECT i, ST_Buffer(ST_SetSRID(ST_MakePoint(6 + i %% 9000 / 1000.0, 47 + i / 9000 / 10.0), 4326), 0.0005 * n / 64, n / 4)
+FROM generate_series(1, %d) AS i, LATERAL (SELECT %s) AS vertices (n);
 ANALYZE features`
 
 const spatialEvents = `
@@ -41,7 +52,7 @@ END $$`
 // fillSpatial writes the backlog of a spatial outbox.
 func (e *environment) fillSpatial(ctx context.Context, s shape) (*backlog, error) {
 	for _, sql := range []string{
-		fmt.Sprintf(spatialTables, s.rows), "SELECT pg_create_logical_replication_slot('" + backlogSlot + "', 'pgoutput')", spatialEvents, "CHECKPOINT",
+		fmt.Sprintf(spatialTables, s.rows, s.vertices), "SELECT pg_create_logical_replication_slot('" + backlogSlot + "', 'pgoutput')", spatialEvents, "CHECKPOINT",
 	} {
 		if _, err := e.sql.Exec(ctx, sql); err != nil {
 			return nil, fmt.Errorf("fill spatial outbox: %w", err)
@@ -51,8 +62,8 @@ func (e *environment) fillSpatial(ctx context.Context, s shape) (*backlog, error
 }
 
 // noteLookups keeps the statement with which the bridge has looked geometries up.
-func (b *backlog) noteLookups(ctx context.Context) error {
-	if !b.spatial {
+func (b *backlog) noteLookups(ctx context.Context, r rival) error {
+	if !b.spatial || r.name != nameBridge {
 		return nil
 	}
 	err := b.env.sql.QueryRow(ctx, "SELECT query FROM pg_stat_activity WHERE application_name = 'tidegate lookup'").Scan(&b.lookups)
@@ -78,8 +89,8 @@ func (p *pass) lookUp(ctx context.Context) (f figures, err error) {
 	}
 	cpu, began := ownCPU(), time.Now()
 	for len(ids) > 0 {
-		n := min(len(ids), lookupBatch)
-		answer, err := conn.Query(ctx, p.lookups, ids[:n])
+		n := min(len(ids), lookup.MostRows)
+		answer, err := conn.Query(ctx, p.lookups, ids[:n], math.MaxInt32)
 		if err != nil {
 			return f, err
 		}
