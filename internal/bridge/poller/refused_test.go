@@ -28,12 +28,12 @@ func (b *bridge) wantRefused(wantText, hint string) {
 func TestUnsuitableTableIsReportedWithAFix(t *testing.T) {
 	e := newPollEnv(t)
 	role := `"` + e.role.Name + `"`
-	grants := `GRANT SELECT, UPDATE (published_at) ON "public"."outbox" TO ` + role
+	onOutbox := " ON public.outbox TO " + e.role.Name
 	for _, c := range []struct{ name, broken, wantText, fix string }{
 		{"no order", "ALTER TABLE outbox DROP COLUMN seq", "no integer column orders its rows", outboxsql.AddColumn("public.outbox", "seq")},
 		{"no published_at", "ALTER TABLE outbox DROP COLUMN published_at", "poll outbox public.outbox: it has no column published_at", `ALTER TABLE "public"."outbox" ADD COLUMN published_at timestamptz`},
-		{"no UPDATE", "SELECT", "may not read and mark its rows", grants}, // on the new column
-		{"no SELECT", "REVOKE SELECT ON outbox FROM " + role, "may not read and mark its rows", grants},
+		{"no UPDATE", "SELECT", "may not read and mark its rows", "GRANT UPDATE (published_at)" + onOutbox}, // on the new column
+		{"no SELECT", "REVOKE SELECT ON outbox FROM " + role, "may not read and mark its rows", "GRANT SELECT" + onOutbox},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			at := *e

@@ -183,7 +183,7 @@ func TestExplainNeedsOnlySelectOnTheOutbox(t *testing.T) {
 	}
 	u.User = url.User("explainer")
 	e.Config.Postgres.URL = u.String()
-	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), `GRANT SELECT ON "public"."outbox"`) {
+	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "GRANT SELECT ON public.outbox TO ") {
 		t.Errorf("without a privilege: %v, hint %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, e.URL, "GRANT SELECT ON outbox TO explainer")

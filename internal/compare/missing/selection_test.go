@@ -189,7 +189,7 @@ func TestWhenTheGapMayComeFirst(t *testing.T) {
 		{"no cut", "no record", func(f *facts) { f.Cut = Cut{} }},
 		{"a counter that has changed its type", "no record", func(f *facts) { f.Cut.Type++ }},
 		{"a move to another stream", "no record", func(f *facts) { f.As.Moved = hour(8) }},
-		{"a cut by created_at", "another column", func(f *facts) { f.Cut.Column, f.Cut.Type = "created_at", f.sql.TypeOf("created_at") }},
+		{"a cut by created_at", "not by its counter", func(f *facts) { f.Cut.Column, f.Cut.Type = "created_at", f.sql.TypeOf("created_at") }},
 		{"a dismissal before the cut", "", func(f *facts) { f.request.dismissed = hour(7) }},
 		{"a dismissal after the cut", "dismissed", func(f *facts) { f.request.dismissed = hour(8) }},
 	} {

@@ -119,8 +119,7 @@ func (r *run) refuseCreation(ctx context.Context, pool *pgxpool.Pool, err error)
 		return missingTables(err, "as the owner of the schema tidegate_inbox, run")
 	}
 
-	hint := r.unlessBridgeRole(grants + " it can be revoked once the tables exist")
-	return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("deliver: %w", err), Hint: hint}
+	return missingTables(err, r.unlessBridgeRole(grants+" it can be revoked once the tables exist. Or, in a migration, run"))
 }
 
 // unlessBridgeRole returns advice that grants to the role. If that may be the bridge's, another role is advised first.
