@@ -237,13 +237,13 @@ func (f *Facts) primaryKey(ctx context.Context, name string, t *tableFacts) Find
 func checkReads(_ context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
 		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			all = append(all, f.access(o.Table.Name, t).of(o.Table.Name))
+			all = append(all, f.access(t).of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (f *Facts) access(name string, t *tableFacts) Finding {
+func (f *Facts) access(t *tableFacts) Finding {
 	role := f.database.role
 	if !t.granted() {
 		level := Warn
