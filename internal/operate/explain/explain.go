@@ -23,7 +23,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Explanation is where an outbox row is, and why.
@@ -181,7 +180,8 @@ func (x *explaining) read(ctx context.Context) error {
 				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(x.out.ID),
 			}
 		case pg.Code == "42501":
-			hint := cmp.Or(privilege.Advice(ctx, x.sql.PgConn(), x.out.Table), slot.Explain(err))
+			const seeEveryRow = "if the table has row security, the role must see every row"
+			hint := cmp.Or(privilege.Advice(ctx, x.sql.PgConn(), x.out.Table), seeEveryRow)
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 		}
 	}

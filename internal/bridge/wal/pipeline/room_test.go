@@ -27,7 +27,6 @@ func movedRows(t *testing.T, n int) (*testPipeline, []inflight.Item) {
 
 	l.testReceiver = s.testReceiver
 	l.transformer = newTestTransformer(s.testReceiver, l.out)
-	l.transformer.Builder.Observe = nil
 	l.transformer.Builder.LookUp = func(_ context.Context, batch []*lookup.Row) (int, error) {
 		batch = batch[:min(len(batch), 3)]
 		for _, r := range batch {

@@ -43,6 +43,7 @@ func newTestPipeline(t *testing.T) *testPipeline {
 func newTestTransformer(f *testReceiver, out *inflight.Queue) *transformer {
 	r := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}}, Config: &config.Config{Source: config.Source{Name: "app"}}, Metrics: f.metrics}
 	p := r.NewPreparer(f.budget, nil, 1<<20)
+	p.Builder.Observe = nil // these resources have no health report
 	p.Builder.ReadLimits = func(_ context.Context, known inflight.Limits) inflight.Limits {
 		return inflight.Limits{Stream: known.Stream, MaxPayload: 1 << 20}
 	}
