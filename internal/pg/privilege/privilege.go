@@ -73,7 +73,8 @@ const missingSQL = `SELECT DISTINCT coalesce(nullif(g.owner::regrole::text, 'pg_
       UNION ALL SELECT relowner, format('%%s ON %%I.%%I', privilege, nspname, relname)
         WHERE NOT CASE col WHEN '' THEN has_table_privilege(r.oid, c.oid, privilege) WHEN '*' THEN has_any_column_privilege(r.oid, c.oid, privilege) END
       UNION ALL SELECT relowner, format('%%s (%%I) ON %%I.%%I', privilege, col, nspname, relname)
-        WHERE NOT has_column_privilege(r.oid, c.oid, nullif(nullif(col, ''), '*'), privilege)) AS g (owner, what)
+        WHERE col NOT IN ('', '*') AND NOT has_table_privilege(r.oid, c.oid, privilege) AND has_column_privilege(r.oid, c.oid,
+          (SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attname = col), privilege) IS NOT TRUE) AS g (owner, what)
     ORDER BY grantor, statement DESC`
 
 // Grant is a missing privilege.
