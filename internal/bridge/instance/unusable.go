@@ -50,14 +50,14 @@ func (u *unusableRun) observe(r *Resources, row *inflight.Row, f *geometry.Featu
 }
 
 func (u *unusableRun) warn(r *Resources, o *source.Outbox, f *geometry.Feature) {
-	name := geometryProblem(o)
+	table := o.Table.Name
 	if u.expiry == nil {
-		u.expiry = time.AfterFunc(unusableExpiry, func() { r.Health.Degrade(name, "") })
+		u.expiry = time.AfterFunc(unusableExpiry, func() { showUnusable(r.Health, table, "") })
 	}
 	u.expiry.Reset(unusableExpiry)
 
 	cause, fix := o.WhyUnusable(f)
-	r.Health.Degrade(name, fmt.Sprintf("geometries of %s are unusable: %s; %s", o.Features.Table, cause, fix))
+	showUnusable(r.Health, table, fmt.Sprintf("geometries of %s are unusable: %s; %s", o.Features.Table, cause, fix))
 	if time.Since(u.logged) >= unusableLogInterval {
 		u.logged = time.Now()
 		r.Log.Warn("geometries are unusable; events are published without them",
@@ -68,9 +68,12 @@ func (u *unusableRun) warn(r *Resources, o *source.Outbox, f *geometry.Feature) 
 func (u *unusableRun) end(h *health.Health, o *source.Outbox) {
 	if u.expiry != nil {
 		u.expiry.Stop()
-		h.Degrade(geometryProblem(o), "")
+		showUnusable(h, o.Table.Name, "")
 	}
 	*u = unusableRun{logged: u.logged}
 }
 
-func geometryProblem(o *source.Outbox) string { return health.ProblemGeometry + " " + o.Table.Name }
+// showUnusable sets the restriction of a table, or ends it if why is "".
+func showUnusable(h *health.Health, table, why string) {
+	h.Degrade(health.ProblemGeometry+" "+table, why)
+}
