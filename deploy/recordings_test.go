@@ -18,7 +18,7 @@ import (
 
 const recordingsFile = "testdata/incidents.json"
 
-var update = flag.Bool("update", false, "write "+recordingsFile+" and "+checksFile)
+var update = flag.Bool("update", false, "write "+recordingsFile+", "+checksFile+" and "+judgesFile)
 
 // recordings holds the phases of each incident, by kind/name.
 type recordings map[string][]phase

@@ -71,6 +71,8 @@ type heard struct {
 	posts  []chat.Post
 	pings  []time.Duration
 	length time.Duration
+	// looks is the result of looksAt for the last check.
+	looks string
 }
 
 func (r replay) run(t *testing.T, v view) (h heard) {
@@ -88,7 +90,7 @@ func (r replay) run(t *testing.T, v view) (h heard) {
 		for _, s := range r.stretches {
 			p.play(s)
 		}
-		h = heard{slices.Concat(p.chat.Posts(), p.lastPosts), p.chat.Pings(), time.Since(p.began)}
+		h = heard{slices.Concat(p.chat.Posts(), p.lastPosts), p.chat.Pings(), time.Since(p.began), looksAt(cfg, p.last)}
 	})
 	return h
 }
@@ -101,6 +103,7 @@ type player struct {
 	limits  slotmonitor.Limits
 	bridges []string
 	asked   int
+	last    monitor.Check
 
 	chat      *chat.Chat
 	lastPosts []chat.Post
@@ -131,6 +134,7 @@ func (p *player) play(s stretch) {
 		bridge := p.next(s)
 		c := s.check(p.t, bridge, began)
 		p.derive(&c, bridge)
+		p.last = c
 		if findings, judged := p.judge.Findings(c); judged {
 			p.alerter.Observe(findings)
 		}

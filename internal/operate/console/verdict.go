@@ -68,13 +68,15 @@ func findingsOf(f *status.Facts) []status.Finding {
 	return all
 }
 
+// Shown returns the findings that the page lists.
+func Shown(f *status.Facts) []status.Finding {
+	return slices.DeleteFunc(findingsOf(f), func(found status.Finding) bool { return hiddenIf[found.Kind] != nil && hiddenIf[found.Kind](f) })
+}
+
 // verdictOf returns the findings of package status, as the page shows them.
 func verdictOf(f *status.Facts) verdict {
 	all := []finding{}
-	for _, found := range findingsOf(f) {
-		if hide := hiddenIf[found.Kind]; hide != nil && hide(f) {
-			continue
-		}
+	for _, found := range Shown(f) {
 		shown := finding{levelOf(&found), found.Title, found.Why, []fix{}}
 		if found.Hint != "" {
 			shown.Fixes = append(shown.Fixes, fix{"text", found.Hint})
