@@ -10,10 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/console"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -112,20 +110,15 @@ func answer(judge, text string) string {
 }
 
 // looksAt returns what tidegate status and the console say of the facts of a check.
-func looksAt(cfg *config.Config, c monitor.Check) string {
-	f := &status.Facts{Config: cfg, PostgresErr: c.Err, Backlog: c.Backlog, HasCheckpoint: true}
-	if len(c.Slots) > 0 && c.Slots[0].Own {
-		f.Slot = &c.Slots[0]
-	}
-	if c.Answer != nil {
-		f.Bridge, f.Tables, f.Unsent = &c.Answer.Bridge, c.Answer.Tables, c.Answer.Unsent
-	}
+func looksAt(j *monitor.Judge, c monitor.Check) string {
+	f := new(j.Facts(c))
+	f.HasCheckpoint = true
 
 	var printed, shown []string
-	for _, found := range status.ByUrgency(f) {
+	for _, found := range condition.ByUrgency(f) {
 		printed = append(printed, fmt.Sprintf("%s: %s", found.Level, found.Title))
 	}
-	for _, found := range console.Shown(f) {
+	for _, found := range condition.Shown(f) {
 		shown = append(shown, map[bool]string{true: "bad: ", false: "warn: "}[found.IsGrave()]+found.Title)
 	}
 	return answer("status", strings.Join(printed, "\n")) + answer("console", strings.Join(shown, "\n"))

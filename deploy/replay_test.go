@@ -90,7 +90,7 @@ func (r replay) run(t *testing.T, v view) (h heard) {
 		for _, s := range r.stretches {
 			p.play(s)
 		}
-		h = heard{slices.Concat(p.chat.Posts(), p.lastPosts), p.chat.Pings(), time.Since(p.began), looksAt(cfg, p.last)}
+		h = heard{slices.Concat(p.chat.Posts(), p.lastPosts), p.chat.Pings(), time.Since(p.began), looksAt(monitor.NewJudge(cfg, p.limits), p.last)}
 	})
 	return h
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -32,8 +33,10 @@ var advisedCommand = regexp.MustCompile(`tidegate (run|doctor|recover|parked|ver
 // printStatus prints the findings, the most urgent first, then the facts, and the step of the first finding that has one. Findings of level ok are
 // left out, except a drift, which is shown as a warning. flags is the result of givenConfig, and is added to the advised commands.
 func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, tablesSaved bool) {
-	f, findings := &st.Facts, status.ByUrgency(&st.Facts)
-	findings = slices.DeleteFunc(findings, func(found status.Finding) bool { return found.Level == slotmonitor.OK && found.Kind != status.Drift })
+	f, findings := &st.Facts, condition.ByUrgency(&st.Facts)
+	findings = slices.DeleteFunc(findings, func(found condition.Finding) bool {
+		return found.Level == slotmonitor.OK && found.Kind != condition.Drift
+	})
 	for _, found := range findings {
 		if found.Level == slotmonitor.OK {
 			found.Level = slotmonitor.Warn
@@ -47,7 +50,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	readers := cmp.Or(st.Consumers, &consumers.Digest{})
 	printConsumersInTrouble(out, readers)
 	if len(findings) == 0 && f.Bridge != nil {
-		out.Verdict(screen.Good, "OK", status.Healthy(f)+".")
+		out.Verdict(screen.Good, "OK", condition.Healthy(f)+".")
 	}
 
 	var facts screen.Facts
@@ -87,7 +90,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	}
 	out.Facts("", facts)
 
-	if i := slices.IndexFunc(findings, func(found status.Finding) bool { return found.Next() != "" }); i >= 0 {
+	if i := slices.IndexFunc(findings, func(found condition.Finding) bool { return found.Next() != "" }); i >= 0 {
 		out.Next(advisedCommand.ReplaceAllStringFunc(findings[i].Next(), func(command string) string { return command + flags }))
 	} else if readers.InTrouble > 0 {
 		out.Next("tidegate consumers" + flags)
@@ -95,14 +98,14 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 }
 
 // whyOf returns the cause of a finding, and for how long it has lasted.
-func whyOf(found status.Finding) string {
+func whyOf(found condition.Finding) string {
 	if found.Since.IsZero() {
 		return found.Why
 	}
 	return found.Why + " (for " + units.Span(time.Since(found.Since).Round(time.Second)) + ")"
 }
 
-func addBacklog(facts *screen.Facts, f *status.Facts) {
+func addBacklog(facts *screen.Facts, f *condition.Facts) {
 	b := f.Backlog
 	if f.Slot != nil {
 		b = f.Slot.Backlog
@@ -132,7 +135,7 @@ func addBacklog(facts *screen.Facts, f *status.Facts) {
 }
 
 // addSlot adds the facts of a slot, and the causes of retained WAL that the findings do not name.
-func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Finding) {
+func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []condition.Finding) {
 	if r.Exists && r.Level != slotmonitor.Lost {
 		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), r.LimitText())
 		facts.Add("growth", "%s", growthText(r))
@@ -140,7 +143,7 @@ func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Findi
 	facts.Add("spill files", "%s", r.Spill.Text())
 	facts.Add("slot", "%s, %s", r.Slot, slotText(r))
 	for _, c := range r.Causes {
-		named := slices.ContainsFunc(findings, func(f status.Finding) bool { return strings.Contains(f.Why, c.Text) })
+		named := slices.ContainsFunc(findings, func(f condition.Finding) bool { return strings.Contains(f.Why, c.Text) })
 		if !named && c.Kind != slotmonitor.CauseBridgeDown && c.Kind != slotmonitor.CauseNATSDown {
 			facts.Add("cause", "%s", screen.Cause(c.Text))
 		}
@@ -179,7 +182,7 @@ func growthText(r *slotmonitor.Report) string {
 	return text
 }
 
-func addBridge(facts *screen.Facts, f *status.Facts, listen string) {
+func addBridge(facts *screen.Facts, f *condition.Facts, listen string) {
 	b := f.Bridge
 	if b == nil {
 		facts.Add("bridge", "no answer at %s", listen)

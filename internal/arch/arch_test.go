@@ -181,7 +181,7 @@ func checkFile(t *testing.T, f *file, pkg string, bans []ban) []string {
 
 func TestPurePackagesHaveNoClockAndNoGoroutine(t *testing.T) {
 	for _, f := range source(t) {
-		if !slices.Contains(pure, f.pkg) {
+		if !slices.Contains(pure, f.pkg) && f.pkg != "internal/condition" {
 			continue
 		}
 		for _, node := range f.calls("time", "Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker") {

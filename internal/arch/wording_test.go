@@ -38,12 +38,12 @@ var readsText = map[string][]string{
 	},
 	"a command, a key or another name that is public or stored": {
 		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/waitlimit.go limitWaits",
-		"cmd/tidegate/status_text.go declarations", "internal/bridge/instance/follow.go IsFull",
-		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/operate/status/finding.go Next",
-		"internal/operate/status/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
+		"cmd/tidegate/status_text.go declarations", "internal/condition/reports.go IsFull",
+		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/condition/finding.go Next",
+		"internal/condition/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go continuesCommand",
 	},
-	"the advice of a gap, which is pinned with its record": {"internal/operate/status/problems.go restriction"},
+	"the advice of a gap, which is pinned with its record": {"internal/condition/reports.go restriction"},
 	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot", "internal/operate/delivery/delivery.go await"},
 	"a Go field's name, which is shown as its flag":        {"internal/operate/delivery/delivery.go declarations"},
 }

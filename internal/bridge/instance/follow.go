@@ -88,6 +88,3 @@ func readInterest(ctx context.Context, items []inflight.Item) {
 func Refusal(reason string, streams ...string) string {
 	return "the stream does not accept messages: " + reason + " in " + strings.Join(streams, ", ")
 }
-
-// IsFull reports whether the cause of a problem is that NATS has no room.
-func IsFull(p health.Problem) bool { return strings.Contains(p.Why, publish.ReasonStreamFull) }

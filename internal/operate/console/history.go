@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -23,7 +23,7 @@ type sample struct {
 }
 
 // sampleOf returns the values that the charts show. It copies them, so that the history does not keep the facts in memory.
-func sampleOf(at time.Time, f *status.Facts) sample {
+func sampleOf(at time.Time, f *condition.Facts) sample {
 	copied := func(n slotmonitor.Number) *slotmonitor.Number { return &n }
 	s := sample{At: at.UnixMilli()}
 	if r := f.Slot; r != nil && r.Exists && r.Level != slotmonitor.Lost {

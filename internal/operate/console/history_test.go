@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -27,8 +27,8 @@ func TestHistoryHoldsTheLastHourInOrder(t *testing.T) {
 
 func TestHistoryReachesEachPageThatIsOpenedLater(t *testing.T) {
 	var p pages
-	p.history.add(sampleOf(time.UnixMilli(1000), &status.Facts{Bridge: &slotmonitor.Bridge{Rate: 5}, Slot: &slotmonitor.Report{Exists: true, Retained: 7}}))
-	p.history.add(sampleOf(time.UnixMilli(2000), &status.Facts{Slot: &slotmonitor.Report{Exists: true, Level: slotmonitor.Lost}}))
+	p.history.add(sampleOf(time.UnixMilli(1000), &condition.Facts{Bridge: &slotmonitor.Bridge{Rate: 5}, Slot: &slotmonitor.Report{Exists: true, Retained: 7}}))
+	p.history.add(sampleOf(time.UnixMilli(2000), &condition.Facts{Slot: &slotmonitor.Report{Exists: true, Level: slotmonitor.Lost}}))
 	const want = "event: history\ndata: " +
 		`[{"at_ms":1000,"retained":7,"rate":5,"backlog":null},{"at_ms":2000,"retained":null,"rate":null,"backlog":null}]` + "\n\n"
 	for range 2 {

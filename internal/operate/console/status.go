@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -109,7 +110,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var (
-		f, nats status.Facts
+		f, nats condition.Facts
 		out     statusJSON
 		both    sync.WaitGroup
 	)
@@ -145,7 +146,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 }
 
 // readSource reads the state of the bridge and of PostgreSQL.
-func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []tableJSON, verified []verifiedJSON) {
+func (s *Server) readSource(ctx context.Context) (f condition.Facts, tables []tableJSON, verified []verifiedJSON) {
 	if s.config.Polls() {
 		return status.ReadPolled(ctx, s.src, s.Options.Bridge).Facts, nil, nil
 	}
@@ -160,7 +161,7 @@ func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []table
 }
 
 // readNATS returns the state of NATS and the streams, without a level. It puts errors into f.NATSErr and f.StreamErrs.
-func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
+func (s *Server) readNATS(ctx context.Context, f *condition.Facts) natsJSON {
 	out := natsJSON{Streams: []streamJSON{}}
 	conn, err := s.nats.answering(ctx)
 	if err != nil {
@@ -186,7 +187,7 @@ func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 
 // postgresPart returns the state of PostgreSQL, without a level. It keeps the server's version in t, and connects to read it only at first and
 // after an outage.
-func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) partJSON {
+func (s *Server) postgresPart(ctx context.Context, f *condition.Facts, t *tail) partJSON {
 	if f.PostgresErr != nil {
 		t.postgres = ""
 		return partJSON{Text: screen.Cause(f.PostgresErr.Error())}
@@ -214,7 +215,7 @@ func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) par
 }
 
 // bridgePart returns the state of the bridge, without a level. It points into f.Bridge. What the bridge does not know stays nil.
-func bridgePart(f *status.Facts, address string) bridgeJSON {
+func bridgePart(f *condition.Facts, address string) bridgeJSON {
 	b := f.Bridge
 	if b == nil {
 		text := "no answer at " + address

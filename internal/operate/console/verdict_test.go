@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
@@ -13,7 +13,7 @@ import (
 func TestConsoleShowsWhatStatusFinds(t *testing.T) {
 	active := &slotmonitor.Bridge{Role: "active", Ready: true}
 	stuck := &slotmonitor.Bridge{Role: "active", Ready: true, Problems: []health.Problem{{What: health.ProblemNATS}}}
-	for want, facts := range map[string]status.Facts{
+	for want, facts := range map[string]condition.Facts{
 		"ok": {Bridge: active},
 		"bad; The slot does not exist any more, so events may be missing; No bridge is running": {Slot: &slotmonitor.Report{Level: slotmonitor.Critical}, HasCheckpoint: true},
 		"warn; A capture trigger needs attention":                                               {Bridge: active, Captures: []string{"public.piers: its trigger is disabled"}},
@@ -46,20 +46,20 @@ func TestPartsHaveTheLevelOfTheirWorstFinding(t *testing.T) {
 	drift := &slotmonitor.Report{Exists: true, Active: true, Level: slotmonitor.OK, Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseDrift}}}
 	down := errors.New("down")
 	for name, c := range map[string]struct {
-		facts                  status.Facts
+		facts                  condition.Facts
 		postgres, bridge, nats string
 	}{
-		"healthy":            {status.Facts{Bridge: active}, "ok", "ok", "ok"},
-		"gap and parked row": {status.Facts{Bridge: gap}, "ok", "warn: 1 row is parked", "bad: Events may be missing"},
-		"lost slot":          {status.Facts{Slot: lost, BridgeUnknown: "dial tcp: refused"}, "bad: The slot is lost", "bad: no answer at " + address, "ok"},
-		"other bridge":       {status.Facts{OtherBridge: true, BridgeUnknown: address + " serves the bridge of source b"}, "ok", "bad: " + address + " serves the bridge of source b", "ok"},
-		"retained WAL":       {status.Facts{Bridge: active, Slot: retains}, "warn: The slot retains 2 GiB", "ok", "ok"},
-		"capture":            {status.Facts{Bridge: active, Captures: []string{"disabled"}}, "warn: A capture trigger needs attention", "ok", "ok"},
-		"capture and drift":  {status.Facts{Bridge: active, Captures: []string{"disabled"}, Slot: drift}, "bad: The publication leaves rows out", "ok", "ok"},
-		"PostgreSQL down":    {status.Facts{Bridge: active, PostgresErr: down}, "bad: cause", "ok", "ok"},
-		"stream":             {status.Facts{Bridge: active, StreamErrs: []error{down}}, "ok", "ok", "bad: A stream cannot be read"},
-		"not stored":         {status.Facts{Bridge: stuck(health.ProblemPublish)}, "ok", "ok", "bad: The bridge cannot publish, because NATS does not store its messages"},
-		"NATS down":          {status.Facts{Bridge: stuck(health.ProblemNATS), NATSErr: down}, "ok", "bad: The bridge cannot publish, because it cannot reach NATS", "bad: cause"},
+		"healthy":            {condition.Facts{Bridge: active}, "ok", "ok", "ok"},
+		"gap and parked row": {condition.Facts{Bridge: gap}, "ok", "warn: 1 row is parked", "bad: Events may be missing"},
+		"lost slot":          {condition.Facts{Slot: lost, BridgeUnknown: "dial tcp: refused"}, "bad: The slot is lost", "bad: no answer at " + address, "ok"},
+		"other bridge":       {condition.Facts{OtherBridge: true, BridgeUnknown: address + " serves the bridge of source b"}, "ok", "bad: " + address + " serves the bridge of source b", "ok"},
+		"retained WAL":       {condition.Facts{Bridge: active, Slot: retains}, "warn: The slot retains 2 GiB", "ok", "ok"},
+		"capture":            {condition.Facts{Bridge: active, Captures: []string{"disabled"}}, "warn: A capture trigger needs attention", "ok", "ok"},
+		"capture and drift":  {condition.Facts{Bridge: active, Captures: []string{"disabled"}, Slot: drift}, "bad: The publication leaves rows out", "ok", "ok"},
+		"PostgreSQL down":    {condition.Facts{Bridge: active, PostgresErr: down}, "bad: cause", "ok", "ok"},
+		"stream":             {condition.Facts{Bridge: active, StreamErrs: []error{down}}, "ok", "ok", "bad: A stream cannot be read"},
+		"not stored":         {condition.Facts{Bridge: stuck(health.ProblemPublish)}, "ok", "ok", "bad: The bridge cannot publish, because NATS does not store its messages"},
+		"NATS down":          {condition.Facts{Bridge: stuck(health.ProblemNATS), NATSErr: down}, "ok", "bad: The bridge cannot publish, because it cannot reach NATS", "bad: cause"},
 	} {
 		f := &c.facts
 		f.Config = &config.Config{}

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -36,7 +36,7 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 	if err != nil || running.Bridge.Source != f.config.Source.Name {
 		return all
 	}
-	if i := slices.IndexFunc(running.Bridge.Problems, instance.IsFull); i >= 0 {
+	if i := slices.IndexFunc(running.Bridge.Problems, condition.IsFull); i >= 0 {
 		all = append(all, found(Fail, "the bridge reports that a stream or the storage is full: "+running.Bridge.Problems[i].Why, step(Do, "%s", errorpolicy.MakeRoom)))
 	}
 	return all

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -178,20 +177,4 @@ func TestRoutinePostsNothingAndKeepsThePing(t *testing.T) {
 			t.Errorf("%s: %d pings, and the chat has %v", name, len(room.Pings()), room.Posts())
 		}
 	}
-}
-
-func TestForecastStaysCriticalAfterAStandstill(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		j := NewJudge(&config.Config{}, slotmonitor.Limits{})
-		f := &status.Facts{Slot: new(slotWithoutLimit("tidegate", gib))}
-		forecast := &status.Finding{Kind: status.SlotRetains, Level: slotmonitor.Critical}
-		for _, stoodStill := range []time.Duration{standstillAfter, 0} {
-			j.held, j.holding = j.holding, map[string]time.Time{}
-			j.progress.seenAt = time.Now().Add(-stoodStill)
-			if !j.isCritical(forecast, f) {
-				t.Errorf("only a warning while rows have stood still for %v", stoodStill)
-			}
-			<-time.After(burstMayTake) // of the fake clock
-		}
-	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -70,7 +71,7 @@ func (w *watcher) watchUntilRefused(ctx context.Context) error {
 
 		lingers := w.config.Monitor.NotifyURL != "" && w.last.metrics.ReadAt().IsZero()
 		if !lingers || time.Since(began) > lingerFor {
-			w.alerter.PostLast(ctx, loginRefused())
+			w.alerter.PostLast(ctx, condition.LoginRefused())
 			return refusal
 		}
 	}

@@ -33,7 +33,7 @@ func TestOldOrParkedRowsAreCriticalOnlyIfEventsWait(t *testing.T) {
 			seen := Check{Answer: &relay.Status{Bridge: c.bridge}, Backlog: &c.backlog}
 			j := NewJudge(cfg, slotmonitor.Limits{})
 			j.Findings(seen)
-			<-time.After(standstillAfter)
+			<-time.After(8 * time.Minute)
 
 			all, _ := j.Findings(seen)
 			if slices.ContainsFunc(all, func(f alert.Finding) bool { return f.Level == alert.Critical }) != c.critical {

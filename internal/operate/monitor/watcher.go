@@ -37,8 +37,8 @@ type watcher struct {
 	alerter *alert.Alerter
 	// counter is set only with polling.
 	counter *poller.Counter
-	// saidUnwatched means that the log has said what is not watched without the bridge.
-	saidUnwatched bool
+	// asked means that the bridge has been asked before.
+	asked bool
 }
 
 func newWatcher(cfg *config.Config, o slotmonitor.Options, last *lastSeen) (*watcher, error) {
@@ -82,11 +82,11 @@ func (w *watcher) watch(ctx context.Context) error {
 // ask returns the status of the bridge, or nil if none of this source answers.
 func (w *watcher) ask(ctx context.Context) *relay.Status {
 	answer, err := status.Ask(ctx, w.config, w.config.HTTP.Listen)
-	if err != nil && !w.judge.bridgeHasAnswered && !w.saidUnwatched {
-		w.saidUnwatched = true
+	if err != nil && !w.asked {
 		w.options.Log.Info("no bridge answers: until one does, NATS, parked rows and consumers are not watched",
 			"error", err, "hint", "if the bridge runs elsewhere, give its address with --listen HOST:9464")
 	}
+	w.asked = true
 	return answer
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -63,7 +64,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	f.Bridge = st.Bridge
 	f.Slot, f.PostgresErr = st.Slot, st.Err
 	f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
-	if f.isSlotUnread() {
+	if isSlotUnread(f) {
 		f.Undecodable = source.Undecodable(ctx, cfg, decodeFor)
 	}
 
@@ -75,7 +76,8 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *relay.Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
-		s.Facts.setUnanswered(err)
+		s.Facts.BridgeUnknown = err.Error()
+		_, s.Facts.OtherBridge = errors.AsType[otherBridgeError](err)
 		s.addProgress(ctx, cfg)
 		s.countUnsent(ctx, cfg)
 		return nil
@@ -114,7 +116,7 @@ const decodeFor = 2 * time.Second
 
 // isSlotUnread reports whether a slot exists that no bridge reads, or whose bridge keeps failing although it has NATS.
 // Only then does Read try whether PostgreSQL can decode it.
-func (f *Facts) isSlotUnread() bool {
+func isSlotUnread(f *condition.Facts) bool {
 	if f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost {
 		return false
 	}
@@ -159,12 +161,6 @@ func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status,
 type otherBridgeError string
 
 func (e otherBridgeError) Error() string { return string(e) }
-
-// setUnanswered records the error of Ask.
-func (f *Facts) setUnanswered(err error) {
-	f.BridgeUnknown = err.Error()
-	_, f.OtherBridge = errors.AsType[otherBridgeError](err)
-}
 
 // Polled is the state of a bridge and of the tables that it polls.
 type Polled struct {

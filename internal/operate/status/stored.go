@@ -72,7 +72,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	s.Consumers = answer.Consumers
 
 	b := &answer.Bridge
-	s.Facts.checkJetStream(ctx, cfg, b)
+	s.checkJetStream(ctx, cfg, b)
 
 	publishes := b.Role == string(health.RoleActive) && !sessionFails(b)
 	if publishes && !b.ParkedUnknown {

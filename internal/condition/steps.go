@@ -1,11 +1,10 @@
-package status
+package condition
 
 import (
 	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
@@ -16,6 +15,15 @@ const (
 	endTransaction = "let the transaction that is shown finish, or roll it back with SELECT pg_terminate_backend(pid)"
 	startStandby   = "start the synchronous standby, or remove it from synchronous_standby_names"
 	catchUp        = "let the bridge catch up; if the number of unpublished rows does not fall, look for warnings in its log"
+	askActive      = "a standby has answered; to learn more, give the address of the active bridge with --bridge"
+	restartNATS    = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself, and loses nothing"
+	endLookupWait  = "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
+	endCopyWait    = "end the cause that is shown; the copy then goes on by itself"
+	createConsumer = "create a consumer for the subject that is shown, with nats consumer add"
+	stopRival      = "stop the other environment's bridge, or correct its configuration"
+	asShown        = "take the step that is shown"
+	checkStream    = "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages, " +
+		"and that the disk is not full"
 
 	// A server with a full disk does not answer writes, and tidegate doctor writes nothing.
 	checkNATSDisk = "if the log of nats-server says that its disk is full, make room and restart it; otherwise run tidegate doctor"
@@ -98,38 +106,16 @@ func isFailedWrite(p health.Problem) bool {
 	return p.What == health.ProblemCheckpoint
 }
 
-// ownStep returns the step for a problem that only the running bridge sees, or "" if tidegate doctor checks for it.
-func ownStep(p health.Problem) string {
-	name, concerns, _ := strings.Cut(p.What, " ")
-	switch name {
-	case health.ProblemSlot:
-		return endTransaction
-	case health.ProblemLock:
-		return pgsession.UnlockAdvice
-	case health.ProblemLookup:
-		if strings.HasPrefix(p.Why, pinned.CommitWaits) {
-			return startStandby
-		}
-		return "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
-	case health.ProblemPublish:
-		return "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages, " +
-			"and that the disk is not full"
-	case health.ProblemCheckpoint, health.ProblemSession:
-		if isFailedWrite(p) {
-			return checkNATSDisk
-		}
-	case health.ProblemConsumers:
-		return "create a consumer for the subject that is shown, with nats consumer add"
-	case health.ProblemContested:
-		return "stop the other environment's bridge, or correct its configuration"
-	case health.ProblemRecord, health.ProblemKey, health.ProblemGeometry:
-		return "take the step that is shown"
-	case health.ProblemCopy:
-		return "end the cause that is shown; the copy then goes on by itself"
-	case health.ProblemMapping:
-		if concerns != "" { // Only polling names a table: its instances disagree.
-			return "give all instances the same configuration of this outbox, and restart those that you changed"
-		}
+// stepByCause returns the step for a problem whose name does not decide it, or "".
+func stepByCause(p health.Problem) string {
+	name, concerns := nameOf(p)
+	switch {
+	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.CommitWaits):
+		return startStandby
+	case isFailedWrite(p):
+		return checkNATSDisk
+	case name == health.ProblemMapping && concerns != "": // Only polling names a table: its instances disagree.
+		return "give all instances the same configuration of this outbox, and restart those that you changed"
 	}
 	return ""
 }

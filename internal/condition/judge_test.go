@@ -1,4 +1,4 @@
-package status
+package condition
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -108,6 +109,24 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 					t.Errorf("%s: without a bridge, got %v", c.name, got)
 				}
 			}
+		}
+	}
+}
+
+func TestForecastStaysCriticalAfterAStandstill(t *testing.T) {
+	var w Watch
+	for minute := range 20 {
+		r := &slotmonitor.Report{Slot: "tidegate", Exists: true, Active: true, Level: slotmonitor.Warn, Reasons: []string{"a forecast"}}
+		if minute >= 10 {
+			r.Level = slotmonitor.Critical
+		}
+		if minute < 13 {
+			r.Backlog = &slotmonitor.Backlog{Rows: 1, Age: slotmonitor.Number(1 + 60*minute)}
+		}
+
+		all, _ := w.Check(Facts{Config: &config.Config{}, Now: time.Unix(int64(60*minute), 0), Slot: r, Bridge: &slotmonitor.Bridge{Ready: true}})
+		if critical := all[0].Level == alert.Critical; critical != (minute >= 8) {
+			t.Errorf("minute %d: %+v", minute, all)
 		}
 	}
 }

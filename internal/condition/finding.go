@@ -1,0 +1,81 @@
+package condition
+
+import (
+	"cmp"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// Finding is one thing that is wrong with a source or its bridge. Reasons go into the JSON of the command. A person reads the rest.
+type Finding struct {
+	Kind  Kind
+	Level slotmonitor.Level
+	// Reasons are complete lines. They may be missing if another finding says the same.
+	Reasons []string
+
+	Title, Why string
+	Since      time.Time // zero if unknown
+	Hint       string    // what to do, if Command does not say it all
+	Command    string    // can be run as it is
+
+	// subject tells it from others of its kind, if its title does not, or has numbers that change.
+	subject   string
+	condition *Condition
+	// grave raises it above its Level, if its severity Varies.
+	grave bool
+	// forecast means that it is grave only because of a forecast.
+	forecast bool
+	full     bool // NATS has no room. Several problems can say so.
+	// namesServer means that the finding says what is wrong with a server. That may explain a missing slot, or a backlog.
+	namesServer bool
+}
+
+// runDoctor names the statement or setting for what it finds.
+const runDoctor = "tidegate doctor"
+
+// Next returns the one step to take, or "".
+func (f *Finding) Next() string {
+	switch {
+	case f.Kind == NoBridge || f.Kind == BridgeUnreachable:
+		return f.Hint
+	case f.Kind == PostgresDown:
+		return f.Hint + "; " + f.Command + " checks both"
+	case f.Command == incident.Command:
+		return f.Command + " shows what is missing, and how to restore it"
+	}
+	return cmp.Or(f.Command, f.Hint)
+}
+
+// IsGrave reports whether the console and the monitor treat the finding as critical.
+func (f *Finding) IsGrave() bool {
+	if f.condition.Severity == Varies {
+		return f.Level.Bad() || f.grave
+	}
+	return f.condition.Severity == Critical
+}
+
+// Part returns the part that the finding concerns.
+func (f *Finding) Part() Part { return f.condition.Part }
+
+// key stays the same from look to look, while the finding lasts.
+func (f *Finding) key() string { return string(f.Kind) + ": " + cmp.Or(f.subject, f.Title) }
+
+// sentence returns a text that begins with a capital letter.
+func sentence(text string) string {
+	first, n := utf8.DecodeRuneInString(text)
+	return string(unicode.ToUpper(first)) + text[n:]
+}
+
+// finding returns a finding whose title is its reason.
+func finding(kind Kind, level slotmonitor.Level, reason, why, command string) Finding {
+	return Finding{Kind: kind, Level: level, Reasons: []string{reason}, Title: sentence(reason), Why: why, Command: command}
+}
+
+// warning returns a finding of the row that looks for it. It leaves the exit code of tidegate status as it is.
+func warning(subject, reason, hint string) Finding {
+	return Finding{Level: slotmonitor.Warn, Reasons: []string{reason}, Title: sentence(reason), Hint: hint, subject: subject}
+}

@@ -1,0 +1,178 @@
+package condition
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// report says what a name of package health means. Without a kind, it is a Problem or a Restriction. Without a step, tidegate doctor finds one.
+type report struct {
+	title, hint, command string
+	kind                 Kind
+}
+
+var reports = map[string]report{
+	health.ProblemSession:    {title: "The bridge cannot publish, and keeps trying"},
+	health.ProblemSlot:       {title: "The bridge cannot publish until its slot is created", hint: endTransaction},
+	health.ProblemOwner:      {title: "The bridge cannot publish, because another environment owns this source"},
+	health.ProblemNATS:       {title: "The bridge cannot publish, because it cannot reach NATS", kind: BridgeWithoutNATS, hint: restartNATS},
+	health.ProblemPublish:    {title: "The bridge cannot publish, because NATS does not store its messages", kind: NotStored, hint: checkStream},
+	health.ProblemLookup:     {title: "The bridge cannot publish, because it waits for PostgreSQL", hint: endLookupWait},
+	health.ProblemCheckpoint: {title: "The bridge cannot save its progress in NATS"},
+	health.ProblemDrift:      {title: "The bridge cannot check the publication"},
+	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},
+	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer},
+	health.ProblemSetup:      {title: "This instance could not publish"},
+
+	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},
+	health.ProblemContested:  {title: "Another environment has tried to publish this source", hint: stopRival},
+	health.ProblemRollback:   {title: "Events may be missing since PostgreSQL was restored", kind: GapOpen, command: incident.Command},
+	health.ProblemMapping:    {title: "An outbox is not published as configured", kind: RowsWait},
+	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown},
+	health.ProblemLock:       {title: "An outbox is locked, so its rows wait", kind: RowsWait, hint: pgsession.UnlockAdvice},
+	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
+	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown},
+	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown},
+	health.ProblemCapture:    {title: captureTitle},
+	health.ProblemTableCheck: {title: "The bridge cannot check the published tables"},
+	health.ProblemCopy:       {title: "The copy of a table does not advance", hint: endCopyWait},
+	health.ProblemActive:     {title: "The active bridge makes no progress", kind: RowsWait, hint: askActive},
+	health.ProblemShared:     {title: "An outbox or a table is not published as configured"},
+	health.ProblemGap:        {title: gapTitle, kind: GapOpen, command: incident.Command},
+}
+
+const (
+	captureTitle = "A capture trigger needs attention"
+	gapTitle     = "Events may be missing"
+)
+
+// nameOf returns the name of a problem, and what it concerns, if it says that.
+func nameOf(p health.Problem) (name, concerns string) {
+	if _, known := reports[p.What]; known {
+		return p.What, ""
+	}
+	name, concerns, _ = strings.Cut(p.What, " ")
+	return name, concerns
+}
+
+// reported returns the finding for something that the bridge reports. A newer bridge may report an unknown name.
+func reported(kind Kind, level slotmonitor.Level, reason string, p health.Problem) Finding {
+	name, _ := nameOf(p)
+	r := reports[name]
+
+	found := finding(cmp.Or(r.kind, kind), level, reason, p.Why, r.command)
+	found.Title = cmp.Or(r.title, "The bridge needs attention: "+p.What)
+	found.Since = p.Since
+	found.Hint = cmp.Or(stepByCause(p), r.hint)
+	if found.Hint == "" {
+		found.Command = cmp.Or(r.command, runDoctor)
+	}
+	return found
+}
+
+// problem returns the finding for what keeps a bridge from publishing.
+func problem(p health.Problem) Finding {
+	found := reported(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p)
+	if IsFull(p) {
+		found.full = true
+		found.namesServer = true
+		found.Title = "The bridge cannot publish, because a stream or the storage of NATS is full"
+		found.Hint = errorpolicy.MakeRoom
+		found.Command = ""
+	}
+	return found
+}
+
+// IsFull reports whether the cause of a problem is that NATS has no room.
+func IsFull(p health.Problem) bool { return strings.Contains(p.Why, publish.ReasonStreamFull) }
+
+// restriction returns the finding for what needs attention although the bridge publishes.
+func restriction(p health.Problem) Finding {
+	found := reported(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p)
+	switch p.What {
+	case health.ProblemGap:
+		found.Why = strings.TrimSuffix(p.Why, "; "+records.GapHint)
+		found.Since = time.Time{}
+	case health.ProblemActive:
+		found.Level = slotmonitor.Critical
+		found.Reasons = []string{"the active bridge makes no progress: " + p.Why}
+		found.Since = time.Time{}
+	}
+	return found
+}
+
+// postgresTitles say what the faults of errorpolicy.PostgresFault mean.
+var postgresTitles = map[string]string{
+	errorpolicy.PostgresUnavailable: "The bridge cannot publish, because it cannot reach PostgreSQL",
+	errorpolicy.PostgresLogin:       "The bridge cannot publish, because PostgreSQL refuses its login",
+	errorpolicy.PostgresPermission:  "The bridge cannot publish, because its role lacks a privilege in PostgreSQL",
+	errorpolicy.PostgresStandby:     "The bridge cannot publish, because PostgreSQL is a standby or read-only",
+	errorpolicy.PostgresLock:        "The bridge cannot publish, because another session holds a lock in PostgreSQL",
+	errorpolicy.PostgresSlow:        "The bridge cannot publish, because it waits for PostgreSQL",
+}
+
+// postgresFault returns how PostgreSQL causes a problem, or "". For a bridge of release 0.7.0 or earlier, only the text shows that.
+func postgresFault(b *slotmonitor.Bridge, p health.Problem) string {
+	if p.What != health.ProblemSession {
+		return ""
+	}
+
+	notConnected := strings.Contains(p.Why, pinned.OpenSQL) || strings.Contains(p.Why, pinned.OpenReplication)
+	if b.PostgresFault == "" && notConnected {
+		return errorpolicy.PostgresError
+	}
+	return b.PostgresFault
+}
+
+// withPostgresFault returns the finding for a problem that PostgreSQL causes.
+func withPostgresFault(found Finding, fault string) Finding {
+	title, named := postgresTitles[fault]
+	found.Title = cmp.Or(title, "The bridge cannot publish, because of an error of PostgreSQL")
+	found.namesServer = named
+	switch fault {
+	case errorpolicy.PostgresLock, errorpolicy.PostgresSlow:
+		found.Hint, found.Command = errorpolicy.FindBlocker, ""
+	case errorpolicy.PostgresUnavailable:
+		found.Hint = "check that PostgreSQL is running, and that the bridge can reach it. The bridge then goes on by itself"
+	}
+	return found
+}
+
+// NeedsJetStream reports whether a problem of a bridge may come from the lack of JetStream.
+func NeedsJetStream(b *slotmonitor.Bridge, p health.Problem) bool {
+	if p.What == health.ProblemSession {
+		return b.PostgresFault == ""
+	}
+	return p.What == health.ProblemPublish || p.What == health.ProblemCheckpoint || p.What == health.ProblemSetup
+}
+
+// withoutJetStream returns the finding for a problem that comes from the lack of JetStream.
+func (f *Facts) withoutJetStream(found Finding) Finding {
+	found.Kind = NoJetStream
+	found.Command = ""
+	found.namesServer = true
+
+	if errors.Is(f.NoJetStream, jetstream.ErrJetStreamNotEnabledForAccount) {
+		found.Title = "The bridge cannot publish, because JetStream is switched off for its NATS account"
+		found.Hint = "enable JetStream for the account, with jetstream: enabled in the configuration of nats-server, or with limits in its JWT"
+		return found
+	}
+
+	found.Title = "The bridge cannot publish, because JetStream is switched off on the NATS server"
+	found.Hint = publish.Explain(f.NoJetStream) + ". If the server has switched it off by itself, its log says why. " +
+		"If a hub or other servers of a cluster provide JetStream, check that they run"
+	return found
+}

@@ -1,0 +1,116 @@
+package condition
+
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
+func (f *Facts) backlog() []Finding {
+	b := f.Backlog
+	if b == nil || !b.Age.Known() {
+		return nil
+	}
+
+	older := func(limit time.Duration) bool { return limit > 0 && b.Age.Duration() >= limit }
+	mayBeParked := f.Bridge != nil && f.Bridge.Parked != 0
+
+	var level slotmonitor.Level
+	switch {
+	case older(f.Config.Monitor.Critical.Age) && !mayBeParked:
+		level = slotmonitor.Critical
+	case older(f.Config.Monitor.Warn.Age):
+		level = slotmonitor.Warn
+	default:
+		return nil
+	}
+	found := finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", "")
+	found.subject = "rows"
+	return []Finding{found}
+}
+
+// parkingMayLast is for how long rows may keep being parked while none is stored. One burst of bad rows is shorter.
+const parkingMayLast = 2 * time.Minute
+
+// parked judges parked rows. They are critical if they are the reason why events stand still.
+func (f *Facts) parked() []Finding {
+	b := f.Bridge
+	if b == nil || b.Parked == 0 {
+		return nil
+	}
+
+	level, text := slotmonitor.Warn, slotmonitor.ParkedText(b.Parked, b.Waiting)
+	if b.OnlyParking.Duration() >= parkingMayLast && len(b.Problems) == 0 {
+		level, text = slotmonitor.Critical, "rows keep being parked, and none is stored: "+text
+	}
+	return []Finding{{
+		Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: sentence(text), Command: "tidegate parked",
+		Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it", subject: "rows",
+	}}
+}
+
+// unsent judges the rows that nothing will publish. It is critical if the slot has missed ordinary inserts.
+func (f *Facts) unsent() (all []Finding) {
+	for _, u := range f.Unsent {
+		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: sentence(u.What), Why: sentence(u.Why), Command: u.Command}
+		found.subject = "rows"
+		if u.Reason == rowstate.PassedOver {
+			found.Level = slotmonitor.Critical
+		}
+		all = append(all, found)
+	}
+	return all
+}
+
+// tables judges tables that are not published, or whose copy does not go on.
+func (f *Facts) tables() (all []Finding) {
+	if f.TablesUnknown != "" {
+		all = append(all, finding(Table, slotmonitor.Warn, "the state of the tables cannot be read", f.TablesUnknown, ""))
+	}
+	for _, t := range f.Tables {
+		switch t.State {
+		case changes.Suspended:
+			all = append(all, finding(Table, slotmonitor.Critical, "changes of table "+t.Table+" are not published", t.Problem, runDoctor))
+		case changes.Adding:
+			all = append(all, finding(Table, slotmonitor.Warn, "table "+t.Table+" is not published yet", t.Problem, ""))
+		case changes.Postponed, changes.Incomplete:
+			all = append(all, finding(Table, slotmonitor.Warn, "the copy of table "+t.Table+" is "+t.State, t.Problem, ""))
+		}
+	}
+	return all
+}
+
+// uncounted finds polled rows that the monitor cannot count.
+func (f *Facts) uncounted() []Finding {
+	if f.BacklogErr == nil {
+		return nil
+	}
+
+	found := warning("rows", "the monitor cannot count the unpublished rows", runDoctor)
+	switch {
+	case pgsession.IsLockTimeout(f.BacklogErr):
+		found.Title, found.Hint = reports[health.ProblemLock].title, pgsession.UnlockAdvice
+	case errorpolicy.PostgresFault(f.BacklogErr) == errorpolicy.PostgresPermission:
+		found.Title += ", because its role lacks a privilege in PostgreSQL"
+	}
+	return []Finding{found}
+}
+
+func (f *Facts) consumers() (all []Finding) {
+	if f.Consumers == nil {
+		return nil
+	}
+	for _, c := range f.Consumers.Worst {
+		found := warning(c.Name, "consumer "+c.Name+": "+c.Problem, "tidegate consumers")
+		found.grave = c.Level == consumers.Critical
+		all = append(all, found)
+	}
+	return all
+}

@@ -1,0 +1,76 @@
+package condition
+
+import (
+	"cmp"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// stored judges the captures and the gap.
+func (f *Facts) stored() (all []Finding) {
+	for _, fault := range f.Captures {
+		all = append(all, Finding{
+			Kind: CaptureFails, Level: slotmonitor.Warn, Reasons: []string{fault + "; run " + runDoctor},
+			Title: captureTitle, Why: fault, Command: runDoctor,
+		})
+	}
+	if f.Gap != "" {
+		all = append(all, Finding{
+			Kind: GapOpen, Level: slotmonitor.Warn, Reasons: []string{incident.GapOpen.Incident(f.Gap).What + "; " + records.GapHint},
+			Title: gapTitle, Why: f.Gap, Command: incident.Command,
+		})
+	}
+	return all
+}
+
+// servers judges whether this process can read NATS and PostgreSQL. A bridge that answers reports whether it is affected too.
+func (f *Facts) servers() (all []Finding) {
+	if f.NATSErr != nil {
+		down := finding(NATSDown, slotmonitor.Critical, "NATS cannot be reached", f.NATSErr.Error(), runDoctor)
+		down.Hint = publish.Explain(f.NATSErr)
+		all = append(all, down)
+	}
+
+	if pgsession.IsLockTimeout(f.PostgresErr) {
+		return append(all, f.locked())
+	}
+	if f.PostgresErr != nil {
+		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
+		down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct")
+		if exitcode.Code(f.PostgresErr) == exitcode.Usage { // the server has answered, as about a table that cannot be polled
+			down.Hint = cmp.Or(exitcode.Hint(f.PostgresErr), down.Hint)
+		}
+		if f.Bridge == nil {
+			down.Level = slotmonitor.Critical
+		}
+		all = append(all, down)
+	}
+	return all
+}
+
+// locked returns the finding for a table that cannot be read because of a lock. The lock hides the age of the backlog. So the time for
+// which the bridge has waited takes its place.
+func (f *Facts) locked() Finding {
+	found := finding(Locked, slotmonitor.Warn, "a table in PostgreSQL is locked, so its rows wait", f.PostgresErr.Error(), "")
+	found.Hint = pgsession.UnlockAdvice
+	if f.Bridge == nil {
+		found.Level = slotmonitor.Critical
+		return found
+	}
+
+	limit := f.Config.Monitor.Critical.Age
+	for _, p := range f.Bridge.Degraded {
+		name, _ := nameOf(p)
+		if name == health.ProblemLock && limit > 0 && f.Now.Sub(p.Since) >= limit {
+			found.Level = slotmonitor.Critical
+		}
+	}
+	return found
+}
