@@ -56,7 +56,8 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 				continue
 			}
 			end, known := ends[n.Stream]
-			if !known || n.After > end { // a running bridge may have written the record after the end was read
+			mayBeNewer := n.After > end && lost[n.Stream] == nil // a running bridge may have written the record after the end was read
+			if !known || mayBeNewer {
 				if end, err = endOf(ctx, conn, n.Stream, src.Subjects(n.Stream)); err != nil {
 					return nil, err
 				}
