@@ -4,7 +4,6 @@ package consumers
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -157,92 +156,6 @@ func (c *Consumer) used(now time.Time) float64 {
 		return 0
 	}
 	return float64(now.Sub(c.Oldest)) / float64(c.MaxAge)
-}
-
-// judge returns the level and the problem. A wait is always named, after what is more urgent.
-func (c *Consumer) judge(now time.Time) (Level, string) {
-	level, problem := c.lossLevel(now)
-	switch {
-	case level != OK && c.Wait != nil:
-		return level, problem + ", and " + c.Wait.Problem
-	case level != OK:
-		return level, problem
-	case c.Wait != nil:
-		return Warn, c.Wait.Problem
-	}
-	return c.progressLevel(now)
-}
-
-// lossLevel returns OK unless the consumer has missed events, or is in danger of that.
-// Only the first matching case is reported, so the critical ones come first.
-func (c *Consumer) lossLevel(now time.Time) (Level, string) {
-	paused := !c.PausedUntil.IsZero()
-	switch {
-	case c.ProbablyLost, c.Lost:
-		return Critical, c.describeDropped()
-	case paused && c.used(c.PausedUntil) >= 1:
-		return Critical, "unread events will expire before its pause ends"
-	case c.used(now) > criticalAt && !c.CatchingUp:
-		return Critical, "unread events are about to expire"
-	case c.GivenUp > 0:
-		return Warn, fmt.Sprintf("NATS has given up at least %d of its events after max_deliver attempts", c.GivenUp)
-	case c.Dropped > 0:
-		return Warn, c.describeDropped()
-	case c.wasSkipped():
-		return Warn, "an instance with its name and other subjects may have passed over some of its events"
-	case c.hasRival():
-		return Warn, "an instance with its name and other subjects stands by, and gets no events"
-	case c.mismatch != "":
-		return Warn, c.mismatch
-	case c.used(now) > warnAt && !c.CatchingUp:
-		return Warn, "unread events are older than half of max_age"
-	}
-	return OK, ""
-}
-
-// progressLevel returns OK if the consumer is known to be neither failing nor late.
-// Only the first matching case is reported. Unknown comes last, so that it hides no warning.
-func (c *Consumer) progressLevel(now time.Time) (Level, string) {
-	expectedToLag := !c.PausedUntil.IsZero() || c.CatchingUp
-	switch {
-	case c.Failing == 1 && c.Kind == Inbox:
-		return Warn, "its handler has failed on 1 event"
-	case c.Failing > 1 && c.Kind == Inbox:
-		return Warn, fmt.Sprintf("its handler has failed on %d events", c.Failing)
-	case c.Failing > 0:
-		return Warn, "events were delivered again, and not acknowledged"
-	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter && !expectedToLag:
-		return Warn, "events have been unread for more than 15 minutes"
-	case !c.OldestWaiting.IsZero() && now.Sub(c.OldestWaiting) > stalledAfter && !expectedToLag:
-		return Warn, "events have been waiting for more than 15 minutes"
-	case !c.Oldest.IsZero() && c.State == Stopped:
-		return Warn, "it is not running, and has unread events"
-	case c.Waiting > 0 && c.State == Stopped:
-		return Warn, "it is not running, and has unfinished events"
-	case c.unknown != "":
-		return Unknown, c.unknown
-	case c.deliversOnce():
-		return Unknown, "with max_deliver 1, NATS does not show whether it has failed on events"
-	}
-	return OK, ""
-}
-
-// describeDropped says what the stream has removed beyond the consumer's position.
-func (c *Consumer) describeDropped() string {
-	one := c.Dropped == 1
-	switch {
-	case c.ProbablyLost && one:
-		return "it has probably lost 1 event: it was not moving on when the stream dropped that event"
-	case c.ProbablyLost:
-		return fmt.Sprintf("it has probably lost up to %d of its events: it was not moving on when the stream dropped them", c.Dropped)
-	case c.Lost && one:
-		return "the stream has dropped 1 event before it was read"
-	case c.Lost:
-		return fmt.Sprintf("the stream has dropped up to %d events before they were read", c.Dropped)
-	case one:
-		return "the stream has dropped 1 unread message, which may have had one of its subjects"
-	}
-	return fmt.Sprintf("the stream has dropped %d unread messages, which may have had its subjects", c.Dropped)
 }
 
 // judge sets the levels, and sorts the consumers.

@@ -18,26 +18,7 @@ type Self struct {
 	missedAt time.Time
 }
 
-// ProblemKind says which of an inbox's numbers shows a problem.
-type ProblemKind string
-
-// The kinds of problems.
-const (
-	HasLost  ProblemKind = "loss"
-	IsLate   ProblemKind = "late"
-	HasRival ProblemKind = "rival"
-	Waits    ProblemKind = "wait"
-	Fails    ProblemKind = "failures"
-)
-
-// Problem is one thing that is wrong with an inbox. Its texts quote no error.
-type Problem struct {
-	Kind         ProblemKind
-	Level        Level
-	Text, Advice string
-}
-
-// Judge returns all problems, where a Report names only the worst. notes is nil if the inbox may keep none.
+// Judge returns all problems. notes is nil if the inbox may keep none.
 // Each call updates what s remembers of losses and lag, so use one Self for the life of the inbox.
 func (s *Self) Judge(stats inbox.Stats, p inbox.Progress, wait receiver.Wait, notes inboxnote.Notes, now time.Time) (all []Problem) {
 	add := func(kind ProblemKind, c Consumer, advice string) {
