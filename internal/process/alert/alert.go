@@ -64,6 +64,8 @@ type Alerter struct {
 	mu       sync.Mutex
 	timing   timing
 	findings []Finding
+	// lastCritical is the first finding of the last check that had a critical one.
+	lastCritical Finding
 	// wasWell means that some check has found nothing critical. Until then, a process in a restart loop must not look healthy.
 	wasWell  bool
 	pingedAt time.Time
@@ -93,6 +95,9 @@ func (a *Alerter) Observe(findings []Finding) {
 	a.findings = slices.Clone(findings)
 	slices.SortStableFunc(a.findings, func(x, y Finding) int { return cmp.Compare(x.Level, y.Level) }) // critical is before warn
 	a.wasWell = a.wasWell || !hasCritical(findings)
+	if hasCritical(findings) {
+		a.lastCritical = a.findings[0]
+	}
 
 	if m := a.timing.observe(a.findings, now); m != nil && a.options.NotifyURL != "" {
 		a.enqueue(a.text(m))
@@ -171,7 +176,7 @@ type State struct {
 	OK bool `json:"ok"`
 	// Judged is false before the first check with a result.
 	Judged bool `json:"judged"`
-	// Findings are those of the last check, also if they are too new for an alert.
+	// Findings are those of the last check, also if they are too new for an alert. Unless OK is set, the first one says why.
 	Findings []Finding `json:"findings"`
 }
 
@@ -179,7 +184,18 @@ type State struct {
 func (a *Alerter) State() State {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return State{OK: a.isWell(), Judged: !a.timing.observedAt.IsZero(), Findings: append([]Finding{}, a.findings...)}
+
+	s := State{OK: a.isWell(), Judged: !a.timing.observedAt.IsZero(), Findings: []Finding{}}
+	switch {
+	case !s.Judged:
+		s.Findings = append(s.Findings, Finding{Level: Warning, Title: "No check has had a result yet", Next: a.options.Details})
+	case !s.OK && !hasCritical(a.findings):
+		returning := a.lastCritical
+		returning.Title = "This comes and goes: " + returning.Title
+		s.Findings = append(s.Findings, returning)
+	}
+	s.Findings = append(s.Findings, a.findings...)
+	return s
 }
 
 func (a *Alerter) serve(w http.ResponseWriter, _ *http.Request) {

@@ -62,6 +62,8 @@ func TestWhenMessagesArePosted(t *testing.T) {
 		"a warning that is old":    {":1m l:1h", "1 WARNING"},
 		"causes that take turns":   {"A:1m B:50s C:1m", "2 CRITICAL"},
 		"a further cause":          {"A:10m AB:1m A:9m AC:10m ACL:1m", "2 CRITICAL, 22 CRITICAL, 30 CRITICAL"},
+		"a cause returns":          {"A:10m AB:5m A:45m AB:5m", "2 CRITICAL, 12 CRITICAL, 62 CRITICAL"},
+		"a further warning":        {"A:10m Ab:1h", "2 CRITICAL, 25 CRITICAL"},
 		"a warning gets worse":     {"a:20m A:5m", "15 WARNING, 22 CRITICAL"},
 		"a restart in a warning":   {"a:20m aB:1m a:1h", "15 WARNING"},
 		"a warning is left":        {"Ab:10m b:20m :1h", "2 CRITICAL, 15 WARNING, 35 RESOLVED"},
@@ -128,6 +130,9 @@ func TestPingAndAlertzStopWhileSomethingIsCritical(t *testing.T) {
 		} {
 			before := len(room.Pings())
 			play(a, step.history)
+			if s := a.State(); !s.OK && len(s.Findings) == 0 {
+				t.Errorf("%+v: /alertz fails without a finding", step)
+			}
 			if pings, ok := len(room.Pings())-before, a.State().OK; pings != step.pings || ok != step.ok {
 				t.Errorf("%+v: %d pings, and ok is %v", step, pings, ok)
 			}
@@ -148,7 +153,7 @@ func answering(status int, header http.Header) transport {
 func TestTroubledChatDelaysNoCheckAndGetsItsMessagesLater(t *testing.T) {
 	for name, fail := range map[string]transport{
 		"500":        answering(500, nil),
-		"429":        answering(429, http.Header{"Retry-After": {"90"}}),
+		"429":        answering(429, http.Header{"Retry-After": {"1500"}}),
 		"a redirect": answering(302, http.Header{"Location": {"/login/" + chat.Secret}}),
 		"an error":   func(r *http.Request) (*http.Response, error) { return nil, errors.New(r.URL.String()) },
 		"silence": func(r *http.Request) (*http.Response, error) {
@@ -177,7 +182,7 @@ func TestTroubledChatDelaysNoCheckAndGetsItsMessagesLater(t *testing.T) {
 			if time.Since(began) != 18*time.Minute || len(room.Pings()) != 17 {
 				t.Errorf("%s: the checks took %v, with %d pings", name, time.Since(began), len(room.Pings()))
 			}
-			if name == "429" && failures != 11 {
+			if name == "429" && failures != 16 {
 				t.Errorf("%d posts in spite of Retry-After", failures)
 			}
 		})

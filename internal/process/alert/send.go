@@ -19,10 +19,10 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
-	// A failed post is repeated after a pause that doubles between these bounds. A Retry-After counts up to maxRetryAfter.
-	firstPause    = 2 * time.Second
-	maxPause      = time.Minute
-	maxRetryAfter = 10 * time.Minute
+	// A failed post is repeated after a pause that doubles between these bounds. They also bound a Retry-After, which Discord has sent
+	// in milliseconds.
+	firstPause = 2 * time.Second
+	maxPause   = time.Minute
 )
 
 // IsURL reports whether alerts can be sent to a text.
@@ -128,7 +128,7 @@ func (a *Alerter) request(ctx context.Context, method, to string, body []byte) e
 	}
 
 	seconds, _ := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 16) // 0 unless it is a number
-	return answerError{response.StatusCode, min(time.Duration(seconds)*time.Second, maxRetryAfter)}
+	return answerError{response.StatusCode, min(time.Duration(seconds)*time.Second, maxPause)}
 }
 
 // answerError is an answer other than 2xx.

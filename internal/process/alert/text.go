@@ -10,7 +10,7 @@ import (
 // These limits keep a message below 2,000 bytes, which is what Discord takes.
 const (
 	maxFindingsText = 1400
-	maxLine         = 300
+	maxLine         = 400
 )
 
 const timeLayout = "2006-01-02 15:04 UTC"
@@ -38,24 +38,43 @@ func (a *Alerter) text(m *message) string {
 	return head + "\n" + list(m.findings) + "Details: " + a.options.Details
 }
 
-// list returns a line for each finding, and one for its step unless an earlier finding has the same.
+// list returns a line for each finding, and one for its step unless an earlier finding has the same. If room is short, the later steps give
+// way first.
 func list(findings []Finding) string {
-	var text strings.Builder
-	said := map[string]bool{"": true}
-	for i, f := range findings {
+	var items []string
+	room := maxFindingsText
+	for _, f := range findings {
 		item := "- " + plainName(f.Title) + "\n"
-		if !said[f.Next] {
-			said[f.Next] = true
-			item += "  Next: " + plain(f.Next) + "\n"
+		if len(items) == 0 {
+			item += stepLine(f)
 		}
-
-		if text.Len()+len(item) > maxFindingsText {
-			fmt.Fprintf(&text, "- and %d more\n", len(findings)-i)
+		if len(item) > room {
 			break
 		}
-		text.WriteString(item)
+		items = append(items, item)
+		room -= len(item)
 	}
-	return text.String()
+
+	said := map[string]bool{findings[0].Next: true}
+	for i, f := range findings[:len(items)] {
+		if line := stepLine(f); !said[f.Next] && len(line) <= room {
+			said[f.Next] = true
+			items[i] += line
+			room -= len(line)
+		}
+	}
+
+	if more := len(findings) - len(items); more > 0 {
+		items = append(items, fmt.Sprintf("- and %d more\n", more))
+	}
+	return strings.Join(items, "")
+}
+
+func stepLine(f Finding) string {
+	if f.Next == "" {
+		return ""
+	}
+	return "  Next: " + plain(f.Next) + "\n"
 }
 
 // lookalikes replaces what begins a mention, a link or an entity in some chat. No escape works in all of them.

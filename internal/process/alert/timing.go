@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// A level must last this long in all before it is posted.
-	criticalAfter = 2 * time.Minute
+	// CriticalAfter and warningAfter are how long a level must last in all before it is posted.
+	CriticalAfter = 2 * time.Minute
 	warningAfter  = 15 * time.Minute
 	// loopAfter is how long short troubles must keep returning to count in spite of that, as in a restart loop.
 	loopAfter = 10 * time.Minute
@@ -86,8 +86,9 @@ type timing struct {
 	// open is the level of the alert that the chat has, or "". It has been there from openSince until openLast.
 	open                Level
 	openSince, openLast time.Time
-	posted              map[topic]bool
-	postedAt, closedAt  time.Time
+	// posted has when each topic of its messages was last posted, or found to last.
+	posted             map[topic]time.Time
+	postedAt, closedAt time.Time
 	// title is the first one of the open alert.
 	title string
 }
@@ -119,12 +120,12 @@ func (t *timing) observe(findings []Finding, now time.Time) *message {
 // advance adds a check to all episodes.
 func (t *timing) advance(findings []Finding, now time.Time) {
 	if t.topics == nil {
-		t.topics, t.posted = map[topic]*episode{}, map[topic]bool{}
+		t.topics, t.posted = map[topic]*episode{}, map[topic]time.Time{}
 	}
 	t.observedAt = now
 
 	afterOf := map[topic]time.Duration{}
-	soonest := map[Level]time.Duration{Critical: criticalAfter, Warning: warningAfter}
+	soonest := map[Level]time.Duration{Critical: CriticalAfter, Warning: warningAfter}
 	for _, f := range findings {
 		afterOf[f.topic()] = f.dueAfter()
 		soonest[f.Level] = min(soonest[f.Level], f.dueAfter())
@@ -143,6 +144,14 @@ func (t *timing) advance(findings []Finding, now time.Time) {
 		}
 	}
 
+	for name, last := range t.posted {
+		if _, present := afterOf[name]; present && t.topics[name].lastedEnough {
+			t.posted[name] = now
+		} else if now.Sub(last) >= relapseOverAfter { // If it returns, that is another incident.
+			delete(t.posted, name)
+		}
+	}
+
 	if t.critical.present || (t.open == Warning && t.troubled.present) {
 		t.openLast = now
 	}
@@ -158,18 +167,24 @@ func (t *timing) isOver(now time.Time) bool {
 
 // isNews reports whether a finding has lasted, and is missing from the messages of the open alert.
 func (t *timing) isNews(f Finding) bool {
-	return f.Level == t.open && !t.wasPosted(f) && t.topics[f.topic()].lastedEnough
+	wasCritical := !t.posted[topic{f.Key, Critical}].IsZero()
+	return t.belongs(f) && !t.wasPosted(f) && !wasCritical && t.topics[f.topic()].lastedEnough
 }
 
-func (t *timing) wasPosted(f Finding) bool { return t.posted[f.topic()] }
+// belongs reports whether a finding may be in a message of the open alert. A critical one that has not lasted stays out of a warning.
+func (t *timing) belongs(f Finding) bool {
+	return f.Level == Warning || t.open == Critical
+}
+
+func (t *timing) wasPosted(f Finding) bool { return !t.posted[f.topic()].IsZero() }
 
 // post returns the message of the open alert, and records which findings it has told.
 // At least one finding must belong into the message: any for a critical alert, and a warning otherwise.
 func (t *timing) post(findings []Finding, now time.Time) *message {
 	m := &message{since: t.openSince}
 	for _, f := range findings {
-		if f.Level == Warning || t.open == Critical { // A critical finding that has not lasted stays out of a warning.
-			t.posted[f.topic()] = true
+		if t.belongs(f) {
+			t.posted[f.topic()] = now
 			m.findings = append(m.findings, f)
 		}
 	}
@@ -204,7 +219,7 @@ func (f Finding) dueAfter() time.Duration {
 	case f.AtOnce:
 		return 0
 	case f.Level == Critical:
-		return criticalAfter
+		return CriticalAfter
 	}
 	return warningAfter
 }
