@@ -2,10 +2,13 @@ package deliver_test
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/deliver"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/chat"
 )
 
@@ -47,5 +50,33 @@ func TestLossReachesTheChatOfDeliverAndNotThatOfTheMonitor(t *testing.T) {
 	}
 	if len(ofMonitor.Posts())+len(ofMonitor.Pings()) > 0 || strings.Contains(p.Log(), chat.Secret) {
 		t.Errorf("the monitor's URLs were used, or the log has one: %s", p.Log())
+	}
+}
+
+func TestDeliverWithAChatWaitsForARevokedGrant(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t)
+	testkit.Exec(t, s.url, deliver.Schema+`CREATE ROLE revoked LOGIN PASSWORD 'x';
+		GRANT USAGE ON SCHEMA tidegate_inbox TO revoked; GRANT ALL ON ALL TABLES IN SCHEMA tidegate_inbox TO revoked`)
+	address, err := url.Parse(s.url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address.User = url.UserPassword("revoked", "x")
+	p := s.start("--inbox-url", address.String(), "--notify-url", chat.New(t).Listen(), "--attempts", "1")
+
+	testkit.Exec(t, s.url, "REVOKE INSERT ON tidegate_inbox.processed FROM revoked")
+	s.publish("a")
+	s.until("the log has the grant", func() bool { return strings.Contains(p.Log(), "GRANT SELECT") })
+	s.until("it is not ready", func() bool {
+		code, _ := p.Get(t, "/readyz")
+		return code == http.StatusServiceUnavailable
+	})
+
+	testkit.Exec(t, s.url, "GRANT INSERT ON tidegate_inbox.processed TO revoked")
+	s.publish("a", "b")
+	s.untilCount(3, "SELECT count(*) FROM tidegate_inbox.processed")
+	if code, text := p.Get(t, "/metrics"); code != http.StatusOK || !strings.Contains(text, "tidegate_deliver_window") {
+		t.Errorf("/metrics answers %d: %s", code, text)
 	}
 }

@@ -81,10 +81,7 @@ func (s *ownState) findings(self *consumers.Self, now time.Time) (all []alert.Fi
 			Next: "fix the cause of the failures, and retry the events",
 		})
 	case !s.started || s.stats.Problem != "":
-		all = append(all, alert.Finding{
-			Key: "servers", Level: alert.Critical, Title: "It delivers nothing, because it cannot use PostgreSQL, NATS or its stream",
-			Next: "read the log of tidegate deliver",
-		})
+		all = append(all, withoutServers())
 	}
 
 	for _, p := range self.Judge(s.stats, s.progress, s.wait, s.notes, now) {
@@ -108,4 +105,11 @@ func (s *ownState) findings(self *consumers.Self, now time.Time) (all []alert.Fi
 		})
 	}
 	return all
+}
+
+func withoutServers() alert.Finding {
+	return alert.Finding{
+		Key: "servers", Level: alert.Critical, Title: "It delivers nothing, because it cannot use PostgreSQL, NATS or its stream",
+		Next: "read the log of tidegate deliver",
+	}
 }

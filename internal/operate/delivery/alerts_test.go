@@ -1,16 +1,21 @@
 package delivery
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/chat"
 )
 
@@ -86,5 +91,31 @@ func TestRoutineOfAnInstancePostsNothing(t *testing.T) {
 		if posts := postsOfAnHour(t, change); len(posts) > 0 {
 			t.Errorf("%s: the chat has %v", name, posts)
 		}
+	}
+}
+
+func TestRefusalIsRetriedOnlyWithAChatAndPostedOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		url                      string
+		missing, attempts, posts int
+		lasts                    time.Duration
+	}{
+		"without a chat":  {"", 0, 1, 0, 0},
+		"a missing grant": {"chat", 1, 1, 1, 15 * time.Minute},
+		"another refusal": {"chat", 0, 180, 1, 15 * time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			room, began, attempts := chat.New(t), time.Now(), 0
+			m := newMonitoring(&config.Config{}, alert.New(room.Options()))
+			r := &run{Options: Options{NotifyURL: c.url}, source: &source.Source{Log: room.Options().Log}, monitoring: m}
+			go m.alerter.Run(t.Context())
+			go r.watch(t.Context(), nil)
+
+			refusal := &pgconn.PgError{Code: insufficientPrivilege}
+			err := r.retryRefusals(t.Context(), func() error { attempts++; return refusal }, func() int { return c.missing })
+			if !errors.Is(err, refusal) || time.Since(began) != c.lasts || attempts != c.attempts || len(room.Posts()) != c.posts {
+				t.Errorf("%s: %v after %v and %d attempts; the chat has %v", name, err, time.Since(began), attempts, room.Posts())
+			}
+		})
 	}
 }

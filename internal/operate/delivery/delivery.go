@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
@@ -16,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -66,14 +66,15 @@ func Run(ctx context.Context, cfg *config.Config, o Options, log *slog.Logger) e
 	defer stop()
 
 	r := &run{Options: o, source: src, app: app, monitoring: m}
-	err = cfg.Supervise(ctx, r.deliver)
-	if ctx.Err() != nil {
-		return nil
+	pool, err := r.newPool(ctx)
+	if err != nil {
+		return err
 	}
-	if err != nil && m.health.WasReady() { // A start that fails posts nothing, because a supervisor repeats it.
-		alerter.PostLast(ctx, alert.Finding{Level: alert.Critical, Title: "It has ended with an error", Next: "read the last line of its log, and start it again"})
+	defer pool.Close()
+	if o.NotifyURL != "" || o.PingURL != "" || m.listen != "" {
+		defer inBackground(ctx, func(ctx context.Context) { r.watch(ctx, pool) })()
 	}
-	return err
+	return r.supervise(ctx, pool)
 }
 
 func usage(err error) error {
@@ -110,16 +111,7 @@ type run struct {
 }
 
 // deliver waits for both servers, and then runs the inbox until ctx ends or it fails. If a refusal of NATS has ended it, that is the error.
-func (r *run) deliver(ctx context.Context) error {
-	pool, err := r.newPool(ctx)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	if r.NotifyURL != "" || r.PingURL != "" || r.monitoring.listen != "" {
-		defer inBackground(ctx, func(ctx context.Context) { r.watch(ctx, pool) })()
-	}
-
+func (r *run) deliver(ctx context.Context, pool *pgxpool.Pool) error {
 	if err := r.await(ctx, func() error { return r.prepareTables(ctx, pool) }); err != nil {
 		return err
 	}
@@ -127,7 +119,7 @@ func (r *run) deliver(ctx context.Context) error {
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
 	var conn *publish.Conn
-	err = r.await(ctx, func() (err error) {
+	err := r.await(ctx, func() (err error) {
 		conn, err = r.source.DialNATS(ctx, publish.Hooks{Refused: r.onRefusal(refuse)})
 		return errorpolicy.FromNATS(err)
 	})

@@ -29,6 +29,8 @@ type monitoring struct {
 	alerter  *alert.Alerter
 	// delivery is nil until both servers have answered.
 	delivery atomic.Pointer[deliver.Delivery]
+	// followed has its metrics.
+	followed *prometheus.Registry
 }
 
 func newMonitoring(cfg *config.Config, alerter *alert.Alerter) *monitoring {
@@ -54,12 +56,17 @@ func (m *monitoring) serve(ctx context.Context, log *slog.Logger) (stop func(), 
 	}), nil
 }
 
-// follow shows the state of a delivery until stop is called. It may be called only once, because the metrics stay registered.
+// follow shows the state of a delivery until stop is called. Its metrics stay until the next call.
 func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func()) {
 	p := d.Consumer.Progress()
 	name := strings.ToValidUTF8(p.Name, "\uFFFD")
-	m.registry.MustRegister(inboxprom.NewCollector(d.Consumer), deliver.WaitCollector(name, p.Stream, d.Waiting))
-	d.RequestMetrics().Register(m.registry, name, p.Stream, d.Window)
+	if m.followed != nil {
+		m.registry.Unregister(m.followed)
+	}
+	m.followed = prometheus.NewRegistry()
+	m.followed.MustRegister(inboxprom.NewCollector(d.Consumer), deliver.WaitCollector(name, p.Stream, d.Waiting))
+	d.RequestMetrics().Register(m.followed, name, p.Stream, d.Window)
+	m.registry.MustRegister(m.followed)
 	m.delivery.Store(d)
 
 	return inBackground(ctx, func(ctx context.Context) {
