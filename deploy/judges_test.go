@@ -34,7 +34,7 @@ var derivedIncidents = []derived{
 		},
 		func(c *monitor.Check) {
 			c.Slots = append(c.Slots, slotmonitor.Report{
-				Slot: "other", Exists: true, Retained: 83 << 20, Limit: 100 << 20, Used: 0.83, LimitFrom: "monitor.wal_limit", ETA: slotmonitor.Unknown(),
+				Slot: "other", Type: "logical", Exists: true, Retained: 83 << 20, Limit: 100 << 20, Used: 0.83, LimitFrom: "monitor.wal_limit", ETA: slotmonitor.Unknown(),
 			})
 		},
 	},
@@ -42,6 +42,13 @@ var derivedIncidents = []derived{
 		"large-without-limit", "monitor",
 		map[string]string{`tidegate_slot_retained_bytes{slot="tidegate"}`: "11811160064"},
 		func(c *monitor.Check) { c.Slots[0].Retained = 11 << 30 },
+	},
+	{
+		"archiver-fails", "monitor",
+		map[string]string{"tidegate_archiver_retained_bytes": "420478976"},
+		func(c *monitor.Check) {
+			c.Server = &slotmonitor.Server{Archiver: &slotmonitor.Archiver{Retained: 401 << 20}}
+		},
 	},
 	{
 		"gap-open", bridges[0],

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
@@ -34,7 +36,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			"It judges the source as tidegate status does, also if that polls. It posts what lasts to the chat at monitor.notify_url. Unless\n" +
 			"something has been critical for two minutes, it requests monitor.ping_url each minute, and /alertz answers 200.\n\n" +
 			"With --once it prints one table and exits: 0 if every slot is ok or warn, 3 if one is critical or lost, 5 if PostgreSQL cannot be\n" +
-			"read. The forecast is then based on one second of growth, and does not change the level. If postgres.url lists standbys, it also\n" +
+			"read. A forecast is printed only if a bridge has one, and does not change the level. If postgres.url lists standbys, it also\n" +
 			"names a slot that one of them has kept from its time as the primary.",
 		Example: "  tidegate monitor\n" +
 			"  TIDEGATE_MONITOR_NOTIFY_URL=https://chat.example/hook tidegate monitor --test-notify\n" +
@@ -70,9 +72,8 @@ func newMonitorCmd(s *settings) *cobra.Command {
 		at := source.SlotConfig(cfg, o.Log)
 		o.Connect = func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") } // a standby's slots retain WAL too
 		if *once {
-			o.Bridge = asker(cfg.HTTP.Listen, cfg)
 			cfg.AwaitPassword(cmd.Context())
-			return monitorOnce(cmd, s.out, o, *asJSON)
+			return monitorOnce(cmd, s.out, cfg, o, *asJSON)
 		}
 		return monitor.Serve(cmd.Context(), cfg, o, *listen)
 	}
@@ -88,20 +89,36 @@ func testNotify(ctx context.Context, out *screen.Screen, a *alert.Alerter) error
 	return nil
 }
 
-// asker returns a function that reads the status of the configured bridge. That returns nil if none answers, or another source's.
-func asker(listen string, cfg *config.Config) func(context.Context) *slotmonitor.Bridge {
-	return func(ctx context.Context) *slotmonitor.Bridge {
-		st, err := status.Ask(ctx, cfg, listen)
-		if err != nil {
-			return nil
+// takeForecasts replaces the forecasts of a single look by those of a bridge, which may be nil.
+func takeForecasts(reports []slotmonitor.Report, bridge *relay.Status) {
+	if bridge == nil || bridge.Slot == nil {
+		return
+	}
+	watched := []slotmonitor.Report{*bridge.Slot}
+	if bridge.Server != nil {
+		watched = append(watched, bridge.Server.OtherSlots...)
+	}
+
+	for _, w := range watched {
+		if i := slices.IndexFunc(reports, func(r slotmonitor.Report) bool { return r.Slot == w.Slot }); i >= 0 {
+			reports[i].ETA, reports[i].Watched = w.ETA, w.Watched
 		}
-		return &st.Bridge
 	}
 }
 
 // monitorOnce prints the slots once. The exit code is 3 if any slot of the server is critical or lost. Those on standbys do not affect it. With
 // asJSON, out discards the text.
-func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, asJSON bool) error {
+func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o slotmonitor.Options, asJSON bool) error {
+	var bridge *relay.Status
+	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
+		if bridge, _ = status.Ask(ctx, cfg, cfg.HTTP.Listen); bridge == nil { // The bridge is optional.
+			return nil
+		}
+		return &bridge.Bridge
+	}
+	var archiver *slotmonitor.Archiver
+	o.SeenServer = func(server *slotmonitor.Server) { archiver = server.Archiver }
+
 	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenReads)
 	if err != nil {
 		return notSeen(err)
@@ -116,9 +133,14 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, 
 		if len(onStandbys) > 0 {
 			answer["standby_slots"] = onStandbys
 		}
+		if archiver != nil {
+			answer["failing_archiver"] = archiver
+		}
 		err = printJSON(cmd.OutOrStdout(), answer)
 	}
-	printSlots(out, reports, onStandbys, o.Slot)
+
+	takeForecasts(reports, bridge)
+	printSlots(out, reports, onStandbys, archiver, o.Slot)
 	if err == nil && slices.ContainsFunc(reports, func(r slotmonitor.Report) bool { return r.Level.Bad() }) {
 		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
@@ -149,14 +171,18 @@ func notSeen(err error) error {
 }
 
 // printSlots prints a table of all slots. own is the name of the bridge's.
-func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, own string) {
+func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, archiver *slotmonitor.Archiver, own string) {
 	var table [][]string
 	var troubled []string
 	worst, next := screen.Good, ""
 	for i := range reports {
 		r := &reports[i]
+		left := r.Safe
+		if archiver != nil {
+			left = slotmonitor.Unknown()
+		}
 		table = append(table, []string{
-			string(r.Level), r.Slot, r.Type, readBy(r), sizeText(r.Retained), sizeText(r.Unconfirmed), sizeText(r.Safe), r.ETA.Span("-"), slotState(r),
+			string(r.Level), r.Slot, r.Type, readBy(r), sizeText(r.Retained), sizeText(r.Unconfirmed), sizeText(left), r.Forecast().Span("-"), slotState(r),
 		})
 		if r.Level == slotmonitor.OK {
 			continue
@@ -173,7 +199,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	}
 	if out.IsTerminal() && len(troubled) > 0 { // in a pipe, the header is the first line
 		out.Verdict(worst, "", units.Count(len(troubled), "slot needs", "slots need")+" attention: "+strings.Join(troubled, ", ")+".")
-	} else if out.IsTerminal() {
+	} else if out.IsTerminal() && archiver == nil {
 		out.Verdict(worst, "", "No slot retains too much WAL.")
 	}
 	out.Table([]string{"LEVEL", "SLOT", "TYPE", "READ BY", "WAL HELD", "UNCONFIRMED", "LEFT", "FULL IN", "STATUS"}, table)
@@ -185,6 +211,10 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	for _, s := range onStandbys {
 		out.Say("slot %s: %s", s.Slot, s)
 		out.Advice(screen.Plain, "slot "+s.Slot+": ", s.Advice())
+	}
+	for _, found := range condition.OtherWAL(&slotmonitor.Server{Archiver: archiver}, slotmonitor.Limits{}) {
+		out.Say("%s.", found.Title)
+		next = cmp.Or(next, found.Hint)
 	}
 	out.Next(next)
 }

@@ -21,7 +21,7 @@ func newStatusCmd(s *settings) *cobra.Command {
 		Short: "Show the state of the slot, the backlog and the bridge",
 		Long: "Shows on one screen how much WAL the slot retains, when that reaches its limit and why, how many rows are not published yet, and\n" +
 			"what the bridge is doing. It asks the bridge at http.listen (or --bridge). If no bridge answers, it reads the slot from PostgreSQL,\n" +
-			"so it works while either is down; the forecast is then based on one second of growth. With source.kind: poll it shows the\n" +
+			"so it works while either is down; it then prints no forecast, which needs a history. With source.kind: poll it shows the\n" +
 			"unpublished rows and the bridge.\n\n" +
 			"The level is the worst of all parts: critical while the bridge cannot publish or a table is suspended, and at least warn with\n" +
 			"parked rows or without a bridge. An active bridge also reports consumers in trouble, which do not change the level.\n" +

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
@@ -174,7 +175,7 @@ func TestStatusReportsOnlyMeasuredValues(t *testing.T) {
 		change(&r)
 		var facts screen.Facts
 		var text strings.Builder
-		addSlot(&facts, &r, nil)
+		addSlot(&facts, &condition.Facts{Slot: &r}, nil)
 		out, _, _ := screen.New(&text, &text)
 		out.Facts("", facts)
 		return strings.Join(strings.Fields(text.String()), " ")

@@ -62,7 +62,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 		facts.Add("slowed by", "%s", screen.Printable(b.SlowedBy))
 	}
 	if f.Slot != nil {
-		addSlot(&facts, f.Slot, findings)
+		addSlot(&facts, f, findings)
+	} else if f.Server != nil {
+		addOtherSlots(&facts, f.Server)
 	}
 	addBridge(&facts, f, listen)
 	addConsumers(&facts, readers)
@@ -106,10 +108,7 @@ func whyOf(found condition.Finding) string {
 }
 
 func addBacklog(facts *screen.Facts, f *condition.Facts) {
-	b := f.Backlog
-	if f.Slot != nil {
-		b = f.Slot.Backlog
-	}
+	b := f.Unpublished()
 	switch {
 	case b == nil:
 		return
@@ -123,8 +122,8 @@ func addBacklog(facts *screen.Facts, f *condition.Facts) {
 	} else if b.Rows > 0 && f.Slot != nil { // published rows count until their WAL is confirmed
 		text = "at most " + text
 	}
-	if b.Rows > 0 && b.Age.Known() {
-		text += ", the oldest for " + b.Age.Span("")
+	if b.Rows > 0 && b.Age > 0 {
+		text += ", the oldest for " + b.LongestWait().Span("")
 	}
 	facts.Add("unpublished", "%s", text)
 	if b.MoreNotDue {
@@ -135,9 +134,14 @@ func addBacklog(facts *screen.Facts, f *condition.Facts) {
 }
 
 // addSlot adds the facts of a slot, and the causes of retained WAL that the findings do not name.
-func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []condition.Finding) {
+func addSlot(facts *screen.Facts, f *condition.Facts, findings []condition.Finding) {
+	r := f.Slot
 	if r.Exists && r.Level != slotmonitor.Lost {
-		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), r.LimitText())
+		room := r.LimitText()
+		if len(condition.OtherWAL(f.Server, f.Limits)) > 0 {
+			room = "without the WAL that others retain"
+		}
+		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), room)
 		facts.Add("growth", "%s", growthText(r))
 	}
 	facts.Add("spill files", "%s", r.Spill.Text())
@@ -146,6 +150,15 @@ func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []condition.Fi
 		named := slices.ContainsFunc(findings, func(f condition.Finding) bool { return strings.Contains(f.Why, c.Text) })
 		if !named && c.Kind != slotmonitor.CauseBridgeDown && c.Kind != slotmonitor.CauseNATSDown {
 			facts.Add("cause", "%s", screen.Cause(c.Text))
+		}
+	}
+}
+
+// addOtherSlots adds the slots for which a monitor may have alerted. A single look does not show whether they move.
+func addOtherSlots(facts *screen.Facts, server *slotmonitor.Server) {
+	for _, r := range server.OtherSlots {
+		if r.Retained > condition.StalledBytes && r.Level != slotmonitor.Lost {
+			facts.Add("other slot", "%s retains %s of WAL", r.Slot, units.Size(r.Retained))
 		}
 	}
 }
@@ -176,7 +189,7 @@ func growthText(r *slotmonitor.Report) string {
 	if r.Growth1h.Known() && r.Watched.Duration() > 5*time.Minute {
 		text += fmt.Sprintf(", %s/s over %s", units.Size(r.Growth1h), units.Span(r.Watched.Duration()))
 	}
-	if r.ETA.Known() {
+	if r.Forecast().Known() {
 		text += "; full in " + r.ETA.Span("")
 	}
 	return text

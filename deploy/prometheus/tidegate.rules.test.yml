@@ -1852,3 +1852,20 @@ tests:
             exp_annotations:
               summary: 'Consumer own of S is not moving on'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateconsumerstalled-tidegateconsumerfailing
+
+  - name: the archiver fails, and is repaired
+    interval: 1m
+    input_series:
+      - series: 'tidegate_archiver_retained_bytes{job="tidegate",instance="a"}'
+        values: '0x4 420478976x20 0x10'
+    alert_rule_test:
+      - eval_time: 22m
+        alertname: TidegateArchiverFailing
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: warning}
+            exp_annotations:
+              summary: 'The archiver of PostgreSQL fails, and retains 401MiB of WAL'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatearchiverfailing
+      - eval_time: 30m
+        alertname: TidegateArchiverFailing
+        exp_alerts: []

@@ -2,7 +2,6 @@ package condition
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
@@ -17,6 +16,7 @@ const (
 	heartbeatMayLag   = 2 * time.Minute // TidegateHeartbeatLate
 	restartsMayTake   = 3 * time.Minute // TidegateBridgeDown
 	burstMayTake      = 3 * time.Minute // TidegateWALFullInFourHours and TidegateSlotFillsDisk
+	stallMayLast      = 5 * time.Minute // TidegateSlotStalled
 	parkingNearlyFull = 0.8             // TidegateParkingNearlyFull
 )
 
@@ -46,7 +46,10 @@ func (w *Watch) forecast(a *alarm) {
 	}
 }
 
-func (w *Watch) largeSlot(a *alarm) { a.quiet = w.since(a.began) < burstMayTake }
+func (w *Watch) stalled(a *alarm) { a.AtOnce = w.since(a.began) >= stallMayLast }
+
+// otherSlotLost leaves out a slot that was lost before the monitor's start.
+func (w *Watch) otherSlotLost(a *alarm) { a.AtOnce, a.quiet = true, !w.intact[a.found.subject] }
 
 func (w *Watch) slotRetains(a *alarm) {
 	w.forecast(a)
@@ -74,7 +77,6 @@ func (w *Watch) standstill(a *alarm) {
 // noBridge needs more evidence than silence, because the bridge's address is optional. That is an earlier answer, a slot that exists and is not
 // read, or with polling rows that stand still.
 func (w *Watch) noBridge(a *alarm) {
-	a.Next = "read the last line of the bridge's log, and start it again with " + a.found.Command
 	switch r := w.facts.Slot; {
 	case r != nil && isGone(r): // A start would not help.
 		a.quiet = true
@@ -92,10 +94,7 @@ func isGone(r *slotmonitor.Report) bool {
 	return r.Level == slotmonitor.Lost || (!r.Exists && r.Level.Bad())
 }
 
-func (w *Watch) bridgeUnreachable(a *alarm) {
-	a.quiet = !w.bridgeHasAnswered
-	a.Next = "check that the bridge at the monitor's http.listen runs"
-}
+func (w *Watch) bridgeUnreachable(a *alarm) { a.quiet = !w.bridgeHasAnswered }
 
 func (w *Watch) starting(a *alarm) {
 	a.criticalIf(!w.facts.hasRole(health.RoleActive) && w.since(a.began) >= startMayTake)
@@ -112,7 +111,10 @@ func (w *Watch) rowsWait(a *alarm) { a.criticalIf(w.facts.Config.Polls() || a.fo
 func (w *Watch) parked(a *alarm) {
 	most := w.facts.Config.Park.MaxRows
 	nearlyFull := float64(w.facts.Bridge.Parked) > parkingNearlyFull*float64(most)
-	a.criticalIf(nearlyFull || w.since(a.graveSince) >= standstillAfter)
+	a.criticalIf(nearlyFull || a.found.IsGrave() || w.onlyParked > 0)
+	if w.onlyParked > 0 && !a.found.IsGrave() {
+		a.Title = "Rows were being parked, and still none is stored: " + a.Title
+	}
 	if a.Level == alert.Critical {
 		a.Title += fmt.Sprintf("; at %s, the bridge stops", units.Rows(most))
 	}
@@ -121,9 +123,4 @@ func (w *Watch) parked(a *alarm) {
 // uncounted counts only if no bridge has ever answered. Nothing is watched then.
 func (w *Watch) uncounted(a *alarm) { a.quiet = w.bridgeHasAnswered }
 
-func (w *Watch) lateHeartbeat(a *alarm) {
-	if slices.ContainsFunc(w.alarms, func(other alarm) bool { return other.Level == alert.Critical && !other.quiet }) {
-		a.began = w.facts.Now
-	}
-	a.quiet = w.since(a.began) < heartbeatMayLag
-}
+func (w *Watch) lateHeartbeat(a *alarm) { a.criticalIf(w.since(a.began) >= heartbeatMayLag) }

@@ -43,7 +43,8 @@ func (f *Facts) noBridge() Finding {
 	found := Finding{
 		Kind: NoBridge, Level: slotmonitor.Warn, Reasons: []string{"no bridge answers: start one, or give its address with --bridge"},
 		Title: "No bridge answers", Why: "Rows wait until one runs", Command: "tidegate run", subject: "bridge",
-		Hint: "start the bridge with tidegate run; if it runs on another machine, give its address with --bridge",
+		Hint:     "start the bridge with tidegate run; if it runs on another machine, give its address with --bridge",
+		chatStep: "read the last line of the bridge's log, and start it again with tidegate run",
 	}
 	if f.Slot == nil { // only a slot shows whether a bridge runs elsewhere
 		return found
@@ -54,6 +55,7 @@ func (f *Facts) noBridge() Finding {
 		found.Title = "A bridge is running, but its status cannot be read"
 		found.Why = f.BridgeUnknown
 		found.Hint = "give the address of its HTTP server (http.listen there) with --bridge HOST:9464"
+		found.chatStep = "check that the bridge at the monitor's http.listen runs"
 		found.Command = ""
 		return found
 	}
@@ -126,8 +128,14 @@ func (f *Facts) lateHeartbeat() []Finding {
 	if b == nil || f.stores() {
 		return nil
 	}
+	if explained := len(b.Problems) > 0 || b.NATSDown != ""; explained {
+		return nil
+	}
 	if !b.Heartbeat.Known() || b.Heartbeat.Duration() <= lateAfter {
 		return nil
 	}
-	return []Finding{warning("heartbeat", "no heartbeat has come back through the slot for "+b.Heartbeat.Span("")+", so rows are delayed too", "")}
+
+	found := warning("slot", "no heartbeat has come back through the slot for "+b.Heartbeat.Span("")+", so rows are delayed too", "")
+	found.symptom = true
+	return []Finding{found}
 }

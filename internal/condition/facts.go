@@ -22,6 +22,7 @@ type Facts struct {
 	OtherBridge   bool                 // one of another source or slot has answered
 	ParkedUnknown string               // why the numbers of parked rows in Bridge mean nothing
 	Slot          *slotmonitor.Report  // nil with polling, and after PostgresErr
+	Server        *slotmonitor.Server  // nil if it was not read
 	Backlog       *slotmonitor.Backlog // only with polling
 	PostgresErr   error
 	Undecodable   string // why PostgreSQL cannot decode the slot, if a trial has shown that
@@ -43,7 +44,6 @@ type Facts struct {
 	StreamErrs []error
 
 	// Only the monitor sets these.
-	OtherSlots   []slotmonitor.Report
 	LoginRefused bool          // is the reason for PostgresErr
 	BacklogErr   error         // why it could not count polled rows
 	Uptime       time.Duration // of the bridge, or 0
@@ -88,4 +88,17 @@ func (f *Facts) TableState(t changes.Status) string {
 		return "not known, because PostgreSQL cannot be read"
 	}
 	return t.State
+}
+
+// Unpublished returns the backlog to show, or nil. That of a slot is an upper bound from its last look, so the rows in flight can be more.
+func (f *Facts) Unpublished() *slotmonitor.Backlog {
+	if f.Slot == nil {
+		return f.Backlog
+	}
+	b := f.Slot.Backlog
+	if b != nil && f.Bridge != nil {
+		b = new(*b)
+		b.Rows = max(b.Rows, slotmonitor.Number(f.Bridge.Rows))
+	}
+	return b
 }

@@ -23,11 +23,17 @@ type Finding struct {
 	Command    string    // can be run as it is
 
 	// subject tells it from others of its kind, if its title does not, or has numbers that change.
-	subject   string
+	subject string
+	// holder is empty unless a transaction retains its WAL. A change is worth a message, although the finding goes on.
+	holder    string
 	condition *Condition
+	// chatTitle and chatStep replace those of a finding that needs its Why. That may quote an error, so no alert has it.
+	chatTitle, chatStep string
+	// symptom means that its step is that of its cause.
+	symptom bool
 	// grave raises it above its Level, if its severity Varies.
 	grave bool
-	// forecast means that it is grave only because of a forecast.
+	// forecast means that what makes it grave may be only a burst of WAL.
 	forecast bool
 	full     bool // NATS has no room. Several problems can say so.
 	// namesServer means that the finding says what is wrong with a server. That may explain a missing slot, or a backlog.

@@ -74,16 +74,7 @@ func (o *oldestRow) asWatched(b *slotmonitor.Backlog, now time.Time) *slotmonito
 	o.rows = b.Rows
 
 	watched := *b
+	watched.Waited = 0
 	watched.Age = min(b.LongestWait(), slotmonitor.Number(now.Sub(o.seenSince).Seconds()))
 	return &watched
-}
-
-// withoutBackdating returns a backlog whose age is at most the time for which its rows have waited. b may be nil.
-func withoutBackdating(b *slotmonitor.Backlog) *slotmonitor.Backlog {
-	if b == nil {
-		return nil
-	}
-	waited := *b
-	waited.Age = b.LongestWait()
-	return &waited
 }

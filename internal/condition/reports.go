@@ -22,11 +22,13 @@ import (
 type report struct {
 	title, hint, command string
 	kind                 Kind
+	// needsWhy means that the hint refers to the text of the bridge.
+	needsWhy bool
 }
 
 var reports = map[string]report{
 	health.ProblemSession:    {title: "The bridge cannot publish, and keeps trying"},
-	health.ProblemSlot:       {title: "The bridge cannot publish until its slot is created", hint: endTransaction},
+	health.ProblemSlot:       {title: "The bridge cannot publish until its slot is created", hint: endTransaction, needsWhy: true},
 	health.ProblemOwner:      {title: "The bridge cannot publish, because another environment owns this source"},
 	health.ProblemNATS:       {title: "The bridge cannot publish, because it cannot reach NATS", kind: BridgeWithoutNATS, hint: restartNATS},
 	health.ProblemPublish:    {title: "The bridge cannot publish, because NATS does not store its messages", kind: NotStored, hint: checkStream},
@@ -34,21 +36,21 @@ var reports = map[string]report{
 	health.ProblemCheckpoint: {title: "The bridge cannot save its progress in NATS"},
 	health.ProblemDrift:      {title: "The bridge cannot check the publication"},
 	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},
-	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer},
+	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer, needsWhy: true},
 	health.ProblemSetup:      {title: "This instance could not publish"},
 
 	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},
 	health.ProblemContested:  {title: "Another environment has tried to publish this source", hint: stopRival},
 	health.ProblemRollback:   {title: "Events may be missing since PostgreSQL was restored", kind: GapOpen, command: incident.Command},
 	health.ProblemMapping:    {title: "An outbox is not published as configured", kind: RowsWait},
-	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown},
+	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown, needsWhy: true},
 	health.ProblemLock:       {title: "An outbox is locked, so its rows wait", kind: RowsWait, hint: pgsession.UnlockAdvice},
 	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
-	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown},
-	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown},
+	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},
+	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},
 	health.ProblemTableCheck: {title: "The bridge cannot check the published tables"},
-	health.ProblemCopy:       {title: "The copy of a table does not advance", hint: endCopyWait},
+	health.ProblemCopy:       {title: "The copy of a table does not advance", hint: endCopyWait, needsWhy: true},
 	health.ProblemActive:     {title: "The active bridge makes no progress", kind: RowsWait, hint: askActive},
 	health.ProblemShared:     {title: "An outbox or a table is not published as configured"},
 	health.ProblemGap:        {title: gapTitle, kind: GapOpen, command: incident.Command},
@@ -70,7 +72,7 @@ func nameOf(p health.Problem) (name, concerns string) {
 
 // reported returns the finding for something that the bridge reports. A newer bridge may report an unknown name.
 func reported(kind Kind, level slotmonitor.Level, reason string, p health.Problem) Finding {
-	name, _ := nameOf(p)
+	name, concerns := nameOf(p)
 	r := reports[name]
 
 	found := finding(cmp.Or(r.kind, kind), level, reason, p.Why, r.command)
@@ -79,6 +81,13 @@ func reported(kind Kind, level slotmonitor.Level, reason string, p health.Proble
 	found.Hint = cmp.Or(stepByCause(p), r.hint)
 	if found.Hint == "" {
 		found.Command = cmp.Or(r.command, runDoctor)
+	}
+
+	if concerns != "" {
+		found.subject, found.chatTitle = p.What, found.Title+" ("+p.What+")"
+	}
+	if r.needsWhy {
+		found.chatStep = "tidegate status shows the cause, and what to do"
 	}
 	return found
 }

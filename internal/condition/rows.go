@@ -15,11 +15,11 @@ import (
 // backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
 func (f *Facts) backlog() []Finding {
 	b := f.Backlog
-	if b == nil || !b.Age.Known() {
+	if b == nil || !b.LongestWait().Known() {
 		return nil
 	}
 
-	older := func(limit time.Duration) bool { return limit > 0 && b.Age.Duration() >= limit }
+	older := func(limit time.Duration) bool { return limit > 0 && b.LongestWait().Duration() >= limit }
 	mayBeParked := f.Bridge != nil && f.Bridge.Parked != 0
 
 	var level slotmonitor.Level
@@ -31,8 +31,8 @@ func (f *Facts) backlog() []Finding {
 	default:
 		return nil
 	}
-	found := finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", "")
-	found.subject = "rows"
+	found := finding(Backlog, level, "the oldest unpublished row is "+b.LongestWait().Span("")+" old", "", "")
+	found.subject, found.symptom = "rows", true
 	return []Finding{found}
 }
 
@@ -60,7 +60,7 @@ func (f *Facts) parked() []Finding {
 func (f *Facts) unsent() (all []Finding) {
 	for _, u := range f.Unsent {
 		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: sentence(u.What), Why: sentence(u.Why), Command: u.Command}
-		found.subject = "rows"
+		found.subject = u.Table + " " + u.Reason
 		if u.Reason == rowstate.PassedOver {
 			found.Level = slotmonitor.Critical
 		}
@@ -107,8 +107,8 @@ func (f *Facts) consumers() (all []Finding) {
 	if f.Consumers == nil {
 		return nil
 	}
-	for _, c := range f.Consumers.Worst {
-		found := warning(c.Name, "consumer "+c.Name+": "+c.Problem, "tidegate consumers")
+	for _, c := range f.Consumers.Troubles() {
+		found := warning(c.Stream+" "+c.Name+" "+string(c.Kind), "consumer "+c.Name+": "+c.Problem, "tidegate consumers")
 		found.grave = c.Level == consumers.Critical
 		all = append(all, found)
 	}

@@ -74,3 +74,12 @@ func (f *Facts) locked() Finding {
 	}
 	return found
 }
+
+// standby finds a monitor that cannot see the source's slot.
+func (f *Facts) standby() []Finding {
+	if f.Server == nil || !f.Server.Standby || f.Config.Polls() {
+		return nil
+	}
+	return []Finding{warning("", "the monitor is connected to a standby of PostgreSQL, and cannot watch the slot on the primary",
+		"let the monitor's postgres.url lead to the primary, or list all hosts in it")}
+}

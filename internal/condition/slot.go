@@ -44,13 +44,17 @@ func (f *Facts) slot() []Finding {
 		return drifts
 	}
 
-	retains := Finding{
+	behind := Finding{
 		Kind: SlotRetains, Level: r.Level, Reasons: slices.Clone(r.Reasons),
 		Title:   sentence(r.Reasons[0]),
 		Why:     strings.Join(slices.Concat(r.Reasons[1:], otherCauses), "; "),
-		subject: r.Slot, forecast: !isCriticalNow(f.Limits, r),
+		subject: f.dangerOf(r), holder: byTransaction(r), forecast: !isCriticalNow(f.Limits, r), symptom: true,
+		chatTitle: sentence(retains(r)) + ": " + strings.Join(r.Reasons, "; ") + ". " + f.holderOf(r),
 	}
-	return slices.Insert(drifts, 0, retains)
+	if level, _ := f.levelOfWAL(r); level != r.Level { // The trouble is not its WAL.
+		behind.chatTitle = behind.Title + ". " + sentence(retains(r)) + ". " + f.holderOf(r)
+	}
+	return slices.Insert(drifts, 0, behind)
 }
 
 // splitCauses returns a finding for each drift of the publication, and the texts of the report's other causes.
@@ -104,4 +108,15 @@ func (f *Facts) missingSlot() Finding {
 		found.Command = "tidegate run"
 	}
 	return found
+}
+
+// dangerOf says how near a slot is to its WAL limit. Each step is news, also if old rows have made the slot critical before.
+func (f *Facts) dangerOf(r *slotmonitor.Report) string {
+	if isCriticalNow(onlyWAL(f.Limits), r) {
+		return "nearly full"
+	}
+	if level, _ := f.levelOfWAL(r); level.Bad() {
+		return "soon full"
+	}
+	return "behind"
 }

@@ -2,6 +2,7 @@ package condition
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -12,21 +13,22 @@ import (
 )
 
 const (
-	endTransaction = "let the transaction that is shown finish, or roll it back with SELECT pg_terminate_backend(pid)"
+	endTransaction = "let that transaction finish, or roll it back with SELECT pg_terminate_backend(pid)"
 	startStandby   = "start the synchronous standby, or remove it from synchronous_standby_names"
 	catchUp        = "let the bridge catch up; if the number of unpublished rows does not fall, look for warnings in its log"
 	askActive      = "a standby has answered; to learn more, give the address of the active bridge with --bridge"
-	restartNATS    = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself, and loses nothing"
+	restartNATS    = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself"
 	endLookupWait  = "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
 	endCopyWait    = "end the cause that is shown; the copy then goes on by itself"
 	createConsumer = "create a consumer for the subject that is shown, with nats consumer add"
 	stopRival      = "stop the other environment's bridge, or correct its configuration"
 	asShown        = "take the step that is shown"
-	checkStream    = "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages, " +
+	checkStream    = "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader (which needs a quorum of servers) and accepts the bridge's messages, " +
 		"and that the disk is not full"
 
-	// A server with a full disk does not answer writes, and tidegate doctor writes nothing.
-	checkNATSDisk = "if the log of nats-server says that its disk is full, make room and restart it; otherwise run tidegate doctor"
+	// Neither a cluster without a quorum nor a server with a full disk answers writes, and tidegate doctor writes nothing.
+	checkNATSWrites = "read the log of nats-server, which does not answer writes. A cluster needs a quorum, so start the servers that are down. " +
+		"If the log says that a disk is full, make room and restart that server"
 )
 
 // causeSteps say what ends each cause of retained WAL. Causes that always have a finding of their own are not listed, and neither is
@@ -39,63 +41,61 @@ var causeSteps = map[slotmonitor.Kind]string{
 	slotmonitor.CausePaused:      catchUp,
 	slotmonitor.CauseSlow:        catchUp,
 	slotmonitor.CauseHuge:        "wait until PostgreSQL has decoded the transaction; a restart of the bridge makes it begin again",
-	slotmonitor.CausePrepared:    "end the prepared transaction that is shown, with COMMIT PREPARED or ROLLBACK PREPARED",
+	slotmonitor.CausePrepared:    "end that prepared transaction with COMMIT PREPARED or ROLLBACK PREPARED",
 	slotmonitor.CauseTransaction: endTransaction,
+}
+
+// stepAgainst returns what ends a cause, or "".
+func stepAgainst(c slotmonitor.Cause) string {
+	if c.PID == 0 {
+		return causeSteps[c.Kind]
+	}
+	return fmt.Sprintf("if that transaction is still open, have it finished, or roll it back with SELECT pg_terminate_backend(%d)", c.PID)
 }
 
 // adviseOnSymptoms gives retained WAL and an old backlog the step against their cause, whose own finding may be less urgent.
 // It overwrites their Hint in all. The kinds that stop the bridge are listed by precedence.
 func (f *Facts) adviseOnSymptoms(all []Finding) {
-	stopped := stepOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NoJetStream, NotStored, Problem)
+	stopped := firstOf(all, SlotUndecodable, Drift, NoBridge, BridgeWithoutNATS, NoJetStream, NotStored, Problem)
 	for i := range all {
-		found := &all[i]
-		if found.Kind != SlotRetains && found.Kind != Backlog {
-			continue
-		}
-
-		switch {
-		case stopped != "":
-			found.Hint = stopped
-		case found.Kind == SlotRetains:
+		switch found := &all[i]; {
+		case !found.symptom:
+		case stopped.Next() != "":
+			found.Hint, found.chatStep = stopped.Next(), stopped.chatStep
+		case f.Slot != nil:
 			found.Hint = stepForRetainedWAL(f.Slot, all)
 		default:
-			found.Hint = backlogStep(all)
+			found.Hint = cmp.Or(firstOf(all, RowsWait, Parked).Next(), catchUp)
 		}
 	}
 }
 
-// stepOf returns the step for the first of the kinds that has a finding, or "".
-func stepOf(all []Finding, kinds ...Kind) string {
+// firstOf returns the finding of the first of the kinds that has one, or an empty finding.
+func firstOf(all []Finding, kinds ...Kind) *Finding {
 	for _, kind := range kinds {
 		i := slices.IndexFunc(all, func(found Finding) bool { return found.Kind == kind })
 		if i >= 0 {
-			return all[i].Next()
+			return &all[i]
 		}
 	}
-	return ""
+	return &Finding{}
 }
 
 // stepForRetainedWAL returns the step for a slot that is behind, although no bridge is known to have stopped.
 func stepForRetainedWAL(r *slotmonitor.Report, all []Finding) string {
 	for _, c := range r.Causes {
-		step, ok := causeSteps[c.Kind]
-		if ok {
+		if step := stepAgainst(c); step != "" {
 			return step
 		}
 	}
 
-	if step := stepOf(all, BridgeUnreachable, RowsWait); step != "" {
+	if step := firstOf(all, BridgeUnreachable, RowsWait).Next(); step != "" {
 		return step
 	}
 	if r.LimitFrom == "" {
-		return catchUp
+		return "check the free space on the disk of PostgreSQL, and " + catchUp + ". monitor.wal_limit sets the size from which WAL raises an alert"
 	}
-	return "let the bridge catch up; if the retained WAL does not fall within a minute, raise " + r.LimitFrom + " as far as the disk has room"
-}
-
-// backlogStep returns the step for old rows in a polled outbox, although the bridge runs.
-func backlogStep(all []Finding) string {
-	return cmp.Or(stepOf(all, RowsWait, Parked), catchUp)
+	return "check the free space on the disk of PostgreSQL. If there is enough, raise " + r.LimitFrom + " so that the bridge has time to catch up"
 }
 
 // isFailedWrite reports whether a problem is a record that could not be written to NATS.
@@ -113,7 +113,7 @@ func stepByCause(p health.Problem) string {
 	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.CommitWaits):
 		return startStandby
 	case isFailedWrite(p):
-		return checkNATSDisk
+		return checkNATSWrites
 	case name == health.ProblemMapping && concerns != "": // Only polling names a table: its instances disagree.
 		return "give all instances the same configuration of this outbox, and restart those that you changed"
 	}

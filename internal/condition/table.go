@@ -86,7 +86,7 @@ var All = []Condition{
 	// Stored state
 	{Kind: CaptureFails, Part: Postgres, Severity: Warning, Rules: "Restricted", find: (*Facts).stored},
 	{
-		Kind: GapOpen, Part: NATS, Severity: Critical, Rules: "Restricted RowsSkipped", explains: true,
+		Kind: GapOpen, Part: NATS, Severity: Critical, Rules: "Restricted RowsSkipped", explains: true, seen: byActiveBridge,
 		Differs: "consumers lack events, but one released rule covers a gap and lesser restrictions",
 	},
 
@@ -94,15 +94,19 @@ var All = []Condition{
 	{Kind: NATSDown, Part: NATS, Severity: Critical, Rules: "NATSDown", find: (*Facts).servers},
 	{Kind: PostgresDown, Part: Postgres, Severity: Critical, Rules: "PostgresDown LoginRefused", watch: (*Watch).postgresDown},
 	{Kind: Locked, Part: Postgres, Severity: Critical, Rules: "Standstill"},
+	{
+		Kind: "standby", Part: Postgres, Severity: Critical, find: (*Facts).standby,
+		Differs: "Prometheus also learns of the slot from the bridge, and the monitor does not",
+	},
 
 	// The source's slot, or its polled tables
 	{Kind: SlotUndecodable, Part: Postgres, Severity: Critical, Rules: "Problem", find: (*Facts).decoding},
 	{Kind: SlotLost, Part: Postgres, Severity: Critical, Rules: "SlotLost", find: (*Facts).slot, watch: (*Watch).slotGone},
 	{Kind: SlotMissing, Part: Postgres, Severity: Critical, Rules: "SlotLost", hiddenIf: (*Facts).mayBeUnstarted, watch: (*Watch).slotGone},
 	{Kind: NotStarted, Severity: Critical, Rules: "NoData"},
-	{Kind: Drift, Part: Postgres, Severity: Critical, Rules: "Drift"},
+	{Kind: Drift, Part: Postgres, Severity: Critical, Rules: "Drift", seen: byPrimary},
 	{
-		Kind: SlotRetains, Part: Postgres, Severity: Varies, watch: (*Watch).slotRetains,
+		Kind: SlotRetains, Part: Postgres, Severity: Varies, watch: (*Watch).slotRetains, seen: byPrimary,
 		Rules: "WALHalfUsed WALNearlyUsed SlotAtRisk WALFullInADay WALFullInFourHours SlotInactive",
 	},
 	{Kind: Backlog, Severity: Varies, Rules: "OldestUnpublished OldestUnpublishedLong", find: (*Facts).backlog, watch: (*Watch).backlog},
@@ -112,46 +116,61 @@ var All = []Condition{
 	{Kind: BridgeUnreachable, Severity: Warning, Rules: "InstanceDown", watch: (*Watch).bridgeUnreachable},
 	{Kind: Starting, Severity: Varies, Rules: "NoActiveInstance", watch: (*Watch).starting},
 	{Kind: StreamUnreadable, Part: NATS, Severity: Critical, Rules: "Problem", hiddenIf: (*Facts).lacksServer},
-	{Kind: BridgeWithoutNATS, Severity: Critical, Rules: "NATSDown", hiddenIf: (*Facts).lacksServer},
+	{Kind: BridgeWithoutNATS, Severity: Critical, Rules: "NATSDown", explains: true, hiddenIf: (*Facts).lacksServer},
 	{Kind: NoJetStream, Part: NATS, Severity: Critical, Rules: "Problem", hiddenIf: (*Facts).lacksServer},
 	{Kind: NotStored, Part: NATS, Severity: Critical, Rules: "Problem", explainedBy: BridgeWithoutNATS, hiddenIf: (*Facts).lacksServer},
 	{Kind: Problem, Severity: Critical, Rules: "Problem", hiddenIf: (*Facts).lacksServer},
-	{Kind: Restriction, Severity: Warning, Rules: "Restricted", hiddenIf: (*Facts).lacksServer},
-	{Kind: RowsWait, Severity: Varies, Rules: "Restricted Standstill", hiddenIf: (*Facts).lacksServer, watch: (*Watch).rowsWait},
+	{Kind: Restriction, Severity: Warning, Rules: "Restricted", hiddenIf: (*Facts).lacksServer, seen: byActiveBridge},
+	{
+		Kind: RowsWait, Severity: Varies, Rules: "Restricted Standstill", hiddenIf: (*Facts).lacksServer,
+		watch: (*Watch).rowsWait, seen: byActiveBridge,
+	},
 	{
 		Kind: "restart loop", Severity: Critical, Rules: "BridgeDown Restarting", find: (*Facts).justStarted,
 		onlyWatched: true, watch: (*Watch).restartLoop, seen: byAnyBridge,
 	},
 
 	// Rows
-	{Kind: Parked, Severity: Varies, Rules: "RowsParked ParkingNearlyFull Standstill", find: (*Facts).parked, watch: (*Watch).parked},
 	{
-		Kind: Unsent, Severity: Varies, Rules: "Restricted", find: (*Facts).unsent,
+		Kind: Parked, Severity: Varies, Rules: "RowsParked ParkingNearlyFull Standstill", find: (*Facts).parked,
+		watch: (*Watch).parked, seen: byActiveBridge,
+	},
+	{
+		Kind: Unsent, Severity: Varies, Rules: "Restricted", find: (*Facts).unsent, seen: byActiveBridge,
 		Differs: "the restriction does not say that the slot has passed over the rows, which is critical",
 	},
 	{
-		Kind: Table, Severity: Varies, Rules: "TableStalled", find: (*Facts).tables,
+		Kind: Table, Severity: Varies, Rules: "TableStalled", find: (*Facts).tables, seen: byActiveBridge,
 		Differs: "a suspended table is critical, but one released rule covers it and a slow copy",
 	},
 	{
 		Kind: "uncounted", Part: Postgres, Severity: Critical, find: (*Facts).uncounted, onlyWatched: true, watch: (*Watch).uncounted,
 		Differs: "it concerns only a monitor that reaches no bridge",
 	},
-	{Kind: "heartbeat", Severity: Critical, Rules: "HeartbeatLate", find: (*Facts).lateHeartbeat, onlyWatched: true, watch: (*Watch).lateHeartbeat},
+	{Kind: "heartbeat", Severity: Varies, Rules: "HeartbeatLate", find: (*Facts).lateHeartbeat, watch: (*Watch).lateHeartbeat},
 
 	// WAL that the level of the source's slot leaves out
 	{
 		Kind: "no limit", Part: Postgres, Severity: Critical, Rules: "SlotFillsDisk OtherSlotFillsDisk", find: (*Facts).largeSlots,
-		onlyWatched: true, watch: (*Watch).largeSlot,
+		watch: (*Watch).forecast, seen: byPrimary,
 	},
 	{
 		Kind: "other slot", Part: Postgres, Severity: Varies, Rules: "OtherSlotRetainsWAL OtherSlotFillsDisk", find: (*Facts).otherSlots,
-		onlyWatched: true, watch: (*Watch).forecast,
+		watch: (*Watch).forecast, seen: byPrimary,
 	},
+	{
+		Kind: "stalled", Part: Postgres, Severity: Warning, Rules: "SlotStalled OtherSlotRetainsWAL", find: (*Facts).stalledSlots,
+		watch: (*Watch).stalled, seen: byPrimary,
+	},
+	{
+		Kind: "other slot lost", Part: Postgres, Severity: Warning, find: (*Facts).lostSlots, watch: (*Watch).otherSlotLost, seen: byPrimary,
+		Differs: "it retains no WAL, and only keeps the chat from calling the loss resolved",
+	},
+	{Kind: "archiver", Part: Postgres, Severity: Warning, Rules: "ArchiverFailing", find: (*Facts).archiver, seen: byPrimary},
 
 	// Consumers do not change the level of the bridge, so tidegate status and the console show them apart.
 	{
-		Kind: "consumer", Part: NATS, Severity: Varies, find: (*Facts).consumers, onlyWatched: true,
+		Kind: "consumer", Part: NATS, Severity: Varies, find: (*Facts).consumers, onlyWatched: true, seen: byConsumers,
 		Rules: "ConsumerStalled ConsumerFailing ConsumerWaiting EventsGivenUp UnreadEventsAgeing UnreadEventsExpiring",
 	},
 }

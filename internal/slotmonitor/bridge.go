@@ -48,6 +48,8 @@ type Bridge struct {
 	ParkedUnknown bool `json:"parked_unknown,omitempty"`
 	// OnlyParking is the time from the first to the last row that was parked, or began to wait behind one, since an event was stored.
 	OnlyParking Number `json:"only_parking_seconds,omitempty"`
+	// NoneStored means that rows are parked, and that this process has not stored an event yet.
+	NoneStored bool `json:"none_stored,omitempty"`
 
 	Rate          Number `json:"rows_per_second"`
 	Confirmed     string `json:"confirmed_lsn,omitempty"`

@@ -16,6 +16,8 @@ type Cause struct {
 	Kind Kind `json:"kind"`
 	// Text gives the details, in one line.
 	Text string `json:"text"`
+	// PID is that of a long transaction, or 0.
+	PID int `json:"pid,omitempty"`
 }
 
 // Kind is the kind of a cause.
@@ -106,7 +108,7 @@ func (f Facts) isLagging() bool { return f.exists() && f.Report.Unconfirmed >= n
 
 // drifted finds a publication that leaves rows out. The bridge then stops, and confirms nothing.
 func drifted(f Facts) (Cause, bool) {
-	return Cause{CauseDrift, "drift: " + f.Drift}, f.Drift != ""
+	return Cause{Kind: CauseDrift, Text: "drift: " + f.Drift}, f.Drift != ""
 }
 
 func natsDown(f Facts) (Cause, bool) {
@@ -117,7 +119,7 @@ func natsDown(f Facts) (Cause, bool) {
 	if p, ok := f.Bridge.problem(health.ProblemNATS); ok && why == "" {
 		why = p.Why
 	}
-	return Cause{CauseNATSDown, "NATS down: " + why}, why != ""
+	return Cause{Kind: CauseNATSDown, Text: "NATS down: " + why}, why != ""
 }
 
 // commitWaits finds a commit that waits for a synchronous standby. The bridge reports one if it needs the row to be visible;
@@ -126,12 +128,12 @@ func natsDown(f Facts) (Cause, bool) {
 func commitWaits(f Facts) (Cause, bool) {
 	if f.Bridge != nil {
 		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && strings.HasPrefix(p.Why, pinned.CommitWaits) {
-			return Cause{CauseCommitWaits, p.Why + f.standbys()}, true
+			return Cause{Kind: CauseCommitWaits, Text: p.Why + f.standbys()}, true
 		}
 	}
 	for _, c := range f.View.Waiting {
 		if open := f.View.At.Sub(c.Since); open >= longCommit {
-			return Cause{CauseCommitWaits, fmt.Sprintf("the commit of pid %d has waited for a synchronous standby for %s", c.PID, units.Span(open)) + f.standbys()}, true
+			return Cause{Kind: CauseCommitWaits, Text: fmt.Sprintf("the commit of pid %d has waited for a synchronous standby for %s", c.PID, units.Span(open)) + f.standbys()}, true
 		}
 	}
 	return Cause{}, false
@@ -154,9 +156,9 @@ func bridgeDown(f Facts) (Cause, bool) {
 		text = "the slot has been inactive for " + units.Span(f.Report.Inactive.Duration())
 	}
 	if f.Mine {
-		return Cause{CauseBridgeDown, "bridge down: " + text}, true
+		return Cause{Kind: CauseBridgeDown, Text: "bridge down: " + text}, true
 	}
-	return Cause{CauseUnread, text}, true
+	return Cause{Kind: CauseUnread, Text: text}, true
 }
 
 // noSession finds a bridge that runs while no process reads its slot. If the bridge reports no problem with its session, the slot must have been
@@ -166,9 +168,9 @@ func noSession(f Facts) (Cause, bool) {
 		return Cause{}, false
 	}
 	if p, ok := f.Bridge.problem(health.ProblemSession); ok {
-		return Cause{CauseNoSession, "the bridge does not read the slot: " + p.Why}, true
+		return Cause{Kind: CauseNoSession, Text: "the bridge does not read the slot: " + p.Why}, true
 	}
-	return Cause{CauseNoSession, "the bridge is running but does not read the slot"}, f.Report.Inactive >= Number(longOpen.Seconds())
+	return Cause{Kind: CauseNoSession, Text: "the bridge is running but does not read the slot"}, f.Report.Inactive >= Number(longOpen.Seconds())
 }
 
 // creationWaits finds a slot that is still being created: it is active, and has no confirmed LSN.
@@ -180,7 +182,7 @@ func creationWaits(f Facts) (Cause, bool) {
 	if len(f.View.Open) > 0 {
 		text += ": " + f.View.Open[0].describe(f.View.At)
 	}
-	return Cause{CauseCreation, text}, true
+	return Cause{Kind: CauseCreation, Text: text}, true
 }
 
 // waitsForSlots finds a standby that delays the slot. PostgreSQL 17 sends changes through a failover slot only after the slots
@@ -193,14 +195,14 @@ func waitsForSlots(f Facts) (Cause, bool) {
 	for _, name := range f.View.WaitedSlots {
 		switch s := f.View.Slot(name); {
 		case s == nil:
-			return Cause{CauseSyncSlots, setting + ": slot " + name + " does not exist"}, true
+			return Cause{Kind: CauseSyncSlots, Text: setting + ": slot " + name + " does not exist"}, true
 		case s.Lost():
-			return Cause{CauseSyncSlots, setting + ": slot " + name + " is lost"}, true
+			return Cause{Kind: CauseSyncSlots, Text: setting + ": slot " + name + " is lost"}, true
 		case s.Holder == nil:
-			return Cause{CauseSyncSlots, setting + ": slot " + name + " is inactive"}, true
+			return Cause{Kind: CauseSyncSlots, Text: setting + ": slot " + name + " is inactive"}, true
 		}
 	}
-	return Cause{CauseSyncSlots, setting + ": the standby is behind"}, f.Slot.SenderWait == "WaitForStandbyConfirmation"
+	return Cause{Kind: CauseSyncSlots, Text: setting + ": the standby is behind"}, f.Slot.SenderWait == "WaitForStandbyConfirmation"
 }
 
 // paused finds a full memory budget that no slow stage explains, or that is mostly filled by one aggregate.
@@ -214,7 +216,7 @@ func paused(f Facts) (Cause, bool) {
 		return Cause{}, false
 	}
 	usage := fmt.Sprintf("%s %s of %s", units.Count(b.Rows, "row uses", "rows use"), units.Size(b.Bytes), units.Size(b.Budget))
-	return Cause{CausePaused, "reading is paused, the memory budget is full: " + usage + b.hotAggregateText()}, true
+	return Cause{Kind: CausePaused, Text: "reading is paused, the memory budget is full: " + usage + b.hotAggregateText()}, true
 }
 
 // hotAggregateText describes the aggregate that has at least half of all rows; "" if there is none.
@@ -234,11 +236,11 @@ func slow(f Facts) (Cause, bool) {
 	}
 
 	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
-		return Cause{CauseSlow, "the pipeline has not responded for " + units.Span(quiet)}, true
+		return Cause{Kind: CauseSlow, Text: "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
 	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {
 		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, pinned.CommitWaits) {
-			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
+			return Cause{Kind: CauseSlow, Text: "bridge stopped at stage " + what + ": " + p.Why}, true
 		}
 	}
 
@@ -255,7 +257,7 @@ func slow(f Facts) (Cause, bool) {
 	if b.Paused {
 		text += fmt.Sprintf("; reading is paused, the memory budget of %s is full", units.Size(b.Budget))
 	}
-	return Cause{CauseSlow, text}, true
+	return Cause{Kind: CauseSlow, Text: text}, true
 }
 
 // hugeTransaction finds a walsender that is decoding, or writing decoded changes to disk, but sends nothing.
@@ -270,14 +272,14 @@ func hugeTransaction(f Facts) (Cause, bool) {
 	stalled := !f.Confirming && f.isLagging()
 	working := f.Slot.SenderSeen && f.Slot.SenderWaitType != "Activity" && f.Slot.SenderWaitType != "Client"
 	if !f.spillDelays(stalled, working) {
-		return Cause{CauseHuge, "decoding a huge transaction: the walsender is busy but sends nothing yet"}, stalled && working
+		return Cause{Kind: CauseHuge, Text: "decoding a huge transaction: the walsender is busy but sends nothing yet"}, stalled && working
 	}
 	text := "decoding a huge transaction: events can wait while PostgreSQL works through its spill files"
 	size := f.Report.Spill.Text()
 	if size != "" {
 		text += ", " + size
 	}
-	return Cause{CauseHuge, text}, true
+	return Cause{Kind: CauseHuge, Text: text}, true
 }
 
 // spillDelays reports whether the walsender is occupied with spill files. It reads them back after the commit, when hardly any WAL
@@ -307,7 +309,7 @@ func longTransaction(f Facts) (Cause, bool) {
 // oldOpenTransaction returns the oldest transaction of a kind that has been open for at least longOpen.
 // If there is none, transactionOfUnknownAge decides.
 func (f Facts) oldOpenTransaction(kind Kind, is func(Open) bool) (Cause, bool) {
-	if !f.exists() {
+	if !f.exists() || f.Slot.Type == "physical" {
 		return Cause{}, false
 	}
 	i := slices.IndexFunc(f.View.Open, func(o Open) bool { return is(o) && f.View.At.Sub(o.Since) >= longOpen })
@@ -318,7 +320,7 @@ func (f Facts) oldOpenTransaction(kind Kind, is func(Open) bool) (Cause, bool) {
 	if kind == CauseTransaction {
 		text = "long transaction: " + text
 	}
-	return Cause{kind, text}, true
+	return Cause{Kind: kind, Text: text, PID: f.View.Open[i].PID}, true
 }
 
 // transactionOfUnknownAge returns the oldest transaction whose start the role may not see. A continuous watch uses the time at which it first
@@ -329,7 +331,7 @@ func (f Facts) transactionOfUnknownAge(kind Kind, is func(Open) bool) (Cause, bo
 	if i < 0 || !f.Once || !(f.Report.Retained >= normalLagBytes) { // Unlike <, this also holds if Retained is unknown.
 		return Cause{}, false
 	}
-	return Cause{kind, "open transaction: " + f.View.Open[i].String() + "; start time unknown"}, true
+	return Cause{Kind: kind, Text: "open transaction: " + f.View.Open[i].String() + "; start time unknown"}, true
 }
 
 func (o Open) describe(now time.Time) string {
@@ -359,7 +361,7 @@ func anotherSlot(f Facts) (Cause, bool) {
 	}
 	text := fmt.Sprintf("another slot retains more WAL: %s (%s) %s, %s", worst.Name, worst.Type, units.Size(held), state)
 	comparableToOurs := held < 2*f.Report.Retained // This is false if Retained is unknown.
-	return Cause{CauseOtherSlot, text}, held >= normalLagBytes && !comparableToOurs
+	return Cause{Kind: CauseOtherSlot, Text: text}, held >= normalLagBytes && !comparableToOurs
 }
 
 // names parses a list of identifiers as PostgreSQL settings contain it.

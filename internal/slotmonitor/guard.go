@@ -8,6 +8,7 @@
 //	cause.go     why WAL is retained, one function for each cause
 //	spill.go     the files that hold large transactions
 //	backlog.go   rows that are not published yet
+//	server.go    what else retains WAL: other slots, and the archiver
 //	watch.go     the loop that combines these
 //
 // History, level and cause are computed from what was read, without further queries.
@@ -114,6 +115,8 @@ type Report struct {
 	// ETA is the time until Safe is used up. It is null if that is not foreseeable.
 	ETA Number `json:"eta_seconds"`
 
+	// Stalled is for how long the slot has been seen to release no WAL.
+	Stalled Number `json:"stalled_seconds,omitempty"`
 	// Inactive is 0 while the slot is read, and null if it is unknown.
 	Inactive Number `json:"inactive_seconds"`
 	// Orphan says why the slot looks abandoned.
@@ -125,6 +128,14 @@ type Report struct {
 	// Causes begins with the cause to fix first.
 	Causes  []Cause  `json:"causes"`
 	Backlog *Backlog `json:"backlog,omitempty"`
+}
+
+// Forecast returns ETA if it rests on enough history to be shown, and the slot is behind at all. WAL is often written in bursts.
+func (r *Report) Forecast() Number {
+	if !reaches(r.Watched, stuckAfter) || r.Retained < caughtUpBytes {
+		return Unknown()
+	}
+	return r.ETA
 }
 
 func (r *Report) hasWaitingRows() bool { return r.Backlog != nil && r.Backlog.Rows > 0 }

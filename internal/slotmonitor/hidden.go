@@ -10,14 +10,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// refusals are the codes of a function that is switched off, revoked, unsupported or missing.
-var refusals = []string{"55000", "42501", "0A000", "42883"}
+// isRefusal reports whether err says that a function is switched off, revoked, unsupported or missing.
+func isRefusal(err error) bool {
+	answer, answered := errors.AsType[*pgconn.PgError](err)
+	return answered && slices.Contains([]string{"55000", "42501", "0A000", "42883"}, answer.Code)
+}
 
 // view is ReadView. A source without a slot may be on a server that refuses the functions about WAL, and then sees no slots.
 func (w *watcher) view(ctx context.Context, conn *pgx.Conn) (*View, error) {
 	v, err := ReadView(ctx, conn)
-	answer, answered := errors.AsType[*pgconn.PgError](err)
-	if w.Slot != "" || !answered || !slices.Contains(refusals, answer.Code) {
+	if w.Slot != "" || !isRefusal(err) {
 		return v, err
 	}
 

@@ -18,10 +18,13 @@ const (
 // only a few times a minute.
 const stuckAfter = time.Minute
 
+// caughtUpBytes is how much WAL a slot may retain although its reader has nothing left to read.
+const caughtUpBytes = 1 << 20
+
 // History records the WAL that one slot retained during the last hour.
 type History struct {
 	points []point
-	// moved is when restart_lsn was last seen to move.
+	// moved is when restart_lsn was last seen to move, or had no reason to.
 	moved time.Time
 	// active is when the slot was last seen to be read. It is zero if it never was.
 	active time.Time
@@ -48,7 +51,8 @@ func (h *History) Add(at time.Time, wal decoder.LSN, s *Slot) {
 	if n := len(h.points); n > 0 && wal < h.points[n-1].wal { // the server was restored: earlier points do not count
 		h.points = nil
 	}
-	if n := len(h.points); n == 0 || h.points[n-1].restart != s.Restart {
+	caughtUp := s.Holder != nil && wal < s.Restart+caughtUpBytes
+	if n := len(h.points); n == 0 || h.points[n-1].restart != s.Restart || caughtUp {
 		h.moved = at
 	}
 

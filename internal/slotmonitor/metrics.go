@@ -1,6 +1,7 @@
 package slotmonitor
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ type Metrics struct {
 	// polled is the backlog of a source without a slot.
 	polled  *Backlog
 	reports []Report
+	server  *Server
 	readAt  time.Time
 }
 
@@ -150,6 +152,11 @@ func readAtDesc() *prometheus.Desc {
 	return prometheus.NewDesc("tidegate_guard_last_look_timestamp_seconds", "When the slots, or with polling the unpublished rows, were last read from the server; 0 before the first successful read.", nil, nil)
 }
 
+func archiverDesc() *prometheus.Desc {
+	const help = "WAL that PostgreSQL retains because the last attempt of its archiver has failed; otherwise 0. With polling, only the monitor exports it."
+	return prometheus.NewDesc("tidegate_archiver_retained_bytes", help, nil, nil)
+}
+
 func rowsDesc() *prometheus.Desc {
 	return prometheus.NewDesc("outbox_unpublished_rows", "Committed outbox rows that are not known to be published, counted up to 100,000; NaN if unknown. With a slot it is 0 while the bridge keeps up, and otherwise an upper bound. Rows that are older than the slot are not counted.", nil, nil)
 }
@@ -168,6 +175,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 		out <- metric.Desc
 	}
 	out <- readAtDesc()
+	out <- archiverDesc()
 	if m.backlog {
 		out <- rowsDesc()
 		out <- ageDesc()
@@ -201,6 +209,9 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		readAt = float64(m.readAt.UnixMilli()) / 1e3
 	}
 	gauge(readAtDesc(), readAt)
+	if m.server != nil {
+		gauge(archiverDesc(), float64(cmp.Or(m.server.Archiver, &Archiver{}).Retained))
+	}
 
 	if m.backlog {
 		b := Backlog{Rows: Unknown(), Age: Unknown()}
@@ -249,12 +260,26 @@ func (m *Metrics) Polled() *Backlog {
 	return m.polled
 }
 
+// ShowServer sets the state of the server.
+func (m *Metrics) ShowServer(s *Server) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.server = s
+}
+
+// Server returns the state of the server, or nil if the last look has failed.
+func (m *Metrics) Server() *Server {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.server
+}
+
 // Show sets the reports of a look, or the error that it failed with.
 func (m *Metrics) Show(reports []Report, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
-		m.reports = nil
+		m.reports, m.server = nil, nil
 		return
 	}
 	m.reports = reports

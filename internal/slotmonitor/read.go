@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -23,11 +24,14 @@ type View struct {
 	Version int
 	// ReadOnly means that the server is a standby, or that the connection is read-only.
 	ReadOnly bool
+	Standby  bool
 	WAL      decoder.LSN
 	// Keep is the bytes of WAL that max_slot_wal_keep_size allows, or +Inf without a limit.
 	Keep Number
 	// ListsFiles means that the role may list the files of a slot.
 	ListsFiles bool
+	// Archiver is nil unless it fails.
+	Archiver *Archiver
 
 	// SynchronousStandbys is synchronous_standby_names.
 	SynchronousStandbys string
@@ -89,6 +93,7 @@ SELECT jsonb_build_object(
 	'keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
 	'wal_keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_keep_size'),
 	'lists_files', has_function_privilege(to_regprocedure('pg_catalog.pg_ls_replslotdir(text)'), 'EXECUTE'),
+	'archives', current_setting('archive_mode') <> 'off' AND has_table_privilege('pg_catalog.pg_stat_archiver', 'SELECT'),
 	'standbys', current_setting('synchronous_standby_names'),
 	'waited', coalesce(current_setting('synchronized_standby_slots', true), ''),
 	'slots', coalesce((SELECT jsonb_agg(to_jsonb(s) || jsonb_build_object(
@@ -114,6 +119,7 @@ type viewRow struct {
 	Waiting  []Committer `json:"committers"`
 	// ListsFiles is null before PostgreSQL 15.
 	ListsFiles bool `json:"lists_files"`
+	Archives   bool `json:"archives"`
 }
 
 // slotRow has the columns of all server versions. Columns that a version lacks stay zero.
@@ -153,6 +159,13 @@ func ReadView(ctx context.Context, conn *pgx.Conn) (*View, error) {
 	v, err := row.view()
 	if err != nil {
 		return nil, fmt.Errorf("read replication slots: %w", err)
+	}
+	v.Standby = pgsession.Standby(conn.PgConn())
+
+	if row.Archives {
+		if v.Archiver, err = readArchiver(ctx, conn, v.WAL); err != nil {
+			return nil, err
+		}
 	}
 	if err := v.readSpilled(ctx, conn); err != nil {
 		return nil, err

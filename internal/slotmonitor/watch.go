@@ -52,7 +52,9 @@ type Options struct {
 	// Seen receives the reports of each look, the configured slot first. If the server could not be read there are none, and err
 	// is the reason.
 	Seen func(reports []Report, err error)
-	Log  *slog.Logger
+	// SeenServer receives the state of the server before that, unless the look has failed. Once calls it too. It may be nil.
+	SeenServer func(*Server)
+	Log        *slog.Logger
 }
 
 // readTimeout is how long one look may take.
@@ -245,10 +247,14 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 		}
 
 		w.setLevelAndCauses(&r, v, s, bridge, drift)
-		if r.Own && pgsession.Standby(conn.PgConn()) {
+		if r.Own && v.Standby {
 			r.noteStandby()
 		}
 		reports = append(reports, r)
+	}
+
+	if w.SeenServer != nil {
+		w.SeenServer(w.serverOf(v))
 	}
 	return reports, nil
 }
@@ -301,7 +307,7 @@ func (w *watcher) watched(v *View) []string {
 // first seen. It moves Since in v.Open back to that time. Afterwards, every slot of v has a history, which measure and spill rely on.
 func (w *watcher) remember(v *View) {
 	for name := range w.history {
-		if v.Slot(name) == nil {
+		if v.Slot(name) == nil && !v.Standby { // The address may lead back to the primary.
 			delete(w.history, name)
 		}
 	}
@@ -369,6 +375,7 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 
 	r.Watched = Number(h.watched().Seconds())
 	if !s.Lost() {
+		r.Stalled = Number(max(v.At.Sub(h.moved), 0).Seconds())
 		w.Limits.setLimitAndUsage(&r, v.Keep, s.Safe)
 		r.Growth5m, r.Growth1h = h.Growth(shortWindow), h.Growth(longWindow)
 		r.ETA = ETA(r.Safe, r.Growth5m, r.Growth1h)
@@ -412,7 +419,7 @@ func (w *watcher) setLevelAndCauses(r *Report, v *View, s *Slot, bridge *Bridge,
 		f.Spilling = h.spilled(shortWindow) > 0
 		f.ConfirmedUnchanged = !h.confirming(3 * w.Interval / 2)
 		f.Confirming = h.confirming(3 * w.Interval)
-		settled = h.settled(v.At)
+		settled = h.settled(v.At) && r.Forecast().Known()
 	} else if !w.seen && !w.once && time.Since(w.began) < w.Limits.Critical.Inactive {
 		r.Level = OK // a first start: the bridge is about to create the slot
 		r.Causes = Causes(f)

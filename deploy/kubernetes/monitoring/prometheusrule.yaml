@@ -145,6 +145,14 @@ spec:
               {{ .Labels.cause }}{{ else }} unknown{{ end }}
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegateslotstalled
   
+        - alert: TidegateArchiverFailing
+          expr: max by (namespace, job) (tidegate_archiver_retained_bytes) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The archiver of PostgreSQL fails, and retains {{ $value | humanize1024 }}B of WAL'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatearchiverfailing
+  
         # The slot of each source, with its server. Slots on different servers often have the same name.
         - record: tidegate:own_slot:group
           expr: group by (namespace, job, server, slot) (tidegate_slot_server and on (namespace, job, slot) tidegate_slot_own == 1)

@@ -120,6 +120,7 @@ func sampled() *Metrics {
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
 	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, ServerStarted: time.Now(), Spill: &slotmonitor.Spill{}, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
 	m.Slot.ShowBacklog(slotmonitor.Backlog{Age: 2, Waited: 1})
+	m.Slot.ShowServer(&slotmonitor.Server{})
 	h := health.NewHealth(0)
 	h.ReportCause("x", "x", "x")
 	h.Degrade("x", "x")
@@ -195,7 +196,7 @@ const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "
 | Served by | At | Metrics |
 |---|---|---|
 | ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…`, `tidegate_deliver_…` and `tidegate_inbox_…`" + ` |
-| ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_connection_fault`, `tidegate_build_info`" + ` |
+| ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `tidegate_archiver_retained_bytes`, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_connection_fault`, `tidegate_build_info`" + ` |
 | ` + "`tidegate maintain --every` | `/metrics` of `http.listen` | `tidegate_maintain_…`" + ` |
 | ` + "`tidegate deliver` | `/metrics` of `--listen` | `tidegate_deliver_…`, `tidegate_inbox_…`, `tidegate_build_info`" + ` |
 | ` + "A Go consumer | its own registry, with `inboxprom` | `tidegate_inbox_…`" + ` |

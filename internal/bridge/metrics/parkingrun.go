@@ -17,6 +17,8 @@ type ParkingRun struct {
 	known bool
 	// first and last are when that number has risen in this run.
 	first, last time.Time
+	// storedBefore is set if an event was stored before the last call of Observe.
+	storedBefore bool
 }
 
 // Observe takes the number of rows that are parked, or wait behind one. The run ends if it falls, or if an event was stored since the last call.
@@ -25,7 +27,9 @@ func (r *ParkingRun) Observe(held int, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.stored.Swap(false) || held < r.held {
+	stored := r.stored.Swap(false)
+	r.storedBefore = r.storedBefore || stored
+	if stored || held < r.held {
 		r.first, r.last = time.Time{}, time.Time{}
 	}
 	if r.known && held > r.held {
@@ -46,6 +50,13 @@ func (r *ParkingRun) Length() time.Duration {
 		return 0
 	}
 	return r.last.Sub(r.first)
+}
+
+// NoneStored reports whether no event was ever stored. A run may then have begun in an earlier process.
+func (r *ParkingRun) NoneStored() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.storedBefore && !r.stored.Load()
 }
 
 // CountStored counts an event that a stream has stored. Only one goroutine at a time may call it.

@@ -27,6 +27,8 @@ type Status struct {
 	// Slot is nil before the first report, and after a failed one.
 	Slot        *slotmonitor.Report `json:"slot"`
 	SlotUnknown string              `json:"slot_unknown,omitempty"`
+	// Server is set together with Slot.
+	Server *slotmonitor.Server `json:"server,omitempty"`
 	// Backlog is set by a polling source, which has no slot.
 	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
 	// Tables is set only while the bridge is active.
@@ -81,7 +83,7 @@ func (b *Relay) Status() Status {
 		s.Skipped = *skipped
 	}
 	if last := b.lastReport.last.Load(); last != nil {
-		s.Slot = last.report
+		s.Slot, s.Server = last.report, b.metrics.Slot.Server()
 		if last.err != nil {
 			s.SlotUnknown = last.err.Error()
 		}
@@ -122,6 +124,7 @@ func (b *Relay) bridgeStatus() slotmonitor.Bridge {
 	g.ParkedUnknown = !g.ParkedAge.Known()
 	if parked.Rows > 0 {
 		g.OnlyParking = slotmonitor.Number(b.metrics.ParkingRun.Length().Seconds())
+		g.NoneStored = b.metrics.ParkingRun.NoneStored()
 	}
 	g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
 	g.Heartbeat = b.metrics.Heartbeat.Seconds(time.Now())
@@ -153,6 +156,7 @@ func (b *Relay) watchSlot(ctx context.Context) {
 	o.HeartbeatInterval = b.config.Slot.HeartbeatInterval
 	o.Beats = func() bool { return b.health.Readiness().Role == health.RoleActive }
 	o.HeartbeatFailed = func(error) { b.metrics.HeartbeatFailures.Inc() }
+	o.SeenServer = b.metrics.Slot.ShowServer
 	o.Seen = func(reports []slotmonitor.Report, err error) {
 		b.metrics.Slot.Show(reports, err)
 		b.lastReport.set(reports, err)

@@ -127,15 +127,11 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	out.judgeParts(&f)
 	out.Sample = sampleOf(out.At, &f)
 
-	b := f.Backlog
-	if f.Slot != nil {
-		b = f.Slot.Backlog
-	}
-	if b != nil {
-		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, f.Slot != nil, b.NotDue, b.MoreNotDue}
+	if b := f.Unpublished(); b != nil {
+		out.Backlog = &backlogJSON{b.Rows, b.More, b.LongestWait(), f.Slot != nil, b.NotDue, b.MoreNotDue}
 	}
 	if r := f.Slot; r != nil && r.Exists {
-		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA, Lost: r.Level == slotmonitor.Lost}
+		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.Forecast(), Lost: r.Level == slotmonitor.Lost}
 		if len(r.Causes) > 0 {
 			out.WAL.Cause = r.Causes[0].Text
 		}

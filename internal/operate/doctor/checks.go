@@ -123,7 +123,7 @@ func slotChecks() []check {
 			checkSlot,
 		},
 		{
-			"slot-retained", "how much WAL the slot retains", "retained WAL grows while the slot is not read, until the slot is lost or the disk is full",
+			"slot-retained", "how much WAL the slot retains, and whether another slot or a failing archiver retains too much", "retained WAL grows while the slot is not read, until the slot is lost or the disk is full",
 			[]need{withSlot(), sql, server, writable},
 			checkRetained,
 		},

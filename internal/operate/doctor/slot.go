@@ -7,7 +7,9 @@ import (
 	"math"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -106,6 +108,17 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	if err != nil {
 		return one(couldNotCheck("how much WAL the slot retains", err))
 	}
+
+	all := f.retainedBySlot(v)
+	o := relay.MonitorOptions(f.config, nil)
+	_, server := slotmonitor.NewSeries(o).Add(v, nil)
+	for _, other := range condition.OtherWAL(server, o.Limits) {
+		all = append(all, found(Warn, other.Reasons[0], step(Do, "%s", other.Hint)))
+	}
+	return all
+}
+
+func (f *Facts) retainedBySlot(v *slotmonitor.View) []Finding {
 	s := v.Slot(f.slot.Slot)
 	if s == nil {
 		return one(ok("no slot yet"))

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
@@ -35,11 +36,18 @@ func (j *Judge) Findings(c Check) (all []alert.Finding, judged bool) {
 // Facts returns the facts of a check that was just made.
 func (j *Judge) Facts(c Check) condition.Facts {
 	f := condition.Facts{
-		Config: j.config, Limits: j.limits, Now: time.Now(), OtherSlots: c.Slots,
+		Config: j.config, Limits: j.limits, Now: time.Now(),
 		PostgresErr: c.Err, LoginRefused: c.LoginRefused, Backlog: c.Backlog, BacklogErr: c.BacklogErr,
 	}
+	if c.Err == nil {
+		f.Server = new(*cmp.Or(c.Server, &slotmonitor.Server{}))
+		f.Server.OtherSlots = c.Slots
+	}
 	if len(c.Slots) > 0 && c.Slots[0].Own {
-		f.Slot, f.OtherSlots = &c.Slots[0], c.Slots[1:]
+		f.Server.OtherSlots = c.Slots[1:]
+		if !f.Server.Standby {
+			f.Slot = &c.Slots[0]
+		}
 	}
 
 	if answer := j.preferActive(c.Answer); answer != nil {

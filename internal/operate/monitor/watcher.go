@@ -21,6 +21,8 @@ type Check struct {
 	Slots        []slotmonitor.Report
 	Err          error
 	LoginRefused bool
+	// Server may be nil. Its other slots are not used, because Slots has them too.
+	Server *slotmonitor.Server
 	// Answer is nil if no bridge of this source has answered.
 	Answer *relay.Status
 	// Backlog is that of polled tables, or nil. BacklogErr says why the monitor could not count it.
@@ -67,12 +69,13 @@ func (w *watcher) watch(ctx context.Context) error {
 		}
 		return &answer.Bridge
 	}
+	o.SeenServer = w.last.metrics.ShowServer
 	o.Seen = func(reports []slotmonitor.Report, err error) {
 		w.last.set(reports, err)
 		if err != nil { // The look may not have got as far as the bridge.
 			answer = w.ask(ctx)
 		}
-		w.observe(ctx, Check{Slots: reports, Err: err, Answer: answer})
+		w.observe(ctx, Check{Slots: reports, Server: w.last.metrics.Server(), Err: err, Answer: answer})
 	}
 
 	slotmonitor.Watch(ctx, o)

@@ -53,6 +53,8 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 
 	if st.Slot == nil {
 		st.inspectSlot(ctx, cfg)
+	} else {
+		st.Server = answer.Server
 	}
 	st.readTables(ctx, cfg)
 	if st.copying {
@@ -76,8 +78,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *relay.Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
-		s.Facts.BridgeUnknown = err.Error()
-		_, s.Facts.OtherBridge = errors.AsType[otherBridgeError](err)
+		s.setUnanswered(err)
 		s.addProgress(ctx, cfg)
 		s.countUnsent(ctx, cfg)
 		return nil
@@ -102,6 +103,7 @@ func recentSlot(answer *relay.Status, interval time.Duration) *slotmonitor.Repor
 func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
 	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
+	o.SeenServer = func(server *slotmonitor.Server) { st.Server = server }
 
 	reports, err := slotmonitor.Once(ctx, o, BetweenReads)
 	if err != nil {
@@ -162,6 +164,12 @@ type otherBridgeError string
 
 func (e otherBridgeError) Error() string { return string(e) }
 
+// setUnanswered records the error of Ask.
+func (s *Summary) setUnanswered(err error) {
+	s.Facts.BridgeUnknown = err.Error()
+	_, s.Facts.OtherBridge = errors.AsType[otherBridgeError](err)
+}
+
 // Polled is the state of a bridge and of the tables that it polls.
 type Polled struct {
 	Summary
@@ -186,6 +194,9 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	}
 
 	st.readBacklog(ctx, src, reported)
+	if st.Err == nil {
+		st.Server = readServer(ctx, src)
+	}
 
 	f := &st.Facts
 	f.Config = src.Config
@@ -210,6 +221,28 @@ func (st *Polled) readBacklog(ctx context.Context, src *source.Source, reported 
 		if !backlog.Rows.Known() {
 			backlog.Age = reported.Age
 		}
+
+		// Only a series of counts shows that rows are backdated. A bridge with a problem may not have counted for long.
+		waited := reported.LongestWait() + slotmonitor.Number(src.Config.Monitor.Interval.Seconds())
+		if waited < backlog.Age && len(st.Bridge.Problems) == 0 {
+			backlog.Waited = waited
+		}
 	}
 	st.Backlog = &backlog
+}
+
+// readServer returns what retains WAL on the server of a polled source, or nil if the server does not show that.
+func readServer(ctx context.Context, src *source.Source) *slotmonitor.Server {
+	sql, err := src.ConnectSQL(ctx, "status")
+	if err != nil {
+		return nil
+	}
+	defer source.CloseSQL(ctx, sql)
+
+	v, err := slotmonitor.ReadView(ctx, sql)
+	if err != nil {
+		return nil
+	}
+	_, server := slotmonitor.NewSeries(slotmonitor.Options{Limits: relay.MonitorOptions(src.Config, nil).Limits}).Add(v, nil)
+	return server
 }

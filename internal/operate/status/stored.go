@@ -69,7 +69,9 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	s.Skipped = answer.Skipped
 	s.Uncounted = answer.Uncounted
 	s.Verified = answer.Verified
-	s.Consumers = answer.Consumers
+	if s.Consumers = answer.Consumers; s.Consumers != nil {
+		s.Consumers.Problems = nil // They are for the monitor. tidegate consumers lists all.
+	}
 
 	b := &answer.Bridge
 	s.checkJetStream(ctx, cfg, b)

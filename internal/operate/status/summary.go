@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -24,6 +25,8 @@ type Summary struct {
 	Verified []records.Verification `json:"verified,omitempty"`
 	// Consumers is what an active bridge last saw of them. It does not affect Level.
 	Consumers *consumers.Digest `json:"consumers,omitempty"`
+	// Server has what retains WAL beside the source's slot.
+	Server *slotmonitor.Server `json:"server,omitempty"`
 	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.
 	ParkedUnknown string `json:"parked_unknown,omitempty"`
 
@@ -36,6 +39,8 @@ type Summary struct {
 // summarize judges the facts.
 func (s *Summary) summarize() {
 	s.Facts.Now = time.Now()
+	s.Facts.Limits = relay.MonitorOptions(s.Facts.Config, nil).Limits
+	s.Facts.Server = s.Server
 	s.Unsent = s.Facts.Unsent
 	s.ParkedUnknown = s.Facts.ParkedUnknown
 

@@ -1,15 +1,9 @@
-package status
+package condition
 
 import (
-	"encoding/json"
-	"errors"
-	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -21,7 +15,7 @@ import (
 func TestProblemsOfAReleasedBridgeAreUnderstood(t *testing.T) {
 	for want, p := range map[string]health.Problem{
 		startStandby:         {What: "lookup", Why: "commit of xid 731 waits for a synchronous standby"},
-		checkNATSDisk:        {What: "session", Why: "write key poll.app.x.0 of bucket tidegate_parked: context deadline exceeded"},
+		checkNATSWrites:      {What: "session", Why: "write key poll.app.x.0 of bucket tidegate_parked: context deadline exceeded"},
 		errorpolicy.MakeRoom: {What: "publish", Why: "the stream does not accept messages: stream_full in OUTBOX"},
 	} {
 		if got := problem(p).Hint; got != want {
@@ -53,33 +47,5 @@ func TestOutageOfNATSIsNotTakenForAFullDisk(t *testing.T) {
 	}}
 	if all := ByUrgency(&Facts{Config: &config.Config{}, Bridge: bridge}); len(all) != 1 || all[0].Hint != restartNATS {
 		t.Errorf("got %+v", all)
-	}
-}
-
-func TestBridgeOfAnotherSourceIsToldFromNone(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode(relay.Status{Bridge: slotmonitor.Bridge{Source: "other"}})
-	}))
-	defer server.Close()
-	var f Facts
-	_, err := Ask(t.Context(), &config.Config{}, server.URL)
-	if f.setUnanswered(err); !f.OtherBridge {
-		t.Errorf("another bridge: %+v", f)
-	}
-	if f.setUnanswered(errors.New("refused")); f.OtherBridge {
-		t.Errorf("no bridge: %+v", f)
-	}
-}
-
-func TestMonitorIsNotTakenForABridge(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode(map[string]any{"slots": nil})
-	}))
-	defer server.Close()
-	cfg := &config.Config{}
-	cfg.Source.Name = "app"
-
-	if _, err := Ask(t.Context(), cfg, server.URL); err == nil || !strings.Contains(err.Error(), "is no bridge") {
-		t.Errorf("got %v", err)
 	}
 }

@@ -1,0 +1,41 @@
+package slotmonitor
+
+// Server is what retains WAL beside the configured slot.
+type Server struct {
+	// Standby means that this is not the server whose slot the bridge reads.
+	Standby bool `json:"standby,omitempty"`
+	// Archiver is nil unless it fails.
+	Archiver *Archiver `json:"failing_archiver,omitempty"`
+	// OtherSlots has no temporary slots.
+	OtherSlots []Report `json:"other_slots,omitempty"`
+}
+
+// serverOf returns the state of a server whose view has been remembered.
+func (w *watcher) serverOf(v *View) *Server {
+	server := &Server{Standby: v.Standby, Archiver: v.Archiver}
+	for i := range v.Slots {
+		if s := &v.Slots[i]; s.Name != w.Slot && !s.Temporary {
+			server.OtherSlots = append(server.OtherSlots, w.rate(v, s.Name, nil))
+		}
+	}
+	return server
+}
+
+// rate returns the report on a slot, without what needs further queries: spill files, backlog and drift.
+func (w *watcher) rate(v *View, name string, bridge *Bridge) Report {
+	r := w.measure(v, v.Slot(name), name)
+	w.setLevelAndCauses(&r, v, v.Slot(name), bridge, "")
+	return r
+}
+
+// Series makes reports from views that its caller reads.
+type Series struct{ w *watcher }
+
+// NewSeries returns a Series without a history. It needs only Slot and Limits.
+func NewSeries(o Options) Series { return Series{newWatcher(o)} }
+
+// Add takes the next view, and returns the state of the configured slot and of its server.
+func (s Series) Add(v *View, bridge *Bridge) (Report, *Server) {
+	s.w.remember(v)
+	return s.w.rate(v, s.w.Slot, bridge), s.w.serverOf(v)
+}
