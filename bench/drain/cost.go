@@ -131,7 +131,7 @@ func (e *environment) makeCostRuns(ctx context.Context, o *options) (runs []*cos
 
 // costSchema returns the statements that create an outbox with published rows.
 func costSchema(rows int) string {
-	index := strings.Replace(outboxsql.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
+	index := strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
 	return fmt.Sprintf(costTable, rows, index)
 }
 

@@ -81,7 +81,7 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if p.spatial {
 		aggregate, outbox = "feature_id", spatialOutbox
 	}
-	if err := p.fillPolled(ctx, p.rows, outboxsql.Index("public.polled", aggregate, "seq", true)); err != nil {
+	if err := p.fillPolled(ctx, p.rows, outboxsql.PollingIndex("public.polled", aggregate, "seq", true)); err != nil {
 		return f, err
 	}
 	port, err := pgcluster.FreePort()

@@ -101,7 +101,7 @@ func (b backfill) startBridge(ctx context.Context, e *environment, o *options) (
 	if err := e.buildBridge(ctx, o); err != nil {
 		return nil, err
 	}
-	index := strings.Replace(outboxsql.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
+	index := strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
 	script := fmt.Sprintf(costTable+`;
 CREATE TABLE other (n int, note text);
 CREATE ROLE bridge LOGIN SUPERUSER;

@@ -46,6 +46,8 @@ func (s Spec) ToFinish() (needs []privilege.Need) {
 type Access struct {
 	Role                                string
 	Reads, Writes, RowSecurity, Indexed bool
+	// FindsPending means that another index leads to the unpublished rows, although not in their order.
+	FindsPending bool
 	// CreateIndex holds the statements that create the index.
 	CreateIndex []string
 	// AddIndex holds statements that create the index at any later time: they let PostgreSQL choose the name, and do not wait long for a lock.
@@ -60,9 +62,13 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + List(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
 	}
+	unfit, err := t.unfitConditions(ctx, q)
+	if err != nil {
+		return a, err
+	}
 	id := t.partitionField()
 	indexed := func(oid string) string {
-		return t.hasIndex(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text")
+		return t.hasIndex(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
 	}
 	var (
 		partitioned, nameTaken bool
@@ -94,5 +100,11 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 		a.AddIndex = append(a.AddIndex, add)
 	}
 	a.Indexed = a.Indexed && len(children) == 0
-	return a, nil
+	if a.Indexed {
+		return a, nil
+	}
+
+	others, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
+	a.FindsPending = t.findsPending(others, unfit)
+	return a, err
 }

@@ -34,7 +34,7 @@ func ifNull(f event.Field) string {
 
 // partitionField returns the aggregate's id if it is a whole column, else a field without a column.
 func (t *Table) partitionField() event.Field {
-	if _, id := t.aggregateFields(); whole(id) {
+	if typ, id := t.aggregateFields(); whole(typ) && whole(id) { // otherwise the rows are read in one scan
 		return id
 	}
 	return event.Field{}

@@ -98,11 +98,11 @@ func (t *Table) eachDueRange(query func(within string) string) string {
 
 // firsts returns FROM for a value s.value of the first unpublished rows in a range of each partition. It reads no other rows.
 func (p *Polling) firsts(value, within, limit string) string {
-	parts, from := everyPartition()+", LATERAL ", p.unpublished("p.part")
+	parts, from := everyPartition()+", LATERAL ", p.unpublished(onePartition)
 	if p.Whole {
 		parts, from = "", p.t.From()+" WHERE "+p.t.Unpublished()
 	}
-	return " FROM " + parts + "(SELECT " + value + " AS value" + And(from, within) + " ORDER BY " + p.by + " LIMIT " + limit + ") AS s"
+	return " FROM " + parts + "(SELECT " + value + " AS value" + And(from, within) + p.orderBy() + " LIMIT " + limit + ") AS s"
 }
 
 // countDue is Count for a table with a due column.

@@ -2,7 +2,6 @@ package outboxsql
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -12,34 +11,30 @@ import (
 
 // Finder is a column by which verification can find new rows.
 type Finder struct {
-	Column string
+	// Index has only its Column unless Indexed is set.
+	Index
 	// Indexed means that an index begins with the column. Without one, only a table up to SmallTable may be read.
 	Indexed bool
-	// Where is set if that index has only the pending rows. It is the index's condition, which a query must repeat.
-	Where string
 }
 
 // Finders returns the columns by which new rows can be found, the best first: those that grow come before those that are only likely to. Of each
 // kind, those with an index of all rows come first, then those with an index of the pending rows, then those without one. Of two that grow and
 // are otherwise equal, created_at comes last: a recovery can publish its gap first only if verification has used another column.
 func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
-	indexes, err := t.readLeadingColumns(ctx, q)
+	columns := append(t.Growing(), t.GrowingColumns()...)
+	indexes, err := t.IndexesOfNewRows(ctx, q, columns)
 	if err != nil {
-		return nil, fmt.Errorf("read indexes of %s: %w", t.Name, err)
+		return nil, err
 	}
+
 	var finders []Finder
-	for _, name := range append(t.Growing(), t.GrowingColumns()...) {
+	for _, name := range columns {
 		if !t.Has(name) || slices.ContainsFunc(finders, func(f Finder) bool { return f.Column == name }) {
 			continue
 		}
-		f := Finder{Column: name}
-		for _, index := range indexes {
-			if index.Column == name && t.hasPendingRows(ctx, q, index) {
-				f.Indexed, f.Where = true, index.Where
-				break
-			}
-		}
-		finders = append(finders, f)
+		index, indexed := indexes.Ordering(name)
+		index.Column = name
+		finders = append(finders, Finder{index, indexed})
 	}
 	slices.SortStableFunc(finders, func(a, b Finder) int { return t.rank(b) - t.rank(a) })
 	return finders, nil
@@ -68,36 +63,16 @@ func (t *Table) rank(f Finder) (rank int) {
 	return rank
 }
 
-// leadingColumn is the first column of an index that has no condition, or one on the mark alone.
-type leadingColumn struct {
-	Column, Where string
-	MarkType      string
-	// MarkIsNull means that an insert which omits the mark leaves it NULL.
-	MarkIsNull bool
-	// Excludes means that the condition names values which the mark must not have.
-	Excludes bool
-}
-
-// readLeadingColumns returns a leadingColumn for each valid B-tree index that has one. Indexes without a condition come first, because Finders
-// takes the first that fits.
-func (t *Table) readLeadingColumns(ctx context.Context, q Querier) ([]leadingColumn, error) {
-	const query = `SELECT a.attname::text, coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', ''),
-		coalesce(format_type(mark.atttypid, mark.atttypmod), ''), coalesce(NOT mark.attnotnull AND NOT mark.atthasdef, false),
-		coalesce(pg_get_expr(i.indpred, i.indrelid) ~ ' <> | IS DISTINCT FROM ', false)
-		FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
-		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
-		LEFT JOIN pg_attribute mark ON mark.attrelid = i.indrelid AND mark.attname::text = $2
-		WHERE i.indrelid = (` + oidOfName + `) AND i.indisvalid AND (i.indpred IS NULL
-			OR (SELECT bool_and(used[1]::int = mark.attnum) FROM regexp_matches(i.indpred::text, ':varattno (-?[0-9]+)', 'g') AS used))
-		ORDER BY i.indpred IS NOT NULL, i.indexrelid`
-	rows, _ := q.Query(ctx, query, t.Name, t.MarkColumn()) // CollectRows returns its error
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[leadingColumn])
+// IndexesOfNewRows returns the indexes that begin with one of some columns, and have every new row that is pending.
+func (t *Table) IndexesOfNewRows(ctx context.Context, q Querier, columns []string) (Indexes, error) {
+	all, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
+	return slices.DeleteFunc(all, func(i Index) bool { return !slices.Contains(columns, i.Column) || !t.hasPendingRows(ctx, q, i) }), err
 }
 
 // hasPendingRows reports whether an index has every new row that is pending. A condition can be written in many ways, so the server
 // evaluates it for each pending value. That reads no table. An index whose condition the role cannot evaluate is of no use. false is the safe
 // answer, also after an error: with a wrong true, verification would not see some rows.
-func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColumn) (has bool) {
+func (t *Table) hasPendingRows(ctx context.Context, q Querier, index Index) (has bool) {
 	if index.Where == "" {
 		return true
 	}
@@ -108,13 +83,13 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 	only := mark.isPending(Column(t.MarkColumn()), t.flagged())
 	switch {
 	case len(values) > 0:
-	case t.flagged() && index.MarkIsNull:
+	case t.flagged() && index.markIsNull:
 		values = []string{"true", "false", event.Null}
 	case t.flagged():
 		values = []string{"true", "false"}
 	case mark.Done == "":
 		values = []string{event.Null}
-	case index.Excludes:
+	case index.excludes:
 		// Every value but one is pending, so the condition has to exclude that one.
 		values = []string{mark.Done}
 		test, only = index.Where+" IS FALSE", "true"
@@ -124,9 +99,9 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index leadingColu
 
 	rows := List(values, func(value string) string {
 		if value == event.Null {
-			return "(NULL::" + index.MarkType + ")"
+			return "(NULL::" + index.markType + ")"
 		}
-		return "(" + Literal(value) + "::" + index.MarkType + ")"
+		return "(" + Literal(value) + "::" + index.markType + ")"
 	})
 	query := "SELECT bool_and(" + test + ") IS TRUE FROM (VALUES " + rows + ") AS t (" + ident(t.MarkColumn()) + ") WHERE " + only
 

@@ -51,9 +51,9 @@ func TestAPartialIndexFindsNewRowsOnlyIfItHasThePendingOnes(t *testing.T) {
 		if got := slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed && f.Where != "" }); got != c.want {
 			t.Errorf("mark %+v, index WHERE %s: the finders are %+v", c.mark, c.where, finders)
 		}
-		shared, _, err := table.IndexedColumn(t.Context(), tx, "t")
-		if shared != "" || err != nil {
-			t.Errorf("index WHERE %s: IndexedColumn returns %q, %v", c.where, shared, err)
+		full, err := outboxsql.ReadFullIndexes(t.Context(), tx, "t")
+		if len(full) > 0 || err != nil {
+			t.Errorf("index WHERE %s: ReadFullIndexes returns %+v, %v", c.where, full, err)
 		}
 		must(t, tx.Rollback(t.Context()))
 	}

@@ -5,25 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
-
-// IndexedColumn returns the best of the Growing columns that leads an index of a relation, with its type. from is the table or one of
-// its partitions, quoted for SQL. Without such an index, the column is "".
-func (t *Table) IndexedColumn(ctx context.Context, q Querier, from string) (column, typ string, err error) {
-	const query = `SELECT a.attname, format_type(a.atttypid, a.atttypmod) FROM pg_index i
-		JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
-		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
-		WHERE i.indrelid = $1::text::regclass AND i.indisvalid AND i.indpred IS NULL AND a.attname = ANY ($2::text[])
-		ORDER BY array_position($2::text[], a.attname::text) LIMIT 1`
-	if err = q.QueryRow(ctx, query, from, t.Growing()).Scan(&column, &typ); errors.Is(err, pgx.ErrNoRows) {
-		err = nil
-	}
-	return column, typ, err
-}
 
 // Activity is what the server's statistics and catalog say about a table with its partitions.
 type Activity struct {
@@ -31,9 +16,8 @@ type Activity struct {
 	// Updates counts the rows that were updated since the statistics were reset.
 	Updates int64
 	// Dead counts the rows that wait for vacuum.
-	Dead int64
-	// MarkIndexed means that an index begins with the mark, or has a condition on it.
-	MarkIndexed bool
+	Dead        int64
+	Partitioned bool
 }
 
 // SmallTable is the size in bytes up to which monitoring may read a table whole.
@@ -42,11 +26,9 @@ const SmallTable = 16 << 20
 // Activity reads the statistics and the catalog, and no row.
 func (t *Table) Activity(ctx context.Context, q Querier) (a Activity, err error) {
 	query := `SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
-		EXISTS (SELECT FROM pg_index, pg_get_expr(indpred, indrelid) AS condition WHERE indrelid = $1::text::regclass AND indisvalid AND CASE
-			WHEN condition IS NULL THEN pg_get_indexdef(indexrelid, 1, false) = quote_ident($2)
-			ELSE strpos(condition, quote_ident($2)) > 0 AND condition !~ ' AND |IS NOT NULL' END)
+		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass)
 		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
-	if err := q.QueryRow(ctx, query, t.Quoted(), t.MarkColumn()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.MarkIndexed); err != nil {
+	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned); err != nil {
 		return a, fmt.Errorf("read size of %s: %w", t.Name, err)
 	}
 	return a, nil
@@ -58,12 +40,16 @@ const newestRows, newestPages = 20_000, 200
 // NewestRows returns a condition for about the newest rows of a large table, with which a statement reads no others. Without an index, these
 // are the rows in the last pages of the table, or of its newest partition.
 func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
-	column, _, err := t.IndexedColumn(ctx, q, t.Quoted())
-	if column != "" || err != nil {
-		key := Column(column)
-		newest := fmt.Sprint("SELECT ", key, " AS value", t.From(), " WHERE ", key, " IS NOT NULL ORDER BY 1 DESC LIMIT ", newestRows)
-		return key + " >= (SELECT value FROM (" + newest + ") AS newest ORDER BY 1 LIMIT 1)", err
+	indexes, err := ReadIndexes(ctx, q, t.Name, "")
+	if err != nil {
+		return "", err
 	}
+	if index, found := indexes.Ordering(t.Growing()...); found {
+		key := Column(index.Column)
+		newest := fmt.Sprint("SELECT ", key, " AS value", t.From(), " WHERE ", key, " IS NOT NULL ORDER BY 1", index.Descending(), " LIMIT ", newestRows)
+		return key + " >= (SELECT value FROM (" + newest + ") AS newest ORDER BY 1 LIMIT 1)", nil
+	}
+
 	var pages int64
 	query := "SELECT coalesce((SELECT pg_relation_size(id) / current_setting('block_size')::int FROM (" + pgcatalog.Parts("$1::text::regclass") +
 		") AS part WHERE pg_relation_size(id) > 0 ORDER BY id DESC LIMIT 1), 0)"
@@ -73,9 +59,10 @@ func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
 		max(0, pages-newestPages), pages-1), err
 }
 
-// MayRead reports whether the role may read every row of the table.
+// MayRead reports whether the table exists, and the role may read every row of it.
 func (t *Table) MayRead(ctx context.Context, q Querier) (may bool, err error) {
-	const query = "SELECT has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT') AND NOT row_security_active(oid) FROM pg_class WHERE oid = (" + oidOfName + ")"
+	const query = `SELECT coalesce(bool_and(has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT') AND NOT row_security_active(oid)), false)
+		FROM pg_class WHERE oid = (` + oidOfName + ")"
 	err = q.QueryRow(ctx, query, t.Name).Scan(&may)
 	return may, err
 }

@@ -60,6 +60,8 @@ type Polling struct {
 	Paged bool
 	// Whole means that all partitions are read in one scan, because there is only one, or no index separates them.
 	Whole bool
+	// TextOrder is the position of the first order column among the table's own, if its values are sorted as their text is. Otherwise it is -1.
+	TextOrder int
 
 	indexed bool
 
@@ -74,7 +76,8 @@ func (t *Table) Polling(indexed bool) *Polling {
 	p := &Polling{
 		ByID:             !t.order.Integer || !aggregateInSQL,
 		Paged:            !aggregateInSQL,
-		Whole:            !indexed || !aggregateInSQL || !t.Partitioned(),
+		Whole:            !indexed || !t.Partitioned(),
+		TextOrder:        -1,
 		indexed:          indexed,
 		t:                t,
 		by:               t.order.Keys()[0],
@@ -84,6 +87,10 @@ func (t *Table) Polling(indexed bool) *Polling {
 	}
 	if t.Due != "" && len(t.order.Columns) > 1 {
 		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
+	}
+
+	if first := t.order.Columns[0]; slices.Contains([]uint32{pgtype.TextOID, pgtype.VarcharOID, pgtype.UUIDOID}, t.TypeOf(first)) {
+		p.TextOrder = slices.Index(t.names(), first)
 	}
 
 	// perRow stands in for an aggregate that is not known, so that no other row waits behind this one.
@@ -101,7 +108,6 @@ func (t *Table) Polling(indexed bool) *Polling {
 	p.aggregate, _ = t.AggregateHash(perRow)
 	if p.Paged {
 		p.aggregate = perRow
-		p.part = "0"
 	}
 	return p
 }
@@ -161,6 +167,33 @@ func (p *Polling) Mapping() string {
 	return string(text)
 }
 
+// onePartition compares with p.part. With a plain equality, the planner would drop the partition from ORDER BY.
+const onePartition = "ANY (ARRAY[p.part])"
+
+// orderBy returns ORDER BY in the order of the index of unpublished rows, for one partition or with Whole. With a partition, no other index has
+// that order.
+func (p *Polling) orderBy() string {
+	if p.Whole {
+		return " ORDER BY " + p.by
+	}
+	return " ORDER BY " + p.part + ", " + p.by
+}
+
+// Settings returns the settings, as for SetLocal, that make the planner follow the index of unpublished rows. By statistics from an idle moment, any
+// index of pending rows looks empty, and sorting the backlog for each batch looks free. Without our index, the planner knows best.
+func (p *Polling) Settings() []string {
+	if !p.indexed {
+		return nil
+	}
+	return []string{WithoutSorting, "enable_bitmapscan = off"}
+}
+
+// UndoSettings ends Settings, which must not reach the application's triggers.
+const UndoSettings = "SET LOCAL enable_sort TO DEFAULT; SET LOCAL enable_bitmapscan TO DEFAULT"
+
+// sorted returns ORDER BY for a few rows. Its first term is constant, and rules out an index of the order, which leads through all published rows.
+func (p *Polling) sorted() string { return " ORDER BY t.tableoid = 0, " + p.t.order.SQL() }
+
 // unpublished returns FROM and WHERE for the unpublished rows whose partition is the expression part.
 func (p *Polling) unpublished(part string) string {
 	return p.t.From() + " WHERE " + p.t.Unpublished() + " AND " + p.part + " = " + part
@@ -200,7 +233,7 @@ func (p *Polling) Claim(floor bool) string {
 		if floor {
 			within = And(within, p.by+" >= $5::bigint")
 		}
-		return "SELECT " + p.orderValue + " AS place, " + p.by + " AS head" + p.due("p.part", within) + " ORDER BY " + p.by + " LIMIT 1"
+		return "SELECT " + p.orderValue + " AS place, " + p.by + " AS head" + p.due(onePartition, within) + p.orderBy() + " LIMIT 1"
 	})
 	if len(p.t.dueRanges()) > 1 {
 		head += " ORDER BY head NULLS FIRST LIMIT 1"
@@ -225,7 +258,7 @@ func ClaimAll() string {
 // equal rows are ordered by system columns (see written).
 func (p *Polling) Read(retried bool) string {
 	o := p.t.order
-	part := "p.part"
+	part := onePartition
 	if p.Whole {
 		part = "ANY ($3::int[])"
 	}
@@ -244,7 +277,7 @@ func (p *Polling) Read(retried bool) string {
 
 	first := func(within string) string { // the hashes are computed after a sort, for fewer rows
 		return p.selectRows(version, "row_number() OVER (ROWS UNBOUNDED PRECEDING)") + " FROM (SELECT t.tableoid, t.ctid, t.xmin, " + p.t.All() +
-			p.due(part, within) + " ORDER BY " + p.by + tieBreakers + " LIMIT $4::int) AS t"
+			p.due(part, within) + p.orderBy() + tieBreakers + " LIMIT $4::int) AS t"
 	}
 	valued := p.by + " IS NOT NULL"
 	rows := first("true")
@@ -293,7 +326,7 @@ func among(value, array string) string {
 func (p *Polling) Named() string {
 	id := "concat(" + p.t.ID() + ")"
 	return p.selectRows("0", "0") + p.t.From() + " WHERE " + p.t.Unpublished() + " AND (" + among(id, "unnest($1::text[])") +
-		" OR '' = ANY ($1::text[]) AND octet_length(" + id + ") > 1024) ORDER BY " + p.t.order.SQL()
+		" OR '' = ANY ($1::text[]) AND octet_length(" + id + ") > 1024)" + p.sorted()
 }
 
 // Listed returns the statement that reads the unpublished rows of the partitions $1 whose ColID matches one of $2 in its low four
@@ -305,7 +338,7 @@ func (p *Polling) Listed(postponed bool) string {
 		from = And(from, p.t.IsDue())
 	}
 	return p.selectRows(p.eventHash(), "0") + from + " AND " +
-		among(p.t.IDHash()+" & 4294967295", "unnest($2::bigint[]) & 4294967295") + " ORDER BY " + p.t.order.SQL()
+		among(p.t.IDHash()+" & 4294967295", "unnest($2::bigint[]) & 4294967295") + p.sorted()
 }
 
 // eventHash returns the expression for a hash of the columns that order a row and make up its event.
@@ -339,13 +372,12 @@ func (p *Polling) FinishListed() string {
 		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.eventHash(), "unnest($3::bigint[])") + " END"
 }
 
-// CountsCheaply reports whether Count can avoid the published rows of a large table.
-func (p *Polling) CountsCheaply(a Activity) bool {
+// CountsCheaply reports whether Count can avoid the published rows of a large table. findsPending is that of Access.
+func (p *Polling) CountsCheaply(a Activity, findsPending bool) bool {
 	if p.indexed || a.Bytes <= SmallTable {
 		return true
 	}
-	findsPending := a.MarkIndexed || !p.t.Withholds()
-	return findsPending && p.t.Due == ""
+	return (findsPending || !p.t.Withholds()) && p.t.Due == ""
 }
 
 // Count returns the statement that counts the unpublished rows whose due time has come, up to $1. Its second column is the number of
@@ -360,11 +392,11 @@ func (p *Polling) Count() string {
 			p.t.CreatedAt() + " AS created" + all + " LIMIT $1) AS s"
 	}
 	head := func(from string) string {
-		return "(SELECT " + p.t.CreatedAt() + " AS created" + from + " ORDER BY " + p.by + " LIMIT 1) AS h"
+		return "(SELECT " + p.t.CreatedAt() + " AS created" + from + p.orderBy() + " LIMIT 1) AS h"
 	}
 	heads := head(all)
 	if !p.Whole {
-		heads = everyPartition() + ", LATERAL " + head(p.unpublished("p.part"))
+		heads = everyPartition() + ", LATERAL " + head(p.unpublished(onePartition))
 	}
 	return "SELECT count(*), CASE WHEN count(*) > 0 THEN (SELECT extract(epoch FROM now() - min(h.created))::float8 FROM " + heads +
 		" WHERE isfinite(h.created)) END FROM (SELECT" + all + " LIMIT $1) AS s"

@@ -65,6 +65,9 @@ var AsReplicated = []string{
 	"SET LOCAL IntervalStyle = 'postgres'",
 }
 
+// WithoutSorting makes the planner take an index that has the order of a query, whatever the statistics say. It needs jit = off.
+const WithoutSorting = "enable_sort = off"
+
 // SetLocal returns one statement for several of the form "SET LOCAL name = value". They may lack the first two words.
 func SetLocal(settings ...string) string {
 	return "SELECT " + List(settings, func(setting string) string {

@@ -70,7 +70,7 @@ func (r *Report) WhileCopying() *Report {
 const (
 	// countTo is the number of rows at which counting stops.
 	countTo = 100_000
-	// firstCount is how many of the newest rows are read first. The number grows while most of them are unpublished.
+	// firstCount is how many of the newest rows are read at least. More follow while most of them are unpublished.
 	firstCount = 512
 )
 
@@ -144,7 +144,8 @@ type backlogCounter struct {
 func (b *backlogCounter) forget() { b.snapshots = Snapshots{} }
 
 // countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
-var countSettings = outboxsql.SetLocal("statement_timeout = 4s", "lock_timeout = 1s", "row_security = off", "jit = off", "enable_seqscan = off")
+var countSettings = outboxsql.SetLocal("statement_timeout = 4s", "lock_timeout = 1s", "row_security = off", "jit = off", "enable_seqscan = off",
+	"max_parallel_workers_per_gather = 0", outboxsql.WithoutSorting)
 
 // within runs do in a transaction with its own settings. The settings end with the transaction, because a pooler may then assign
 // the connection to other clients.
@@ -196,7 +197,7 @@ func (b *backlogCounter) countUnproven(ctx context.Context, conn *pgx.Conn, v *V
 	}
 	all := &Backlog{}
 	for _, o := range b.outboxes {
-		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error { return b.countTable(ctx, tx, o, s, all) })
+		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error { return b.countTable(ctx, tx, o, v, s, all) })
 		var refusal *pgconn.PgError
 		switch {
 		case errors.As(err, &refusal) || errors.Is(err, errNoOrder) || errors.Is(err, errNotReadable):
@@ -229,44 +230,36 @@ func (b *backlogCounter) unconfirmedFor(v *View) Number {
 	}
 }
 
-// countTable adds the unpublished rows of one table to all. It reads more of the newest rows until at least half of them are published, the
-// table has no more, or the count reaches its limit. If none of the unpublished rows has a usable time, all.Age becomes unknown.
-func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s *Slot, all *Backlog) error {
-	query, err := planCount(ctx, tx.Conn(), o) // planned each time: tables grow, and indexes are dropped
+// countTable adds the unpublished rows of one table to all. If none of them has a usable time, all.Age becomes unknown.
+func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, v *View, s *Slot, all *Backlog) error {
+	plan, err := planCount(ctx, tx, o) // planned each time: tables grow, and indexes are dropped
 	if err != nil {
 		return err
 	}
 
-	for n := firstCount; ; n *= 8 {
-		n = min(n, 2*countTo)
-		var (
-			// Of the seen rows, open are unconfirmed. rows counts those of the open ones that this source publishes.
-			seen, open, rows int
-			age              *float64
-		)
-		err := tx.QueryRow(ctx, query, s.CatalogXmin, b.snapshots.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
-		if err != nil {
-			return err
-		}
-
-		mostlyUnconfirmed := 2*open > seen
-		mayHaveOlderRows := seen == n
-		withinLimits := n < 2*countTo && rows < countTo
-		if mostlyUnconfirmed && mayHaveOlderRows && withinLimits {
-			continue
-		}
-
-		all.Rows += Number(rows)
-		all.More = all.More || open == 2*countTo // rows of others have filled the count
-		if all.Rows >= countTo {
-			all.Rows, all.More = countTo, true
-		}
-		switch {
-		case rows > 0 && age == nil:
-			all.Age = Unknown()
-		case rows > 0:
-			all.Age = max(all.Age, Number(*age))
-		}
-		return nil
+	var (
+		// rows counts those of the unconfirmed ones that this source publishes.
+		unconfirmed, rows int
+		age               *float64
+	)
+	err = tx.QueryRow(ctx, plan.query, s.CatalogXmin, b.snapshots.proven.Snapshot, plan.atLeast, countTo).Scan(&unconfirmed, &rows, &age)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return err
 	}
+
+	all.Rows += Number(rows)
+	all.More = all.More || unconfirmed == 2*countTo // rows of others have filled the count
+	if all.Rows >= countTo {
+		all.Rows, all.More = countTo, true
+	}
+	switch {
+	case rows > 0 && age == nil:
+		all.Age = Unknown()
+	case rows > 0:
+		all.Age = max(all.Age, Number(*age))
+	}
+	if behind := b.unconfirmedFor(v); plan.onlyPending && behind.Known() {
+		all.Age = max(all.Age, behind)
+	}
+	return nil
 }

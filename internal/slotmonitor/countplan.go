@@ -1,16 +1,16 @@
 package slotmonitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -22,71 +22,75 @@ var (
 // countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
 // neither the slot's catalog_xmin nor the newest confirmed snapshot proves that its transaction is confirmed.
 //
-// $1 is that catalog_xmin and $2 that snapshot; either may be empty. $3 is how many rows to read. The results are the rows that were
-// read, the unconfirmed ones, those of them that this source publishes, and the age of their oldest in seconds.
+// $1 is that catalog_xmin and $2 that snapshot; either may be empty. It reads at least $3 rows, and then ends when half of them are confirmed,
+// when it has counted $4, or at twice as many rows. The results are the unconfirmed rows, those of them that this source publishes, and the age of
+// their oldest in seconds. An empty table has no result.
 const countSQL = `
-SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND ours),
-       extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open AND ours))::float8
+SELECT unconfirmed, rows, extract(epoch FROM clock_timestamp() - oldest)::float8
+  FROM (SELECT count(*) OVER w AS seen, count(*) FILTER (WHERE open) OVER w AS unconfirmed, count(*) FILTER (WHERE open AND ours) OVER w AS rows,
+               min(created) FILTER (WHERE open AND ours) OVER w AS oldest, lead(false, 1, true) OVER w AS is_last
   FROM (SELECT created, ours, ($1 = '' OR age(x) BETWEEN 0 AND age(nullif($1, '')::xid))
                AND ($2 = '' OR NOT pg_visible_in_snapshot((base - ((base - x::text::bigint) & 4294967295))::text::xid8, nullif($2, '')::pg_snapshot)) AS open
-          FROM (SELECT xmin AS x, %s AS created, %s AS ours%s%s LIMIT %s) newest,
-               (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647 AS base) horizon) rows`
+          FROM (SELECT xmin AS x, %s AS created, %s AS ours, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647) AS base
+                %s%s) newest OFFSET 0) judged
+        WINDOW w AS (ROWS UNBOUNDED PRECEDING)) running
+ WHERE is_last OR seen >= $3::bigint AND (2 * unconfirmed <= seen OR rows >= $4::bigint OR seen >= 2 * $4::bigint) LIMIT 1`
 
-// planCount returns the query for the newest rows of a table. It checks the privileges first: a query that is refused at every
-// look would fill the server's log. The query is a countSQL. The error is errNotReadable without the privileges, and errNoOrder for a large
-// table without a suitable index.
-func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, error) {
-	query := `
-		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL), '{}'),
-		       (SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint FROM (` + pgcatalog.Parts("(SELECT r.oid FROM pg_class r JOIN pg_namespace s ON s.oid = r.relnamespace WHERE s.nspname = $1 AND r.relname = $2)") + `) AS part),
-		       coalesce(bool_or(c.relkind = 'p'), false),
-		       coalesce(bool_and(has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)), false)
-		  FROM pg_class c
-		  JOIN pg_namespace n ON n.oid = c.relnamespace
-		  JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-		  LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indkey[0] = a.attnum AND i.indisvalid AND i.indpred IS NULL
-		       AND pg_index_column_has_property(i.indexrelid, 1, 'asc') = pg_index_column_has_property(i.indexrelid, 1, 'nulls_last')
-		       AND pg_index_column_has_property(i.indexrelid, 1, 'orderable')
-		 WHERE n.nspname = $1 AND c.relname = $2`
-	var (
-		ordered               []string
-		size                  int64
-		partitioned, readable bool
-	)
-	schema, name, _ := strings.Cut(o.Name, ".")
-	if err := conn.QueryRow(ctx, query, schema, name).Scan(&ordered, &size, &partitioned, &readable); err != nil {
-		return "", err
-	}
-	if !readable {
-		return "", errNotReadable
-	}
+// countPlan is how the rows of a table are counted.
+type countPlan struct {
+	// query is a countSQL, and atLeast its $3.
+	query   string
+	atLeast int
+	// onlyPending means that it misses the rows which another program has marked as published.
+	onlyPending bool
+}
 
-	columns, err := outboxsql.Columns(ctx, conn, o.Name)
+// planCount returns the plan for a table. It checks the privileges first: a query that is refused at every look would fill the server's log.
+// The error is errNotReadable without the privileges, and errNoOrder for a large table without a suitable index.
+func planCount(ctx context.Context, tx pgx.Tx, o outboxsql.Spec) (plan countPlan, _ error) {
+	columns, err := outboxsql.Columns(ctx, tx, o.Name)
 	if err != nil {
-		return "", err
+		return plan, err
 	}
 	t := outboxsql.Partial(o, columns)
-
-	order := ""
-	for _, column := range t.Growing() {
-		if slices.Contains(ordered, column) {
-			order = " WHERE " + outboxsql.Column(column) + " IS NOT NULL ORDER BY " + outboxsql.Column(column) + " DESC"
-			break
-		}
+	if may, err := t.MayRead(ctx, tx); err != nil || !may {
+		return plan, cmp.Or(err, errNotReadable)
 	}
-	if order == "" && size > outboxsql.SmallTable {
-		return "", offerIndex(t, partitioned)
+	index, err := countingIndex(ctx, tx, t)
+	if err != nil {
+		return plan, err
 	}
 
 	at := "NULL::timestamptz"
 	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
 		at = t.CreatedAt()
 	}
-	limit := "$3::bigint"
-	if order == "" { // without an order, all rows are read
-		limit = "greatest($3::bigint, 1000000000)"
+	order := ""
+	plan.atLeast, plan.onlyPending = math.MaxInt32, index.Where != ""
+	if column := outboxsql.Column(index.Column); index.Column != "" {
+		order = " WHERE " + outboxsql.And(column+" IS NOT NULL", cmp.Or(index.Where, "true")) + " ORDER BY " + column + index.Descending()
+		plan.atLeast = firstCount
 	}
-	return fmt.Sprintf(countSQL, at, t.Ours(), t.From(), order, limit), nil
+	plan.query = fmt.Sprintf(countSQL, at, t.Ours(), t.From(), order)
+	return plan, nil
+}
+
+// countingIndex returns the index that has the newest rows of a table, or none for a small table that is better read whole.
+func countingIndex(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (none outboxsql.Index, _ error) {
+	indexes, err := t.IndexesOfNewRows(ctx, tx, t.Growing())
+	index, found := indexes.Ordering(t.Growing()...)
+	if err != nil || (found && index.Where == "") {
+		return index, err
+	}
+
+	size, err := t.Activity(ctx, tx)
+	switch {
+	case err != nil || size.Bytes <= outboxsql.SmallTable:
+		return none, err
+	case !found:
+		return none, offerIndex(t, size.Partitioned)
+	}
+	return index, nil
 }
 
 // offerIndex returns errNoOrder with the index that would serve.

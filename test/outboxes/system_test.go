@@ -36,7 +36,11 @@ type system struct {
 
 func newEmptySystem(t *testing.T) *system {
 	t.Helper()
-	pg := testkit.SharedPostgres(t)
+	return newSystemOn(t, testkit.SharedPostgres(t))
+}
+
+func newSystemOn(t *testing.T, pg *testkit.PG) *system {
+	t.Helper()
 	s := &system{T: t, url: pg.PlainDatabase(t), nats: testkit.NATS(t), file: filepath.Join(t.TempDir(), "tidegate.yaml")}
 	s.role = leastprivilege.New(t, pg, s.url)
 	s.env = map[string]string{"TIDEGATE_SLOT_NAME": s.role.Name} // the tests share a cluster

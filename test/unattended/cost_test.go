@@ -37,3 +37,21 @@ func TestStatusNamesWhatMakesPollingCostly(t *testing.T) {
 	testkit.Exec(t, s.URL, "CREATE INDEX ON outbox (created_at) WHERE published_at IS NULL")
 	awaitStatus("unpublished 0 rows")
 }
+
+func TestPlannerSettingsReachNeitherTriggersNorOtherClients(t *testing.T) {
+	t.Parallel()
+	const settings = "concat_ws(' ', current_setting('enable_sort'), current_setting('enable_bitmapscan'), current_setting('constraint_exclusion'))"
+	s := env.New(t, env.Options{Mode: env.Mark, Setup: `CREATE TABLE seen (settings text); CREATE INDEX ON outbox (seq) WHERE event_type = 'other';
+		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN INSERT INTO public.seen SELECT ` + settings + `; RETURN NEW; END $$;
+		CREATE TRIGGER note BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION note()`})
+	pooler := testkit.PgBouncer(t, s.URL)
+	bridge := s.Program.Start(t, testkit.Call{Args: []string{"run", "--postgres-url", pooler}, Config: s.Config})
+
+	testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('a', '1', 'b')")
+	testkit.Eventually(t, time.Minute, func() bool { return testkit.Value[int](t, s.URL, "SELECT count(*) FROM seen") > 0 }, "the row is marked")
+	got := testkit.Column[string](t, pooler, "TABLE seen UNION SELECT "+settings)
+	if len(got) != 1 || got[0] != "on on partition" {
+		t.Errorf("the trigger and the pooler's next client have %q", got)
+	}
+	env.Stop(t, bridge)
+}

@@ -82,7 +82,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 // hasRow reports whether a row's value in a column passes a test. The order makes the server use the column's index.
 func (o *outbox) hasRow(ctx context.Context, tx pgx.Tx, f outboxsql.Finder, test string) (has bool, err error) {
 	column := outboxsql.Column(f.Column)
-	query := "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1 LIMIT 1"
+	query := "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1" + f.Ascending() + " LIMIT 1"
 	err = outboxsql.Rows(ctx, tx, query, nil, func(decoder.Tuple) error {
 		has = true
 		return nil
@@ -122,7 +122,7 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 			return err
 		}
 	}
-	former := outboxsql.Finder{Column: v.Scope.Column, Where: v.Scope.Where}
+	former := outboxsql.Index{Column: v.Scope.Column, Where: v.Scope.Where}
 	isFormer := func(f outboxsql.Finder) bool { return f.Column == former.Column && f.Where == former.Where }
 	stillUsable := slices.ContainsFunc(o.usable, isFormer) && t.TypeOf(former.Column) == v.Scope.Type
 	if stillUsable && h.after != "" {
@@ -157,8 +157,9 @@ func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) 
 	if t.CreatedName() == "" || t.CreatedWithoutZone() { // every row may have been updated
 		value = o.highest
 	}
-	newest := "SELECT " + column + " AS value, " + outboxsql.Or(old...) + " AS is_old, row_number() OVER (ORDER BY " + column + " DESC ROWS CURRENT ROW) AS n" +
-		t.From() + " WHERE " + inScope(o.scope, t.InRange(outboxsql.Range{Column: o.scope.Column, UpTo: o.highest})) + " ORDER BY 1 DESC"
+	descending := o.usable[0].Descending()
+	newest := "SELECT " + column + " AS value, " + outboxsql.Or(old...) + " AS is_old, row_number() OVER (ORDER BY " + column + descending + " ROWS CURRENT ROW) AS n" +
+		t.From() + " WHERE " + inScope(o.scope, t.InRange(outboxsql.Range{Column: o.scope.Column, UpTo: o.highest})) + " ORDER BY 1" + descending
 	query := fmt.Sprint("SELECT value FROM (", newest, " LIMIT ", mostWalked, ") AS newest WHERE is_old OR n = ", mostWalked, " ORDER BY 1 DESC LIMIT 1")
 	err = outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
 		value = string(row[0].Data)

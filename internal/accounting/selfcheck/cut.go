@@ -248,7 +248,8 @@ func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
 	case o.scope.Column == t.CreatedName():
 		where = t.Created("<=", o.cut.At.Add(o.clockError()))
 	}
-	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+inScope(o.scope, where)+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
+	query := "SELECT " + column + t.From() + " WHERE " + inScope(o.scope, where) + " ORDER BY 1" + o.usable[0].Descending() + " LIMIT 1"
+	return outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
 		o.highest = string(row[0].Data)
 		return nil
 	})

@@ -221,7 +221,8 @@ func (r *Round) read(ctx context.Context, do func(context.Context, pgx.Tx) error
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	return outboxsql.Reading(ctx, r.SQL, func(tx pgx.Tx) error {
-		limits := outboxsql.SetLocal("statement_timeout = 20s", "lock_timeout = 1s", "jit = off", "enable_seqscan = off", "enable_bitmapscan = off")
+		limits := outboxsql.SetLocal("statement_timeout = 20s", "lock_timeout = 1s", "jit = off", "enable_seqscan = off", "enable_bitmapscan = off",
+			outboxsql.WithoutSorting)
 		if _, err := tx.Exec(ctx, limits); err != nil {
 			return err
 		}

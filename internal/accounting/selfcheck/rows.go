@@ -72,7 +72,8 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	// The columns are the order value, the id, whether outboxes[].only selects the row, and the transaction id for rows.unmatched.
 	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
 		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
-	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
+	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)),
+		" ORDER BY 1", o.usable[0].Ascending(), " FETCH FIRST ", most, " ROWS WITH TIES")
 
 	var key []byte
 	take := func(row decoder.Tuple) (err error) {

@@ -42,7 +42,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
 		}
 		if err == nil {
-			_, err = tx.Exec(ctx, "SET LOCAL enable_seqscan = off")
+			_, err = tx.Exec(ctx, outboxsql.SetLocal("enable_seqscan = off", "jit = off", outboxsql.WithoutSorting))
 		}
 		if err != nil {
 			return err

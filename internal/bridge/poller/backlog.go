@@ -90,7 +90,7 @@ func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) erro
 			continue
 		}
 		var rows int
-		if err := p.byIndex(ctx, t.sql.CountNotDue(), most+1, &rows); err != nil {
+		if err := p.byIndex(ctx, t, t.sql.CountNotDue(), most+1, &rows); err != nil {
 			return err
 		}
 		all.NotDue += rows
@@ -123,7 +123,7 @@ func (p *Poller) backlog(ctx context.Context) (all slotmonitor.Backlog, err erro
 
 // count returns the backlog of one table. It reads no published row of a large one.
 func (p *Poller) count(ctx context.Context, t *table, a outboxsql.Activity) (one slotmonitor.Backlog, err error) {
-	if !t.sql.CountsCheaply(a) {
+	if !t.sql.CountsCheaply(a, t.findsPending) {
 		why := t.Table.Name + " is large, and has no index of unpublished rows; tidegate doctor prints it"
 		return slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: p.timeBehind(t), Why: why}, nil
 	}
@@ -132,7 +132,7 @@ func (p *Poller) count(ctx context.Context, t *table, a outboxsql.Activity) (one
 		age  *float64
 	)
 	began := time.Now()
-	if err := p.byIndex(ctx, t.sql.Count(), countTo+1, &rows, &age); err != nil {
+	if err := p.byIndex(ctx, t, t.sql.Count(), countTo+1, &rows, &age); err != nil {
 		return one, err
 	}
 	one.Rows, one.More = slotmonitor.Number(min(rows, countTo)), rows > countTo
@@ -146,9 +146,11 @@ func (p *Poller) count(ctx context.Context, t *table, a outboxsql.Activity) (one
 }
 
 // byIndex runs a count. Statistics from the time of a backlog would make the planner read the whole table.
-func (p *Poller) byIndex(ctx context.Context, count string, limit int, results ...any) error {
+func (p *Poller) byIndex(ctx context.Context, t *table, count string, limit int, results ...any) error {
+	// The count of another table may have changed the settings of the transaction.
+	usual := []string{"enable_seqscan = off", "jit = off", "enable_sort = on", "enable_bitmapscan = on"}
 	var together pgx.Batch // one implicit transaction
-	together.Queue(outboxsql.SetLocal("enable_seqscan = off", "jit = off"))
+	together.Queue(outboxsql.SetLocal(append(usual, t.sql.Settings()...)...))
 	together.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
 	return p.sql.SendBatch(ctx, &together).Close()
 }

@@ -85,6 +85,8 @@ type row struct {
 	// orderValue is the first order column as a number. In a table with a due column that is the due time, and secondOrderValue is the
 	// next order column, such as seq; elsewhere it is 0. rowIdentity tells the row from a later one with its id. See outboxsql.ColOrderValue.
 	orderValue, secondOrderValue, rowIdentity int64
+	// orderText is the first order column, if that is a text or a UUID, and so has no order value.
+	orderText string
 	// aggregate and id are hashes of the row's aggregate and of its id.
 	aggregate, id int64
 	// parked is the row's entry in the bucket, or nil.
@@ -158,7 +160,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	blocked := p.parked.blocked(t)
 
 	// 1. Lock partitions that have work, and read their rows.
-	if err := p.begin(ctx, yieldSoon); err != nil {
+	if err := p.begin(ctx, append(t.sql.Settings(), yieldSoon)...); err != nil {
 		return 0, false, inPostgres(ctx, err)
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {

@@ -152,3 +152,28 @@ func TestOneInterruptedPartitionDecidesFromWhereTheStreamIsRead(t *testing.T) {
 		}
 	}
 }
+
+func TestATextOrderShowsThatABatchWasPassedOnlyByItsOwnRecord(t *testing.T) {
+	for _, c := range []struct {
+		before, now string
+		revision    uint64
+		want        bool
+	}{
+		{"a", "b", 7, true},
+		{"a", "b", 8, false},
+		{"b", "b", 7, false},
+		{"a", "B", 7, false},
+		{"", "b", 7, false},
+		{"ä", "€", 7, false},
+	} {
+		known := savedRecord{lastText: c.before}
+		known.Revision = 7
+		rows := &unpublished{lastText: c.now}
+		if rows.endsAfterText(&known, c.revision) != c.want {
+			t.Errorf("%+v", c)
+		}
+		if known.coverPreviousBatch(); rows.endsAfterText(&known, c.revision) {
+			t.Errorf("%+v: also after the record has gone back to other rows", c)
+		}
+	}
+}

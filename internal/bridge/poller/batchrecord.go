@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
@@ -273,6 +275,8 @@ type savedRecord struct {
 	kvrecord.Version
 	// replaced is the partition's previous record.
 	replaced batchRecord
+	// lastText is an orderText that no row of the record exceeds, or "".
+	lastText string
 }
 
 // coverPreviousBatch makes the record describe the rows of the previous batch again, because its own batch has stored nothing.
@@ -282,6 +286,7 @@ func (n *savedRecord) coverPreviousBatch() {
 	n.LastSecondOrderValue = n.replaced.LastSecondOrderValue
 	n.IDs = n.replaced.IDs
 	n.Rows = n.replaced.Rows
+	n.lastText = ""
 	n.Whole = false
 }
 
@@ -332,6 +337,8 @@ func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 // unpublished describes the rows that a batch has read from one partition. Each slice has one element for each row, in the table's
 // order. full means that the read was cut short, so the partition may have more.
 type unpublished struct {
+	// lastText is the orderText of the last row.
+	lastText    string
 	orderValues []int64
 	// ids holds row.id, which is a hash.
 	ids []int64
@@ -344,6 +351,7 @@ type unpublished struct {
 
 func (u *unpublished) add(r *row) {
 	u.orderValues = append(u.orderValues, r.orderValue)
+	u.lastText = r.orderText
 	u.ids = append(u.ids, r.id)
 	u.released = append(u.released, r.releasedAt)
 	u.secondOrderValues = append(u.secondOrderValues, r.secondOrderValue)
@@ -356,6 +364,16 @@ func (u *unpublished) endsAfter(n *batchRecord) bool {
 		return u.orderValues[last] > n.Last
 	}
 	return u.secondOrderValues[last] > n.LastSecondOrderValue
+}
+
+// endsAfterText is endsAfter for an order by text, which no record stores. known is the record that this session has last written, and revision is
+// that of the present one. Only ASCII has the same order in every encoding.
+func (u *unpublished) endsAfterText(known *savedRecord, revision uint64) bool {
+	if known.Revision != revision || known.lastText == "" {
+		return false
+	}
+	isASCII := !strings.ContainsFunc(known.lastText+u.lastText, func(r rune) bool { return r > unicode.MaxASCII })
+	return isASCII && u.lastText > known.lastText
 }
 
 // earliest returns the order values of the first row that may have been marked before, by a commit that the database has lost. It
@@ -416,7 +434,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		next, after := before.follow(rows, end, interrupted, time.Now())
 		version, err := p.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
-			return savedRecord{next, version, before}, after, nil
+			return savedRecord{batchRecord: next, Version: version, replaced: before}, after, nil
 		}
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)

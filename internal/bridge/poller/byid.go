@@ -33,12 +33,14 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	// beyond holds the listed ids whose rows may be due although this batch has not read them.
 	var beyond []int64
 	for part, n := range records {
-		switch rows := b.read[part]; {
-		case n.Revision == 0 && p.batchRecords[p.recordKey(b.table, part)].Revision != 0:
+		rows, known := b.read[part], p.batchRecords[p.recordKey(b.table, part)]
+		hasPassed := rows.endsAfter(&n.batchRecord) || rows.endsAfterText(&known, n.Revision)
+		switch {
+		case n.Revision == 0 && known.Revision != 0:
 			return 0, errorpolicy.FromNATS(errRecordGone)
 		case n.After > end:
 			return 0, errorpolicy.FromNATS(lostAfter(n.Stream, end, n.After))
-		case rows.full && (len(n.Open) > 0 || !rows.endsAfter(&n.batchRecord)):
+		case rows.full && (len(n.Open) > 0 || !hasPassed):
 			beyond = append(beyond, unpack(slices.Concat(n.Rows, n.Open))...)
 		}
 	}
@@ -50,7 +52,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	for part, n := range records {
 		fresh := p.batchRecords[p.recordKey(b.table, part)].Revision == 0
 		next, from := n.followByID(b.read[part], due, fresh, end)
-		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord}
+		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord, lastText: b.read[part].lastText}
 		after = min(after, from)
 	}
 

@@ -89,6 +89,9 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			sum:              number(end + 1),
 		}
 		r.Owner = r
+		if i := t.sql.TextOrder; i >= 0 {
+			r.orderText = string(values[i].Data)
+		}
 
 		if r.Event.ID == nil {
 			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // no key begins like this

@@ -28,6 +28,8 @@ type table struct {
 	sql       *outboxsql.Polling
 	// indexAt is when sql was chosen, by whether the table has an index of unpublished rows.
 	indexAt time.Time
+	// findsPending is that of outboxsql.Access.
+	findsPending bool
 	// mapping describes how this poller reads the table. All instances must agree on it: see mapping.go.
 	mapping string
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
@@ -72,7 +74,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 	}
 	sql := described.Polling(access.Indexed)
 	return &table{
-		Outbox: o, described: described, sql: sql, indexAt: time.Now(), mapping: sql.Mapping(),
+		Outbox: o, described: described, sql: sql, findsPending: access.FindsPending, indexAt: time.Now(), mapping: sql.Mapping(),
 		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(),
 	}, nil
 }
@@ -99,6 +101,7 @@ func (p *Poller) checkIndex(ctx context.Context, t *table) error {
 		return err
 	}
 	t.sql = t.described.Polling(access.Indexed)
+	t.findsPending = access.FindsPending
 	t.indexAt = time.Now()
 	return nil
 }

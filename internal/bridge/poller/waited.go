@@ -53,7 +53,7 @@ func (p *Poller) waited(ctx context.Context, t *table, counted slotmonitor.Backl
 		o = turnover{since: arrived, seenAt: arrived}
 	case counted.Rows <= followUpTo:
 		var pending []int64
-		if err := p.byIndex(ctx, t.sql.PendingIDs(), followUpTo+1, &pending); err != nil {
+		if err := p.byIndex(ctx, t, t.sql.PendingIDs(), followUpTo+1, &pending); err != nil {
 			return 0, err
 		}
 		if len(pending) <= followUpTo {

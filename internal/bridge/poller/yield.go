@@ -46,7 +46,7 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
 // because the application may be waiting for those. It keeps trying until ctx ends. The transaction must have begun with yieldSoon.
 func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error) {
-	done, err := p.sql.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred one would fail the commit
+	done, err := p.sql.Exec(ctx, outboxsql.UndoSettings+"; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred constraint would fail the commit
 	var locked error
 	for err == nil {
 		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {

@@ -107,6 +107,8 @@ func (o *outbox) ordering() Aspect {
 		return lacking("events may be out of order, because " + o.dueDoubt())
 	case doubt == "":
 		return allowed("exact, by " + o.order.String() + o.dueCondition())
+	case o.polled && o.table.GrowthOf(o.order.Lead()).Filler == outboxsql.ByTransactionStart:
+		return lacking("events may be out of order").because(doubt + ", which also makes polling slow after a large transaction")
 	case o.polled:
 		return lacking("events may be out of order").because(doubt)
 	}

@@ -41,7 +41,8 @@ type timeColumns struct {
 	zone                 string // in which tidegate reads them
 	dueType, createdType string
 	defaults             string // of those without a zone
-	counter              string // an integer primary key, or ""
+	// newest is an index that ends with the newest rows. Its Column is "" if there is none.
+	newest outboxsql.Index
 }
 
 // Doubt returns why the zone of the times may be wrong, or nil. It reads a bounded sample of rows, if the role may.
@@ -57,13 +58,21 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		coalesce(string_agg(given, ' ' ORDER BY name <> $2) FILTER (WHERE name IN ($2, $3) AND type = 'timestamp'), ''),
 		coalesce(min(name) FILTER (WHERE key AND type IN ('int4', 'int8')), '') FROM c`
 	var f timeColumns
-	if err := conn.QueryRow(ctx, query, t.Table, t.Due, t.Created, t.Zone).Scan(&f.zone, &f.dueType, &f.createdType, &f.defaults, &f.counter); err != nil {
+	if err := conn.QueryRow(ctx, query, t.Table, t.Due, t.Created, t.Zone).Scan(&f.zone, &f.dueType, &f.createdType, &f.defaults, &f.newest.Column); err != nil {
 		return nil, fmt.Errorf("read the time columns of %s: %w", t.Table, err)
 	}
 
 	delays := f.dueType == "timestamp" || f.dueType == "date"
 	if !delays && f.createdType != "timestamp" {
 		return nil, nil
+	}
+
+	if f.newest.Column == "" && f.createdType == "timestamp" {
+		indexes, err := outboxsql.ReadIndexes(ctx, conn, t.Table, "")
+		if err != nil {
+			return nil, err
+		}
+		f.newest, _ = indexes.Ordering(outboxsql.Seq, t.Created)
 	}
 
 	read := "times without a time zone are read in " + f.zone + ", but "
@@ -109,7 +118,7 @@ func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeColumns) 
 		return "(" + newest + " AT TIME ZONE " + outboxsql.Literal(zone) + " BETWEEN now() - interval '10 minutes' AND now() + interval '1 minute')"
 	}
 	condition := fresh("UTC") + " AND NOT " + fresh(f.zone)
-	if f.counter == "" { // a part of the table may lack the newest row
+	if f.newest.Column == "" { // a part of the table may lack the newest row
 		condition += fmt.Sprintf(" AND count(*) < %d", labelRows)
 	}
 
@@ -117,11 +126,15 @@ func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeColumns) 
 	return is
 }
 
-// fromSample returns the FROM clause of a bounded sample. It has the newest rows if the table has a counter.
+// fromSample returns the FROM clause of a bounded sample. It has the newest rows if the table has an integer key, or an index of its times.
 func (t Times) fromSample(f timeColumns) string {
 	rows := fmt.Sprintf("LIMIT %d", labelRows)
-	if f.counter != "" {
-		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", outboxsql.Column(f.counter), documentRows)
+	if f.newest.Column != "" {
+		column := outboxsql.Column(f.newest.Column)
+		rows = fmt.Sprintf("ORDER BY %s%s LIMIT %d", column, f.newest.Descending(), documentRows)
+		if f.newest.Column == t.Created && f.createdType == "timestamp" { // No zone explains a later time.
+			rows = "WHERE " + column + " < localtimestamp + interval '2 days' " + rows
+		}
 	}
 	return " FROM (SELECT * FROM " + outboxsql.Quote(t.Table) + " AS t " + rows + ") AS t"
 }

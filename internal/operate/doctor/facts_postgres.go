@@ -227,7 +227,7 @@ type tableFacts struct {
 	missing             []privilege.Grant // what the role lacks to read the table
 	rows                float64           // the planner's estimate; -1 before the first ANALYZE
 	columns             []event.Column
-	leading             []string // the first column of each index that covers all rows
+	indexes             outboxsql.Indexes
 
 	outbox    *outboxsql.Table // nil for a table that is no outbox, and if outboxErr is set
 	outboxErr error
@@ -288,9 +288,7 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, er
 	const query = `SELECT c.relkind = 'p', c.relreplident::text,
 		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
 		row_security_active(c.oid), has_table_privilege(c.oid, 'SELECT'), has_schema_privilege(n.oid, 'USAGE'),
-		pg_has_role(c.relowner, 'USAGE'), pg_get_userbyid(c.relowner)::text, c.reltuples::float8,
-		array(SELECT DISTINCT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0]
-		      WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL)
+		pg_has_role(c.relowner, 'USAGE'), pg_get_userbyid(c.relowner)::text, c.reltuples::float8
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')`
 	schema, relation, _ := strings.Cut(name, ".")
 	rows, err := sql.Query(ctx, query, schema, relation)
@@ -299,11 +297,14 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, er
 	}
 
 	t := &tableFacts{}
-	into := []any{&t.partitioned, &t.identity, &t.primaryKey, &t.rowSecurity, &t.read, &t.usage, &t.owner, &t.ownerName, &t.rows, &t.leading}
+	into := []any{&t.partitioned, &t.identity, &t.primaryKey, &t.rowSecurity, &t.read, &t.usage, &t.owner, &t.ownerName, &t.rows}
 	_, err = pgx.ForEachRow(rows, into, func() error {
 		t.exists = true
 		return nil
 	})
+	if err == nil {
+		t.indexes, err = outboxsql.ReadIndexes(ctx, sql, name, "")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -82,5 +82,5 @@ func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 }
 
 func (f *Facts) lacksIndexOn(t *tableFacts, key []string) bool {
-	return t.exists && !slices.ContainsFunc(key, func(column string) bool { return slices.Contains(t.leading, column) })
+	return t.exists && !slices.ContainsFunc(key, t.indexes.Find)
 }

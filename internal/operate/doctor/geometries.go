@@ -95,7 +95,7 @@ func (f *Facts) sampleFeatures(ctx context.Context, o *source.Outbox, direction 
 		wanted = outboxsql.And(wanted, catalog.Selected(o.Shape))
 	}
 	searched := "SELECT " + id + " AS id, " + wanted + " AS wanted FROM " + pgquote.Table(o.Features.Table) + " AS t"
-	if t := f.tables[o.Features.Table]; t == nil || !f.lacksIndexOn(t, o.Features.ID[:1]) { // otherwise the whole table would be sorted
+	if t := f.tables[o.Features.Table]; t == nil || !t.exists || hasUsualOrder(t.indexes, o.Features.ID[0]) { // otherwise the whole table would be sorted
 		searched += " ORDER BY " + strings.Join(order, ", ")
 	}
 	query := "SELECT id FROM (" + searched + " LIMIT $1) AS searched WHERE wanted AND id IS NOT NULL LIMIT $2"
@@ -106,4 +106,9 @@ func (f *Facts) sampleFeatures(ctx context.Context, o *source.Outbox, direction 
 		return err
 	})
 	return ids, err
+}
+
+func hasUsualOrder(indexes outboxsql.Indexes, column string) bool {
+	index, found := indexes.Ordering(column)
+	return found && !index.NullsFirst
 }

@@ -14,26 +14,27 @@ import (
 
 // order is a column in whose order the old rows of a table come first.
 type order struct {
-	column, typ string
-	indexed     bool
+	outboxsql.Index
+	typ     string
+	indexed bool
 	// tooSlow is set for a large table without an index. Every page would read all of it.
 	tooSlow bool
 }
 
 // orderOf returns the best column that has an index, or else created_at. from is the outbox or a partition, quoted for SQL.
 func orderOf(ctx context.Context, q *pgx.Conn, t *outboxsql.Table, from string) (order, error) {
-	column, typ, err := t.IndexedColumn(ctx, q, from)
+	indexes, err := outboxsql.ReadFullIndexes(ctx, q, from)
 	if err != nil {
-		return order{}, fmt.Errorf("read indexes of %s: %w", from, err)
+		return order{}, err
 	}
-	if column != "" {
-		return order{column: column, typ: typ, indexed: true}, nil
+	var o order
+	if o.Index, o.indexed = indexes.Ordering(t.Growing()...); !o.indexed {
+		o.Column = t.CreatedName()
 	}
 
-	const query = `SELECT format_type(atttypid, atttypmod), pg_relation_size(attrelid) > $3
+	const query = `SELECT format_type(atttypid, atttypmod), NOT $4::bool AND pg_relation_size(attrelid) > $3
 		FROM pg_attribute WHERE attrelid = $1::text::regclass AND attname = $2`
-	o := order{column: t.CreatedName()}
-	if err := q.QueryRow(ctx, query, from, o.column, outboxsql.SmallTable).Scan(&o.typ, &o.tooSlow); err != nil {
+	if err := q.QueryRow(ctx, query, from, o.Column, outboxsql.SmallTable, o.indexed).Scan(&o.typ, &o.tooSlow); err != nil {
 		return order{}, fmt.Errorf("read size of %s: %w", from, err)
 	}
 	return o, nil

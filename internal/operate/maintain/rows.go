@@ -16,11 +16,11 @@ import (
 // next page begins after that value.
 //
 // Its arguments are: 1 the table, 2 the order column, 3 the condition for an old row, 4 keepReasonSQL, 5 the WHERE clause that skips earlier
-// pages, 6 the rows of a page, and 7 the DELETE, or a SELECT in a dry run.
+// pages, 6 the rows of a page, 7 the DELETE, or a SELECT in a dry run, and 8 the order of NULL.
 const deletePage = `
 WITH page AS MATERIALIZED (
 	SELECT t.ctid AS at, t.%[2]s AS place, %[3]s AS old, %[4]s AS reason
-	  FROM ONLY %[1]s AS t %[5]s ORDER BY t.%[2]s FETCH FIRST (%[6]d) ROWS WITH TIES
+	  FROM ONLY %[1]s AS t %[5]s ORDER BY t.%[2]s%[8]s FETCH FIRST (%[6]d) ROWS WITH TIES
 ), gone AS (
 	%[7]s
 ), kept AS (
@@ -51,14 +51,18 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	}
 
 	reason := m.keepReasonSQL(t, p.published)
+	column, first := pgquote.Ident(order.Column), ""
+	if order.NullsFirst { // A page of only NULL would be the last.
+		first = "WHERE t." + column + " IS NOT NULL"
+	}
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
-	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order.column), order.typ)
-	for where, last := "", (*string)(nil); ; where = behind {
+	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", column, order.typ)
+	for where, last := first, (*string)(nil); ; where = behind {
 		args := []any{p.parkedIn(t)}
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order.column), t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, column, t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone, order.Ascending())
 		var deleted, old int64
 		var reasons []int
 		var kept []int64

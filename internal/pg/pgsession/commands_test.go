@@ -46,7 +46,7 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 			}
 			run(config, "migrate up --partition daily")
 			run("", "init -o - --url "+pooled)
-			testkit.Exec(t, admin, strings.Replace(outboxsql.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY ", "", 1))
+			testkit.Exec(t, admin, strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY ", "", 1))
 			bridge := program.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
 			bridge.WaitReady(t, time.Minute)
 			publish()

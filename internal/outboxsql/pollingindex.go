@@ -2,7 +2,6 @@ package outboxsql
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -11,9 +10,9 @@ import (
 // smallBytes is the size up to which a table is indexed without CONCURRENTLY, which blocks its writers for a moment.
 const smallBytes = "16777216"
 
-// Index returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
+// PollingIndex returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
 // none. id is the column of the aggregate's id, and order the one that orders the rows.
-func Index(table, id, order string, marks bool) string {
+func PollingIndex(table, id, order string, marks bool) string {
 	s := Spec{Table: &event.Table{Name: table}, Marks: marks}
 	return s.createIndex(s.indexKeys(event.Field{Column: id}, ident(order), false), true, true)
 }
@@ -50,28 +49,28 @@ func (s Spec) indexWhere(flag bool) string {
 	if s.MarkColumn() == "" {
 		return ""
 	}
-	return " WHERE " + s.Published.isPending(markName(s.MarkColumn()), flag)
+	return " WHERE " + s.pendingSQL(flag)
+}
+
+// pendingSQL returns the condition of the index.
+func (s Spec) pendingSQL(flag bool) string {
+	return s.Published.isPending(markName(s.MarkColumn()), flag)
 }
 
 // hasIndex returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
-// the partition or NULL, the text for NULL in that column, and the name of the first order column.
-func (s Spec) hasIndex(table, id, null, order string) string {
+// the partition or NULL, the text for NULL in that column, the name of the first order column, and an array of unfitConditions.
+// The options 0 and 3 are ASC and DESC with their usual order of NULL.
+func (s Spec) hasIndex(table, id, null, order, unfit string) string {
 	rows := "i.indpred IS NULL"
 	if mark := s.MarkColumn(); mark != "" {
-		printed := "quote_ident(" + Literal(mark) + ")"
-		switch pending := s.Published.Pending; { // an index from before NULL was added lacks rows, so PostgreSQL cannot use it
-		case !slices.Contains(pending, event.Null):
-		case len(notNull(pending)) == 0:
-			printed = "(" + printed + " || ' IS NULL')"
-		default:
-			printed = "(" + printed + " || ' IS NULL) OR ')"
-		}
-		rows = "coalesce(position(" + printed + " IN pg_get_expr(i.indpred, i.indrelid)) > 0, k = 1)"
+		const condition = "pg_get_expr(i.indpred, i.indrelid)"
+		rows = "position(quote_ident(" + Literal(mark) + ") IN " + condition + ") > 0 AND " + condition + " <> ALL (" + unfit + ")"
 	}
 	return "EXISTS (SELECT FROM pg_index i, pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(" + id + `) AS k
       WHERE i.indrelid = ` + table + " AND i.indisvalid AND " + rows + `
       AND (k = 0 OR def LIKE '%hashtextextended(COALESCE(%' AND position(quote_ident(` + id + `) IN def) > 0
         AND position('''' || replace(` + null + `, '''', '''''') || '''::text' IN def) > 0)
+      AND pg_index_column_has_property(i.indexrelid, 1, 'orderable') AND i.indoption[0] IN (0, 3) AND i.indoption[k] = i.indoption[0]
       AND pg_get_indexdef(i.indexrelid, k + 1, false) = quote_ident(` + order + `) AND i.indcollation[k] IN (0, '"C"'::regcollation))`
 }
 
@@ -109,8 +108,19 @@ func (s Spec) IndexBlock() string {
   nul text := ` + null + `;
   ord text := ` + order + `;
   idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(s.indexName())) + `) IS NULL THEN quote_ident(` + Literal(s.indexName()) + `) END;
+  pending text := ` + where + `;
+  unfit text[] := '{}';
+  cond text;
+  plan jsonb;
 BEGIN
-  IF ` + s.hasIndex("tbl", "agg", "nul", "ord") + ` THEN
+  ` + proving + `;
+  FOR cond IN ` + conditionsOf("tbl") + ` AND pending <> '' LOOP
+    EXECUTE format(` + Literal(counterexample("%s", "%s", "%s")) + `, tbl, substr(pending, length(' WHERE ')), cond) INTO plan;
+    IF NOT plan @? ` + Literal(provenEmpty) + ` THEN
+      unfit := unfit || cond;
+    END IF;
+  END LOOP;
+  IF ` + s.hasIndex("tbl", "agg", "nul", "ord", "unfit") + ` THEN
     RETURN;
   ELSIF ord IS NULL THEN
     RAISE WARNING 'index not created: no integer column orders the rows of %', tbl USING HINT = 'tidegate doctor prints the SQL that adds both';
@@ -120,7 +130,7 @@ BEGIN
     SET LOCAL lock_timeout = '2s';
     EXECUTE format('CREATE INDEX %s ON %s (%s%s)%s', idx, tbl,
       CASE WHEN agg IS NOT NULL THEN format('(` + partition(hash("%I", "%L")) + `), ', agg, nul) END,
-      ` + keys + `, ` + where + `);
+      ` + keys + `, pending);
   END IF;
 END`
 }
@@ -142,7 +152,7 @@ func (s Spec) likelyAggregate() (ids, types []string, null string) {
 		ids = []string{id.Column}
 	}
 	switch {
-	case !whole(id):
+	case !whole(id), !whole(typ):
 		return []string{""}, nil, "''"
 	case id.Default != nil || s.Kind == event.KindFeature:
 		return ids, nil, Literal(ifNull(id))

@@ -1,0 +1,89 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+)
+
+// The planner uses a partial index only if it can prove its condition from that of the query. It proves status <> 'SENT' from status = 'NEW', but
+// not NOT sent from sent IS NOT TRUE. With proving set, the plan of a counterexample matches provenEmpty exactly if it has such a proof. That needs
+// neither statistics nor a privilege on the table.
+const (
+	proving     = "SET LOCAL constraint_exclusion = on"
+	provenEmpty = `$[0].Plan ? (@."Node Type" == "Result")`
+)
+
+// counterexample returns the EXPLAIN for rows of a table that meet a query's condition, and not that of an index.
+func counterexample(table, query, index string) string {
+	return "EXPLAIN (FORMAT JSON) SELECT FROM unnest(NULL::" + table + "[]) AS t WHERE " + query + " AND (" + index + ") IS NOT TRUE"
+}
+
+// conditionsOf returns a query for the conditions of the indexes of a table and its partitions.
+func conditionsOf(oid string) string {
+	return "SELECT DISTINCT pg_get_expr(indpred, indrelid) FROM pg_index WHERE indpred IS NOT NULL AND indrelid = ANY (ARRAY(" + pgcatalog.Parts(oid) + "))"
+}
+
+// unfitConditions returns the conditions of those indexes that the planner cannot use for the unpublished rows, as after a change of
+// published.pending. A condition that the role cannot read counts as fit.
+func (t *Table) unfitConditions(ctx context.Context, q Querier) ([]string, error) {
+	if !t.Has(t.MarkColumn()) {
+		return nil, nil
+	}
+	rows, _ := q.Query(ctx, conditionsOf("("+oidOfName+")"), t.Name) // CollectRows returns its error
+	conditions, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return nil, fmt.Errorf("read indexes of %s: %w", t.Name, err)
+	}
+
+	var unfit []string
+	for _, condition := range conditions {
+		fits, err := t.implies(ctx, connOf(q), condition)
+		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && !refused {
+			return nil, fmt.Errorf("check an index of %s: %w", t.Name, err)
+		}
+		if err == nil && !fits {
+			unfit = append(unfit, condition)
+		}
+	}
+	return unfit, nil
+}
+
+// implies reports whether the planner can prove a condition for unpublished rows. It leaves a transaction of conn as it was, also after an error.
+func (t *Table) implies(ctx context.Context, conn *pgx.Conn, condition string) (proven bool, err error) {
+	if condition == "("+t.pendingSQL(t.flagged())+")" {
+		return true, nil
+	}
+
+	begin, undo := "SAVEPOINT proof", "ROLLBACK TO proof; RELEASE proof"
+	if conn.PgConn().TxStatus() == 'I' {
+		begin, undo = "BEGIN", "ROLLBACK"
+	}
+	if err := conn.PgConn().Exec(ctx, begin+"; "+proving).Close(); err != nil {
+		return false, err
+	}
+
+	var plan string
+	err = conn.QueryRow(ctx, counterexample(t.Quoted(), t.Unpublished(), condition), pgx.QueryExecModeExec).Scan(&plan)
+	if err == nil {
+		err = conn.QueryRow(ctx, "SELECT $1::text::jsonb @? "+Literal(provenEmpty), plan).Scan(&proven)
+	}
+	return proven, errors.Join(err, conn.PgConn().Exec(ctx, undo).Close())
+}
+
+// findsPending reports whether some index leads to the pending rows, and past the published ones. unfit is the result of unfitConditions.
+func (t *Table) findsPending(indexes Indexes, unfit []string) bool {
+	namesValues := len(t.Published.Pending) > 0 || (t.Published.Done == "" && !t.flagged())
+	if namesValues && indexes.Find(t.MarkColumn()) {
+		return true
+	}
+	return slices.ContainsFunc(indexes, func(i Index) bool {
+		return i.Where != "" && !slices.ContainsFunc(unfit, func(condition string) bool { return "("+condition+")" == i.Where })
+	})
+}
