@@ -25,9 +25,11 @@ func counterexample(table, query, index string) string {
 	return "EXPLAIN (FORMAT JSON) SELECT FROM unnest(NULL::" + table + "[]) AS t WHERE " + query + " AND (" + index + ") IS NOT TRUE"
 }
 
-// conditionsOf returns a query for the conditions of the indexes of a table and its partitions.
-func conditionsOf(oid string) string {
-	return "SELECT DISTINCT pg_get_expr(indpred, indrelid) FROM pg_index WHERE indpred IS NOT NULL AND indrelid = ANY (ARRAY(" + pgcatalog.Parts(oid) + "))"
+// conditionsOf returns a query for the conditions that name the mark, in the indexes of a table and its partitions.
+func (s Spec) conditionsOf(oid string) string {
+	return `SELECT DISTINCT expr FROM (SELECT pg_get_expr(indpred, indrelid) AS expr FROM pg_index
+      WHERE indrelid = ANY (ARRAY(` + pgcatalog.Parts(oid) + `)) OFFSET 0) AS i
+      WHERE position(quote_ident(nullif(` + Literal(s.MarkColumn()) + `, '')) IN expr) > 0`
 }
 
 // unfitConditions returns the conditions of those indexes that the planner cannot use for the unpublished rows, as after a change of
@@ -36,7 +38,7 @@ func (t *Table) unfitConditions(ctx context.Context, q Querier) ([]string, error
 	if !t.Has(t.MarkColumn()) {
 		return nil, nil
 	}
-	rows, _ := q.Query(ctx, conditionsOf("("+oidOfName+")"), t.Name) // CollectRows returns its error
+	rows, _ := q.Query(ctx, t.conditionsOf("("+oidOfName+")"), t.Name) // CollectRows returns its error
 	conditions, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return nil, fmt.Errorf("read indexes of %s: %w", t.Name, err)

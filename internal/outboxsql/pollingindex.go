@@ -114,7 +114,7 @@ func (s Spec) IndexBlock() string {
   plan jsonb;
 BEGIN
   ` + proving + `;
-  FOR cond IN ` + conditionsOf("tbl") + ` AND pending <> '' LOOP
+  FOR cond IN ` + s.conditionsOf("tbl") + ` LOOP
     EXECUTE format(` + Literal(counterexample("%s", "%s", "%s")) + `, tbl, substr(pending, length(' WHERE ')), cond) INTO plan;
     IF NOT plan @? ` + Literal(provenEmpty) + ` THEN
       unfit := unfit || cond;

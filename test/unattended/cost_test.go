@@ -41,7 +41,7 @@ func TestStatusNamesWhatMakesPollingCostly(t *testing.T) {
 func TestPlannerSettingsReachNeitherTriggersNorOtherClients(t *testing.T) {
 	t.Parallel()
 	const settings = "concat_ws(' ', current_setting('enable_sort'), current_setting('enable_bitmapscan'), current_setting('constraint_exclusion'))"
-	s := env.New(t, env.Options{Mode: env.Mark, Setup: `CREATE TABLE seen (settings text); CREATE INDEX ON outbox (seq) WHERE event_type = 'other';
+	s := env.New(t, env.Options{Mode: env.Mark, Setup: `CREATE TABLE seen (settings text); CREATE INDEX ON outbox (seq) WHERE published_at IS NOT NULL;
 		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN INSERT INTO public.seen SELECT ` + settings + `; RETURN NEW; END $$;
 		CREATE TRIGGER note BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION note()`})
 	pooler := testkit.PgBouncer(t, s.URL)

@@ -72,7 +72,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		if err != nil {
 			return nil, err
 		}
-		f.newest, _ = indexes.Ordering(outboxsql.Seq, t.Created)
+		f.newest, _ = indexes.Ordering(t.Created, outboxsql.Seq)
 	}
 
 	read := "times without a time zone are read in " + f.zone + ", but "
