@@ -4,7 +4,7 @@ An event can arrive more than once, and takes effect once. Kill it at any time, 
 
     INBOX_TOKEN=secret /usr/bin/python3 examples/python/endpoint.py
 
-Needs Python 3.11 or later, and psycopg 3 (Debian, Ubuntu: python3-psycopg). See "Through HTTP" in ../../docs/consumers.md.
+Needs Python 3.11 or later, and psycopg 3 (Debian, Ubuntu: python3-psycopg). See ../../docs/deliver.md.
 """
 
 import hmac

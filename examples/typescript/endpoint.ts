@@ -3,7 +3,7 @@
 //
 //	INBOX_TOKEN=secret npm run endpoint
 //
-// See "Through HTTP" in ../../docs/consumers.md.
+// See ../../docs/deliver.md.
 
 import { createHash, timingSafeEqual } from "node:crypto";
 import { createServer, type IncomingMessage } from "node:http";
