@@ -70,11 +70,11 @@ func wantClean(t *testing.T, s *env.System) {
 // documentedStates returns the SQLSTATEs that the manual lists as reasons to end.
 func documentedStates(t *testing.T) []string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/health.md")
+	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "## What ends a running bridge")
+	_, section, _ := strings.Cut(string(page), "### When a running bridge exits")
 	section, _, _ = strings.Cut(section, "\n#")
 	return regexp.MustCompile(`\b\d[\dA-Z]{4}\b`).FindAllString(section, -1)
 }
