@@ -23,9 +23,9 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			"public.outbox, and the payload has exactly these columns.\n\n" +
 			"Run it as the owner of the table, or let a DBA run what --sql prints. It is safe to repeat: a second run replaces the options of the\n" +
 			"first, and writes the events that could not be written before. docs/capture.md says what is captured, and what it costs.",
-		Example: "  tidegate migrate capture public.features\n" +
-			"  tidegate migrate capture public.orders --columns status,total_cents --aggregate-type order\n" +
-			"  tidegate migrate capture public.orders --remove",
+		Example: "  tidegate migrate capture public.features --url URL\n" +
+			"  tidegate migrate capture public.orders --url URL --columns status,total --aggregate-type order\n" +
+			"  tidegate migrate capture public.orders --url URL --remove",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return usage("migrate capture: want one table", "tidegate migrate capture public.features")

@@ -36,7 +36,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 	flags.StringVar(&o.Source, "source", "wal", "where rows come from: wal (a replication slot) or poll (the tables)")
 	flags.BoolVar(&o.Keep, "keep", false, "keep data, log and configuration in a folder, and print at the end how to inspect them")
 	flags.BoolVar(&o.JSON, "json", false, "print only the summary, as JSON")
-	flags.BoolVar(&o.Story, "story", false, "show how tidegate gets through failures, in about 40 seconds")
+	flags.BoolVar(&o.Story, "story", false, "show how tidegate gets through failures, in under a minute")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !(o.Rate > 0) || o.Duration < 0 {

@@ -42,7 +42,7 @@ const commandsHead = `<!-- Generated from the commands' own help by "go generate
 A command prints its verdict, the facts that explain it, and the next step to standard output. Warnings, errors and progress go to standard error.
 A terminal gets colours, unless NO_COLOR is set, and wrapped lines. The wording may change in any release, so scripts should use --json and the exit code.
 
-Only run, monitor, maintain --every and replay --follow write a log. The other commands write one with --log-level or --json.
+Only run, deliver, monitor, maintain --every and replay --follow write a log. The other commands write one with --log-level or --json.
 The first SIGINT or SIGTERM ends a command cleanly, the second at once.
 
 | Exit code | Meaning |
@@ -60,7 +60,7 @@ What to do after each: [exit codes](operations.md#exit-codes).
 `
 
 const sharedFlagsText = "\n`-h, --help` also shows examples and inherited flags, and `-v, --version` the version. `--json` prints JSON.\n" +
-	"Other flags in brackets are explained at their last mention above. `[shared]` stands for these:\n\n```\n%s\n```\n"
+	"The other flags in brackets are explained here, and `[shared]` stands for all of them:\n\n```\n%s\n```\n"
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
@@ -68,7 +68,7 @@ func commandsPage(root *cobra.Command) string {
 	run, _, _ := root.Find([]string{"run"})
 	shared := flagLines(run)
 	fmt.Fprintf(&b, sharedFlagsText, strings.Join(shared, "\n"))
-	describeCommands(&b, root, shared, map[string]string{})
+	describeCommands(&b, root, shared)
 	return b.String()
 }
 
@@ -92,9 +92,8 @@ func flagLines(cmd *cobra.Command) []string {
 	return strings.FieldsFunc(cmd.LocalFlags().FlagUsages(), func(r rune) bool { return r == '\n' })
 }
 
-// synopsis returns the usage line of a command, and the help of the flags that the page has not explained yet. explained holds the
-// last help that was printed for each flag.
-func synopsis(cmd *cobra.Command, shared []string, explained map[string]string) (line, flags string) {
+// synopsis returns the usage line of a command, and the help of the flags that are not shared.
+func synopsis(cmd *cobra.Command, shared []string) (line, flags string) {
 	var own, common []string
 	line = strings.TrimSuffix(cmd.UseLine(), " [flags]")
 	for _, help := range flagLines(cmd) {
@@ -104,10 +103,7 @@ func synopsis(cmd *cobra.Command, shared []string, explained map[string]string) 
 			line += " [--json]"
 		case slices.ContainsFunc(shared, func(s string) bool { return words(s) == words(help) }):
 			common = append(common, " ["+name+"]")
-		case explained[name] == words(help):
-			line += " [" + name + "]"
 		default:
-			explained[name] = words(help)
 			own = append(own, help)
 		}
 	}
@@ -126,14 +122,14 @@ func description(cmd *cobra.Command) string {
 	return strings.Replace(help, requestHelp, "\nThe request and the exit code work as with [discard](#tidegate-parked-discard).", 1)
 }
 
-func describeCommands(b *strings.Builder, parent *cobra.Command, shared []string, explained map[string]string) {
+func describeCommands(b *strings.Builder, parent *cobra.Command, shared []string) {
 	for _, cmd := range parent.Commands() {
 		if !cmd.IsAvailableCommand() {
 			continue
 		}
-		line, flags := synopsis(cmd, shared, explained)
+		line, flags := synopsis(cmd, shared)
 		fmt.Fprintf(b, "\n## %s\n\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), description(cmd), strings.TrimSpace(line+"\n\n"+flags))
-		describeCommands(b, cmd, shared, explained)
+		describeCommands(b, cmd, shared)
 	}
 }
 

@@ -33,8 +33,9 @@ func newMonitorCmd(s *settings) *cobra.Command {
 		Long: "Checks every replication slot of the server each monitor.interval: how much WAL it retains, when that reaches its limit, and why.\n" +
 			"It needs no bridge, no NATS and no privilege except to log in. It logs each change of level, and serves /metrics, /livez, /readyz\n" +
 			"and /status at --monitor-listen. If a bridge answers at http.listen, its status helps to find the cause.\n\n" +
-			"It judges the source as tidegate status does, also if that polls. It posts what lasts to the chat at monitor.notify_url. Unless\n" +
-			"something has been critical for two minutes, it requests monitor.ping_url each minute, and /alertz answers 200.\n\n" +
+			"It checks the source as tidegate status does, with a slot or with polling. It posts problems that persist to the chat webhook\n" +
+			"at monitor.notify_url. Unless something has been critical for two minutes, it requests monitor.ping_url each minute,\n" +
+			"and /alertz answers 200.\n\n" +
 			"With --once it prints one table and exits: 0 if every slot is ok or warn, 3 if one is critical or lost, 5 if PostgreSQL cannot be\n" +
 			"read. A forecast is printed only if a bridge has one, and does not change the level. If postgres.url lists standbys, it also\n" +
 			"names a slot that one of them has kept from its time as the primary.",

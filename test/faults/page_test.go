@@ -23,6 +23,9 @@ type page struct {
 	peak     int64
 }
 
+// passed is the text of a cell whose run has found nothing wrong.
+const passed = "passed"
+
 type cell struct {
 	fault string
 	mode  env.Mode
@@ -44,9 +47,9 @@ func (p *page) write(t *testing.T, x fault, mode env.Mode, o result) {
 	r := o.report
 	t.Logf("%s, %s: rounds %d, committed %d, missing %d, extra %d, duplicate %d, out of order %d, late %d, longest recovery %.1f s, peak memory %d MiB",
 		x.name, mode, o.rounds, r.Committed, r.Missing, r.Extra, r.Duplicate, r.OutOfOrder, r.Late, o.recovery.Seconds(), o.peak>>20)
-	text := fmt.Sprintf("%d/%d/%d/%d", r.Missing, r.Extra, r.Duplicate, r.OutOfOrder)
-	if t.Failed() {
-		text = "**failed**: " + text
+	text := passed
+	if t.Failed() || r.Missing+r.Extra+r.Duplicate+r.OutOfOrder > 0 {
+		text = fmt.Sprintf("**failed** (%d missing, %d invented, %d stored twice, %d out of order)", r.Missing, r.Extra, r.Duplicate, r.OutOfOrder)
 	}
 	p.set(x, mode, text)
 	p.mu.Lock()
@@ -80,31 +83,41 @@ func (p *page) isComplete() bool {
 
 func (p *page) table() string {
 	var out strings.Builder
-	out.WriteString("|Fault|Slot|Polling, `mark`|Polling, `delete`|Rows|Recovery, s|\n|---|---|---|---|--:|--:|\n")
+	out.WriteString("|Fault|Passed with|Rows|Recovery, s|\n|---|---|--:|--:|\n")
 	for _, x := range all() {
-		fmt.Fprintf(&out, "|%s|", x.name)
-		for _, mode := range env.Modes() {
-			text := p.cells[cell{x.name, mode}]
-			if x.except[mode] != "" {
-				text = "-"
-			}
-			fmt.Fprintf(&out, " %s|", text)
-		}
-		fmt.Fprintf(&out, " %d| %.1f|\n", p.rows[x.name], p.recovery[x.name].Seconds())
+		fmt.Fprintf(&out, "|%s| %s| %d| %.1f|\n", x.name, p.outcomes(x), p.rows[x.name], p.recovery[x.name].Seconds())
 	}
 	return out.String()
 }
 
+// outcomes lists the modes to which a fault applies, with the result of each that has not passed.
+func (p *page) outcomes(x fault) string {
+	var list []string
+	for _, mode := range env.Modes() {
+		if x.except[mode] != "" {
+			continue
+		}
+		text := mode.String()
+		if outcome := p.cells[cell{x.name, mode}]; outcome != passed {
+			text += " " + outcome
+		}
+		list = append(list, text)
+	}
+	return strings.Join(list, ", ")
+}
+
 // pageText has ´ in place of backquotes.
-const pageText = `# What was broken, and what was lost
+const pageText = `# Tested faults
 
 The bridge, PostgreSQL, NATS and the network are broken at random moments, under load. Outages outlast the stream's duplicate window, so
 JetStream cannot hide a mistake. Afterwards, every committed row is compared with the whole stream.
 
 ## One fault at a time
 
-A result counts the events that are **missing/invented/stored twice/out of order**. A dash means that the fault cannot apply. Rows are summed over
-the runs. Recovery is the longest time from the fault's end to the next message. R3 is a cluster of three servers.
+A run passes only if **no event is missing, invented, stored twice or out of order**. Each fault runs wherever it can apply: with a slot, and with
+polling that marks or deletes rows (´slot´, ´mark´ and ´delete´). A run that has not passed is shown in bold.
+
+Rows are summed over the runs. Recovery is the longest time from the fault's end to the next message. R3 is a cluster of three servers.
 
 After exit code 6, the bridge continues with ´tidegate accept´. What a deleted or purged stream held counts as stored, and a repaired row may follow
 later ones. [The tests](../test/faults) describe each fault.

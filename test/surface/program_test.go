@@ -87,8 +87,10 @@ func tableRows(t *testing.T, page, heading string) (rows [][]string) {
 
 func TestMetricsAndLabelsOnlyGrow(t *testing.T) {
 	now := offers{}
-	for _, row := range tableRows(t, "metrics.md", "Metrics") {
-		now.add(row[1]+" "+row[0], strings.Fields(strings.ReplaceAll(row[2], ",", ""))...)
+	page := strings.ReplaceAll(fileText(t, "../../docs/metrics.md"), "`", "")
+	for _, m := range regexp.MustCompile(`(?m)^\| (\w+) \|\n\| \*(\w+)\*(?: by ([\w, ]+))?:`).FindAllStringSubmatch(page, -1) {
+		name, kind, labels := m[1], m[2], m[3]
+		now.add(kind+" "+name, strings.Fields(strings.ReplaceAll(labels, ",", ""))...)
 	}
 	onlyGrows(t, "metrics", now)
 }

@@ -205,20 +205,20 @@ Times are in seconds, sizes in bytes, LSNs in bytes of WAL. The commands also se
 
 A value that could not be read is NaN or absent, and never the last one. A poller goes on counting its backlog while NATS is down.
 
-| Name | Type | Labels | Meaning |
-|---|---|---|---|
+| Each metric, followed by its type, labels and meaning |
+|---|
 `
 
+// metricsPage gives each metric two rows of one column, because the names are too long to stand beside their meaning.
 func metricsPage(families []*dto.MetricFamily) string {
 	var b strings.Builder
 	b.WriteString(metricsHead)
 	for _, f := range families {
-		names := labels(f)
-		for i := range names {
-			names[i] = "`" + names[i] + "`"
+		kind := "*" + strings.ToLower(f.GetType().String()) + "*"
+		if names := labels(f); len(names) > 0 {
+			kind += " by `" + strings.Join(names, "`, `") + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.GetName(), strings.ToLower(f.GetType().String()), strings.Join(names, ", "),
-			strings.ReplaceAll(f.GetHelp(), "|", `\|`))
+		fmt.Fprintf(&b, "| `%s` |\n| %s: %s |\n", f.GetName(), kind, strings.ReplaceAll(f.GetHelp(), "|", `\|`))
 	}
 	return b.String()
 }

@@ -1,8 +1,8 @@
 // Package prefetch asks the processor to load memory into its cache before it is needed.
 //
 // Thousands of rows are on their way at once. So each step finds a row outside the cache, and would wait for its struct, then for its
-// headers, then for its payload. A prefetch lets these loads overlap with the work on earlier rows. It is only a hint: it never faults,
-// and changes no result. It is implemented only for amd64, and does nothing elsewhere.
+// headers, then for its payload. A prefetch lets these loads overlap with the work on earlier rows, which saves a few percent of the
+// CPU time of a backlog. It is only a hint: it never faults, and changes no result. It does nothing except on amd64.
 package prefetch
 
 import (
