@@ -40,21 +40,18 @@ func followQuickStart(t *testing.T, flags string) {
 		t.Fatal(err)
 	}
 	sh := newShell(t)
-	addresses := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address(), "127.0.0.1:8080", sh.saveEndpoint())
+	addresses := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address())
 	page := addresses.Replace(read(t, "../README.md"))
-	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(page, -1)
-	if len(commands) != 8 {
-		t.Fatalf("want eight commands: %q", commands)
-	}
-	grants := commands[1][1]
-	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*'postgres:[^ ]*'\n$`)
+	commands := commandsUnder(t, page, "Quick start", 4)
+	grants := commands[1]
+	sh.want(commands[0]+flags, 0, `\nNext: tidegate init --sql \| psql .*'postgres:[^ ]*'\n$`)
 	for _, role := range []string{"app", "other"} {
 		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" cannot finish this script.*\nHINT: .*this script again")
 	}
 	sh.want(grants, 0, `next: tidegate doctor\n$`)
 	sh.want(strings.Replace(grants, "postgres@", "app@", 1), 0, `next: tidegate doctor\n$`)
-	sh.want(commands[2][1], 0, `\nNext: tidegate run\n$`)
-	bridge := sh.start("exec " + commands[3][1])
+	sh.want(commands[2], 0, `\nNext: tidegate run\n$`)
+	bridge := sh.start("exec " + commands[3])
 	bridge.WaitLog(t, time.Minute, "tidegate explain ID")
 
 	testkit.Exec(t, pg.URL("app"), regexp.MustCompile(`INSERT INTO[^;]+`).FindString(page))
@@ -69,14 +66,7 @@ func followQuickStart(t *testing.T, flags string) {
 	}, "the new row is the first message, and polling has marked it")
 	sh.want(regexp.MustCompile(`tidegate explain [0-9a-f-]+`).FindString(page), 0, `(?m)^state +published$`)
 
-	endpoint, deliver := sh.start("exec "+commands[4][1]), sh.start("exec "+commands[5][1])
-	arrival := submatch("(?s)```text\n(.*?)```", page)
-	endpoint.WaitLog(t, time.Minute, arrival)
-	if endpoint.Log() != arrival {
-		t.Errorf("the endpoint prints %q, not %q", endpoint.Log(), arrival)
-	}
-	sh.want(commands[6][1], 0, `^$`)
-	sh.want(commands[7][1], 0, `(?m)^printer +\w+ +OUTBOX +running `)
+	deliver := sh.receive("postgres://postgres@"+server.Host+"/app", `outbox.order.4711 OrderPaid {"total": 4999}`+"\n")
 
 	sh.want("ls -l tidegate.password; cat tidegate.yaml", 0, `^-rw-------`)
 	if password := strings.TrimSpace(read(t, filepath.Join(sh.dir, "tidegate.password"))); strings.Contains(sh.printed+bridge.Log()+deliver.Log()+pg.Log(), password) {
@@ -106,7 +96,28 @@ func newShell(t *testing.T) *shell {
 	return s
 }
 
-// saveEndpoint writes the README's endpoint.py with a free port, and returns its address.
+// receive follows the tutorial's step "Receive the events" on a database, and expects the endpoint to print arrival. It returns deliver.
+func (s *shell) receive(database, arrival string) *testkit.Process {
+	s.t.Helper()
+	s.env = append(s.env, "DATABASE_URL="+database)
+	_, section, _ := strings.Cut(read(s.t, "tutorial.md"), "Receive the events\n")
+	steps := readSteps(strings.ReplaceAll(section, "127.0.0.1:8080", s.saveEndpoint()))
+	if len(steps) != 3 {
+		s.t.Fatalf("want deliver, the endpoint and the grants, but found %d steps", len(steps))
+	}
+
+	endpoint, deliver := s.start("exec "+steps[1].script), s.start("exec "+steps[0].script)
+	endpoint.WaitLog(s.t, time.Minute, arrival)
+	if endpoint.Log() != arrival {
+		s.t.Errorf("the endpoint prints %q, not %q", endpoint.Log(), arrival)
+	}
+
+	s.want(submatch(`(?s)^(psql .*')`, steps[2].script), 0, `^$`)
+	s.want(steps[2].script, 0, `(?m)^printer +\w+ +OUTBOX +running `)
+	return deliver
+}
+
+// saveEndpoint writes the tutorial's endpoint.py with a free port, and returns its address.
 func (s *shell) saveEndpoint() string {
 	s.t.Helper()
 	number, err := pgcluster.FreePort()
@@ -115,7 +126,7 @@ func (s *shell) saveEndpoint() string {
 	}
 
 	port := strconv.Itoa(number)
-	script := strings.Replace(submatch("(?s)```python\n(.*?)```", read(s.t, "../README.md")), "8080", port, 1)
+	script := strings.Replace(submatch("(?s)```python\n(.*?)```", read(s.t, "tutorial.md")), "8080", port, 1)
 	if err := os.WriteFile(filepath.Join(s.dir, "endpoint.py"), []byte(script), 0o600); err != nil {
 		s.t.Fatal(err)
 	}

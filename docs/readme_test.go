@@ -1,6 +1,7 @@
 package docs_test
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -10,6 +11,58 @@ import (
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
+
+// TestQuickStartPublishesAGeometry follows the README from an empty database to its spatial message.
+func TestQuickStartPublishesAGeometry(t *testing.T) {
+	t.Parallel()
+	pg, nats, sh := testkit.Postgres(t, testkit.Password("hunter2")), testkit.NATS(t), newShell(t)
+	testkit.Exec(t, pg.URL("postgres"), "CREATE DATABASE app")
+	server := submatch(`@([^/]+)/`, pg.URL("app"))
+	page := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server, "127.0.0.1:4222", nats.Address()).Replace(read(t, "../README.md"))
+	_, section, _ := strings.Cut(page, "\n### A spatial message\n")
+
+	sh.want(submatch("`(tidegate migrate up .*?)`", page)+" "+submatch("`(--.*?)` to `migrate up`", section), 0, "")
+	commands := commandsUnder(t, page, "Quick start", 4)
+	for _, line := range commands[:3] {
+		sh.want(line, 0, "")
+	}
+	sh.start("exec "+commands[3]).WaitLog(t, time.Minute, "tidegate explain ID")
+	testkit.Exec(t, pg.URL("app"), submatch("(?s)```sql\n(.*?)```", section))
+
+	stream, err := nats.JetStream(t).Stream(t.Context(), "OUTBOX")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stored string
+	testkit.Eventually(t, time.Minute, func() bool {
+		if m, err := stream.GetMsg(t.Context(), 1); err == nil {
+			stored = fmt.Sprintf("subject  %s\n\n%s", m.Subject, m.Data)
+		}
+		return stored != ""
+	}, "the event is stored")
+
+	if shown := submatch("(?s)```text\n(.*?)```", section); shown == "" || !excerpt(shown).MatchString(stored) {
+		t.Errorf("the README shows:\n%s\nbut the stream has:\n%s", shown, stored)
+	}
+}
+
+// TestUsesShowCommandsOfTheirGuides checks that each command of the README's three uses is a command of its guide, which other tests run.
+func TestUsesShowCommandsOfTheirGuides(t *testing.T) {
+	uses := regexp.MustCompile(`(?s)\n\*\*\[[^]]+]\(docs/(\w+\.md)\).*?`+"```sh\n(.*?)```").FindAllStringSubmatch(read(t, "../README.md"), -1)
+	if len(uses) != 3 {
+		t.Fatalf("want three uses: %q", uses)
+	}
+
+	for _, use := range uses {
+		for line := range strings.Lines(use[2]) {
+			command, _, _ := strings.Cut(line, "#")
+			command = strings.TrimSpace(command)
+			if !regexp.MustCompile(`(?m)^(\$ )?` + regexp.QuoteMeta(command) + `( +#.*)?$`).MatchString(read(t, use[1])) {
+				t.Errorf("%s lacks the command %s", use[1], command)
+			}
+		}
+	}
+}
 
 // TestMapsPagePublishesAnEvent uses the configuration and the row of the page.
 func TestMapsPagePublishesAnEvent(t *testing.T) {

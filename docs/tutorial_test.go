@@ -20,7 +20,7 @@ type step struct {
 }
 
 var (
-	exitCodeComment = regexp.MustCompile(`# ends with exit code (\d)`)
+	exitCodeComment = regexp.MustCompile(`# exits with code (\d)`)
 	// onlyLooks matches the steps that change nothing. A reader repeats them until the bridge has caught up.
 	onlyLooks = regexp.MustCompile(`^(tidegate explain .*|tidegate parked)\n$`)
 )

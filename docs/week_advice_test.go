@@ -66,7 +66,6 @@ func (w *week) tryToStart(command, line string) (refusal string) {
 	address, path := w.addresses[command], "/readyz"
 	switch command {
 	case "monitor":
-		line += " --monitor-listen " + address
 		path = "/alertz"
 	case "deliver": // the shell's variable has the bridge's port
 		line = "env TIDEGATE_HTTP_LISTEN=" + address + " " + line

@@ -98,6 +98,7 @@ func newWeek(t *testing.T, c circumstances) *week {
 	}
 	w.page = strings.NewReplacer(
 		"http://127.0.0.1:8080", application.URL,
+		"127.0.0.1:9465", w.addresses["monitor"],
 		"postgres://tidegate_maintain@db.example.com/app?sslmode=require", w.loginAt(w.endpoint, "tidegate_maintain"),
 	).Replace(read(t, "providers.md"))
 	return w
