@@ -1,6 +1,7 @@
 package incidents_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,15 +30,73 @@ var (
 	exitCode = regexp.MustCompile(`#.*\bexit code (\d)`)
 )
 
-// readPage reads a guide. If it refers to the common way back and has no commands of its own, it gets those.
-func readPage(t *testing.T, name string) page {
+// guide says where the manual treats an incident. symptoms and steps are headings in the file; "" is the whole file.
+type guide struct{ file, symptoms, steps string }
+
+const (
+	replayPage = "../replay.md"
+	natsPage   = "nats-lost-messages.md"
+	// forwardPage only leads to its guide. Releases print its path.
+	forwardPage = "failover-without-slot.md"
+)
+
+// sharedGuides lists the incidents that share a page with others.
+var sharedGuides = map[string]guide{
+	"slot-lost":             {replayPage, "### The slot is lost", "## Recover"},
+	"slot-dropped":          {replayPage, "### The slot was dropped", "## Recover"},
+	"failover-without-slot": {replayPage, "### A failover left the slot behind", "## Recover"},
+	"failover":              inSection("failover.md", "## The bridge continues"),
+	"failover-behind":       inSection("failover.md", "## The promoted standby was behind"),
+	"stream-deleted":        inSection(natsPage, "## The stream was deleted"),
+	"stream-purged":         inSection(natsPage, "## The stream was purged"),
+	"nats-restored":         inSection(natsPage, "## NATS was restored from a backup"),
+}
+
+func inSection(file, heading string) guide { return guide{file, heading, heading} }
+
+func guideOf(name string) guide {
+	return cmp.Or(sharedGuides[name], guide{file: name + ".md"})
+}
+
+// readSection returns the text under a heading, with its subsections, or the whole file if heading is empty.
+func readSection(t *testing.T, file, heading string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(pagesDir, name+".md"))
+	text, err := os.ReadFile(filepath.Join(pagesDir, file))
 	if err != nil {
 		t.Fatal(err)
 	}
+	if heading == "" {
+		return string(text)
+	}
+	_, rest, found := strings.Cut(string(text), "\n"+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no heading %q", file, heading)
+	}
+	next := regexp.MustCompile(fmt.Sprintf(`(?m)^#{1,%d} `, strings.Count(heading, "#")))
+	return next.Split(rest, 2)[0]
+}
+
+// readPage reads the guide of an incident. If it refers to the common recovery and has no commands of its own, it gets those.
+func readPage(t *testing.T, name string) page {
+	t.Helper()
+	g := guideOf(name)
+	steps := readSection(t, g.file, g.steps)
+	p := parsePage(t, name, steps)
+	if len(p.commands) == 0 && strings.Contains(steps, "(README.md#run-the-recovery)") {
+		p = parsePage(t, name, readSection(t, "README.md", "## Run the recovery"))
+	}
+	p.symptoms = parsePage(t, name, readSection(t, g.file, g.symptoms)).symptoms
+	if len(p.symptoms) == 0 || len(p.commands) == 0 {
+		t.Fatalf("page %s has no symptoms or no commands", name)
+	}
+	return p
+}
+
+// parsePage takes the symptoms from the text blocks, and the commands from the sh blocks.
+func parsePage(t *testing.T, name, text string) page {
+	t.Helper()
 	p := page{name: name}
-	for _, m := range block.FindAllStringSubmatch(string(text), -1) {
+	for _, m := range block.FindAllStringSubmatch(text, -1) {
 		for line := range strings.Lines(m[2]) {
 			line = strings.TrimSpace(line)
 			switch {
@@ -54,12 +113,6 @@ func readPage(t *testing.T, name string) page {
 				p.commands = append(p.commands, c)
 			}
 		}
-	}
-	if len(p.commands) == 0 && strings.Contains(string(text), "(README.md#the-way-back)") {
-		p.commands = readPage(t, "README").commands
-	}
-	if len(p.symptoms) == 0 && name != "README" || len(p.commands) == 0 {
-		t.Fatalf("page %s has no symptoms or no commands", name)
 	}
 	return p
 }
@@ -79,24 +132,22 @@ func TestEveryGuideIsTestedAndInTheIndex(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	index, err := os.ReadFile(filepath.Join(pagesDir, "README.md"))
-	if err != nil {
-		t.Fatal(err)
+	index := readSection(t, "README.md", "")
+	run := map[string]bool{}
+	for _, i := range incidents {
+		readPage(t, i.page)
+		file := guideOf(i.page).file
+		run[file] = true
+		if !strings.Contains(index, "("+file+")") {
+			t.Errorf("%s is not in the index", file)
+		}
 	}
 	for _, file := range files {
-		name := strings.TrimSuffix(filepath.Base(file), ".md")
-		if name == "README" {
-			continue
-		}
-		if !strings.Contains(string(index), "("+name+".md)") {
-			t.Errorf("%s is not in the index", name)
-		}
-		run := false
-		for _, i := range incidents {
-			run = run || i.page == name
-		}
-		if !run {
+		if name := filepath.Base(file); !run[name] && name != "README.md" && name != forwardPage {
 			t.Errorf("%s is not run", name)
 		}
+	}
+	if text := readSection(t, forwardPage, ""); block.MatchString(text) || !strings.Contains(text, "("+replayPage+"#") {
+		t.Errorf("%s does not just lead to %s", forwardPage, replayPage)
 	}
 }

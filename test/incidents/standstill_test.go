@@ -3,6 +3,8 @@ package incidents_test
 import (
 	"flag"
 	"io"
+	"regexp"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -22,6 +24,12 @@ func fillWAL(s *system) {
 		testkit.Exec(s.T, s.URL, "SELECT pg_switch_wal()") // the rest of the segment counts as retained
 		return testkit.Value[bool](s.T, s.URL, "SELECT safe_wal_size < 0.2 * pg_size_bytes(current_setting('max_slot_wal_keep_size')) FROM pg_replication_slots")
 	}, "less than 20%% of the WAL limit is left")
+}
+
+// fillIn replaces the placeholders of wal-filling.md as that page says. previous is the output of the command before.
+func fillIn(line, previous string) string {
+	firstPID := strings.TrimSpace(regexp.MustCompile(`(?m)^ *\d+ `).FindString(previous))
+	return strings.NewReplacer("(PID)", "("+firstPID+")", "NEW_LIMIT", "20GB").Replace(line)
 }
 
 // checkWALReleased waits until the slot retains little WAL.

@@ -91,9 +91,11 @@ func newSystem(t *testing.T, i *incident) *system {
 // follow runs the commands of a page line by line, and checks their exit codes.
 func (s *system) follow(p page) {
 	s.Helper()
+	previous := ""
 	for _, c := range p.commands {
 		began := time.Now()
-		out, code := s.runLine(c.text)
+		out, code := s.runLine(fillIn(c.text, previous))
+		previous = out
 		s.Logf("$ %s\n%sexit code %d after %.1f s", c.text, out, code, time.Since(began).Seconds())
 		if want := s.exitCode(c); code != want {
 			s.Fatalf("%s: %q ended with %d, and not %d", p.name, c.text, code, want)

@@ -45,9 +45,9 @@ func (s *system) verifyLarge(sh shape) (verdict string) {
 		return "polled"
 	}
 	s.grant()
-	verdict = "as it is"
+	verdict = "without a change"
 	if f := s.allows(); !strings.Contains(f.Seen, "verification: of all new rows") {
-		verdict = "after the fix"
+		verdict = "with a schema change"
 		s.cure(f)
 	}
 	s.env["TIDEGATE_SLOT_SNAPSHOT"] = "skip"
