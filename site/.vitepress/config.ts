@@ -4,11 +4,11 @@ import path from "node:path";
 import { createMarkdownRenderer, defineConfig } from "vitepress";
 import { checkLinks } from "./links";
 import { markdown } from "./markdown";
-import { downloads, find, pages, place, repository, root, stubs } from "./pages";
+import { address, downloads, find, index, pages, place, repository, root } from "./pages";
 import { sidebar } from "./sidebar";
 
 // Old release notes would crowd out the pages that describe this release.
-const unsearched = [...stubs, "CHANGELOG.md"].map((file) => path.join(root, file));
+const unsearched = path.join(root, "CHANGELOG.md");
 
 export default defineConfig({
   title: "tidegate",
@@ -31,13 +31,22 @@ export default defineConfig({
   themeConfig: {
     sidebar: sidebar(),
     outline: [2, 3],
-    nav: [{ text: "Source", link: repository }],
+    nav: [
+      { text: "All pages", link: address(index) },
+      { text: "Source", link: repository },
+    ],
     search: {
       provider: "local",
       options: {
         detailedView: true,
-        miniSearch: { searchOptions: { combineWith: "AND" } },
-        _render: (text, env, md) => (unsearched.includes(env.path) ? "" : md.render(text, env)),
+        miniSearch: {
+          searchOptions: {
+            combineWith: "AND",
+            // The notes on upgrading to each release rank below the guides. The browser gets only this function's text, so it can use no import.
+            boostDocument: (id: string) => (/^\/upgrade(\/|\.html#from-)/.test(id) ? 0.1 : 1),
+          },
+        },
+        _render: (text, env, md) => (env.path === unsearched ? "" : md.render(text, env)),
       },
     },
   },

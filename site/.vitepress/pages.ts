@@ -7,16 +7,14 @@ import { fileURLToPath } from "node:url";
 export const root = fileURLToPath(new URL("../..", import.meta.url));
 export const repository = "https://github.com/tidegate-cdc/tidegate";
 export const index = "docs/README.md";
-
-/** stubs only keep released links working. Neither the sidebar nor the search has them. */
-export const stubs = ["docs/thresholds.md"];
+const home = "README.md";
 
 /** downloads are served as they are. */
 export const downloads = find("docs/*.json");
 
-const listed = linkedFrom(index);
+const listed = [home, ...linkedFrom(index)];
 
-/** pages holds the Markdown files of docs/, and those elsewhere that the index links to. */
+/** pages holds the home page, the Markdown files of docs/, and those elsewhere that the index links to. */
 export const pages = find("*.md").filter((file) => file.startsWith("docs/") || listed.includes(file));
 
 /** find returns the files that match a pattern, unless git ignores them. */
@@ -46,6 +44,8 @@ export function linkedFrom(page: string): string[] {
 
 /** place returns the path of a file within the site. */
 export function place(file: string): string {
+  if (file === home) return "index.md";
+  if (file === index) return "contents.md";
   const moved = file.startsWith("docs/") ? path.relative("docs", file) : path.join("repository", file);
   return moved.replace(/README\.md$/, "index.md");
 }
