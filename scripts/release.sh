@@ -69,7 +69,7 @@ for arch in amd64 arm64; do
 	done
 done
 
-# No C compiler for macOS is at hand, so these programs lack H3.
+# These programs are cross-compiled without a C compiler, so they lack H3.
 for arch in amd64 arm64; do
 	say "archive for macOS on $arch"
 	root=$work/darwin-$arch

@@ -22,7 +22,7 @@ import (
 // Policy decides which errors of consecutive sessions end the process. Until the bridge is running, the function Fatal decides, so that
 // a wrong set-up fails at once.
 //
-// From then on, an error of a server or of the network ends the process only if waiting cannot help. docs/health.md lists those errors.
+// From then on, an error of a server or of the network ends the process only if waiting cannot help. docs/operations.md lists those errors.
 type Policy struct {
 	running         bool
 	wasReady        bool

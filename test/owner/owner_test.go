@@ -278,7 +278,7 @@ func TestRestartOfPostgresNeedsNoOperator(t *testing.T) {
 	}
 }
 
-// Each of these used to be refused only after the replay had saved its phase, or replaced the slot.
+// Each of these must be refused before the replay saves its phase, or replaces the slot.
 func TestRefusedReplayHasChangedNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		cause   func(*production)

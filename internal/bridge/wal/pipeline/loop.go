@@ -5,7 +5,7 @@
 //   - transformer looks geometries up, and fills subject, headers and body;
 //   - publishLoop publishes rows, saves the checkpoint, and confirms an LSN to PostgreSQL.
 //
-// docs/architecture.md lists the files in reading order. The main loop is publishLoop, in this file.
+// internal/README.md lists the files in reading order. The main loop is publishLoop, in this file.
 package pipeline
 
 import (
