@@ -4,11 +4,11 @@ import path from "node:path";
 import { createMarkdownRenderer, defineConfig } from "vitepress";
 import { checkLinks } from "./links";
 import { markdown } from "./markdown";
-import { address, downloads, find, index, pages, place, repository, root } from "./pages";
+import { address, downloads, find, index, pages, place, repository, root, stubs } from "./pages";
 import { sidebar } from "./sidebar";
 
 // Old release notes would crowd out the pages that describe this release.
-const unsearched = path.join(root, "CHANGELOG.md");
+const unsearched = [...stubs, "CHANGELOG.md"].map((file) => path.join(root, file));
 
 export default defineConfig({
   title: "tidegate",
@@ -46,7 +46,7 @@ export default defineConfig({
             boostDocument: (id: string) => (/^\/upgrade(\/|\.html#from-)/.test(id) ? 0.1 : 1),
           },
         },
-        _render: (text, env, md) => (env.path === unsearched ? "" : md.render(text, env)),
+        _render: (text, env, md) => (unsearched.includes(env.path) ? "" : md.render(text, env)),
       },
     },
   },
