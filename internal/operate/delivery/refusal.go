@@ -37,7 +37,7 @@ func (r *run) retryRefusals(ctx context.Context, attempt func() error, missing f
 		began := time.Now()
 		err := attempt()
 		if ctx.Err() != nil {
-			return nil
+			return nil //nolint:nilerr // a stop is no error
 		}
 		if r.NotifyURL == "" || !r.isRefusal(err) {
 			r.postEnd(ctx, err)
