@@ -68,10 +68,10 @@ func newMonitoringGuide(t *testing.T) *monitoringGuide {
 		"127.0.0.1:9464", g.bridge, "127.0.0.1:9465", address(),
 	).Replace(read(t, "monitoring.md"))
 
-	g.sh.env = []string{"ADMIN_URL=" + g.admin, "NATS_URL=" + testkit.NATS(t).URL(), "TIDEGATE_HTTP_LISTEN=" + g.bridge}
-	g.sh.want(`tidegate migrate up --url "$ADMIN_URL"`, 0, "")
-	g.sh.want(`tidegate init --url "$ADMIN_URL" --nats-url "$NATS_URL" --role tidegate --password-file tidegate.password`, 0, "")
-	g.sh.want(`tidegate init --sql | psql -q -v ON_ERROR_STOP=1 "$ADMIN_URL"`, 0, "")
+	g.sh.env = []string{"SUPERUSER_URL=" + g.admin, "NATS_URL=" + testkit.NATS(t).URL(), "TIDEGATE_HTTP_LISTEN=" + g.bridge}
+	g.sh.want(`tidegate migrate up --url "$SUPERUSER_URL"`, 0, "")
+	g.sh.want(`tidegate init --url "$SUPERUSER_URL" --nats-url "$NATS_URL" --role tidegate --password-file tidegate.password`, 0, "")
+	g.sh.want(`tidegate init --sql | psql -q -v ON_ERROR_STOP=1 "$SUPERUSER_URL"`, 0, "")
 	g.sh.env = append(g.sh.env, "TIDEGATE_MONITOR_INTERVAL=1s") // spares two waits of 10 seconds
 	return g
 }
