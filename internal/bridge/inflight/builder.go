@@ -127,7 +127,7 @@ func (b *Builder) takeBack(r *Row) {
 	if r.geo == nil || !b.Parks {
 		return
 	}
-	for g := r.geo; g != nil; g = g.before {
+	for g := range r.geo.parts {
 		g.lookup = lookup.Row{}
 		g.feature.Previous, g.feature.JSON = nil, nil
 	}

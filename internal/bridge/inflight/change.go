@@ -32,14 +32,14 @@ func (r *Row) isChange() bool { return r.Outbox != nil && r.Outbox.Changes != ni
 // addChangeLookups appends the look-ups that encode the geometries of a change. They read no table, so they wait for no transaction.
 func (r *Row) addChangeLookups(batch []*lookup.Row) []*lookup.Row {
 	r.geo.lookup.XID, r.geo.lookup.Commit = 0, 0
-	before := r.geo.next()
+	r.geo.previous = emptied(r.geo.previous)
 	if text := r.Event.Column(changes.GeometryColumn); string(text) == changes.Unknown || string(text) == changes.Absent {
 		r.geo.feature.Status = geometry.StatusMissing
 	} else {
-		batch = append(batch, r.lookUpGiven(r.geo, text))
+		batch = append(batch, r.lookUpGiven(&r.geo.geoPart, text))
 	}
 	if text := r.Event.Column(changes.PreviousGeometryColumn); text != nil && string(text) != changes.Unknown {
-		batch = append(batch, r.lookUpGiven(before, text))
+		batch = append(batch, r.lookUpGiven(r.geo.previous, text))
 	}
 	return batch
 }

@@ -8,24 +8,41 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
-// geo is what a row needs to look a geometry up.
+// geo is what a row needs to look its geometries up. The embedded part is for the present one.
 type geo struct {
-	feature geometry.Feature
-	lookup  lookup.Row
+	geoPart
 	// limit replaces Features.MaxBytes unless it is 0: see Builder.renewLimit.
 	limit int
-	// before is for the previous geometry or place, and before.before for the box of that place. It is nil until first needed.
-	before *geo
+	// previous is for the previous geometry or place, and previousBox for the box of that place. They are nil until first needed.
+	previous, previousBox *geoPart
 }
 
-// next returns g.before, with an empty feature and no look-up.
-func (g *geo) next() *geo {
-	if g.before == nil {
-		g.before = new(geo)
+// geoPart is one look-up and its result.
+type geoPart struct {
+	feature geometry.Feature
+	lookup  lookup.Row
+}
+
+// parts yields the parts that exist. g may be nil.
+func (g *geo) parts(yield func(*geoPart) bool) {
+	if g == nil {
+		return
 	}
-	g.before.feature.Reset()
-	g.before.lookup = lookup.Row{}
-	return g.before
+	for _, part := range [...]*geoPart{&g.geoPart, g.previous, g.previousBox} {
+		if part != nil && !yield(part) {
+			return
+		}
+	}
+}
+
+// emptied returns p with an empty feature and no look-up, or a new part if p is nil.
+func emptied(p *geoPart) *geoPart {
+	if p == nil {
+		p = new(geoPart)
+	}
+	p.feature.Reset()
+	p.lookup = lookup.Row{}
+	return p
 }
 
 // needsGeo reports whether the row's message describes where its feature is or was.
@@ -64,7 +81,8 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 
 	switch {
 	case r.Previous != nil:
-		return append(batch, r.lookUpGiven(r.geo.next(), r.Previous.Geometry))
+		r.geo.previous = emptied(r.geo.previous)
+		return append(batch, r.lookUpGiven(r.geo.previous, r.Previous.Geometry))
 	case r.Event.PreviousPlace != nil:
 		return r.addPlace(batch)
 	}
@@ -72,7 +90,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 }
 
 // lookUpGiven makes g the look-up of a geometry that is given. It waits for the same transaction as the row's own look-up.
-func (r *Row) lookUpGiven(g *geo, text []byte) *lookup.Row {
+func (r *Row) lookUpGiven(g *geoPart, text []byte) *lookup.Row {
 	g.lookup = r.geo.lookup
 	g.lookup.Values = nil
 	g.lookup.Version = nil
@@ -84,8 +102,9 @@ func (r *Row) lookUpGiven(g *geo, text []byte) *lookup.Row {
 
 // addPlace locates the previous place, or appends the look-ups of its shape, or of its point and its box. An invalid place is unknown.
 func (r *Row) addPlace(batch []*lookup.Row) []*lookup.Row {
-	point := r.geo.next()
-	box := point.next()
+	point, box := emptied(r.geo.previous), emptied(r.geo.previousBox)
+	r.geo.previous, r.geo.previousBox = point, box
+
 	place, shape, ok := parsePrevious(r.Event.PreviousPlace, r.Outbox.Places.Point)
 	switch {
 	case !ok:
@@ -122,7 +141,7 @@ func (r *Row) FinishLookups() *geometry.Feature {
 	case r.Previous != nil:
 		feature.Previous = r.lookedUpPrevious()
 	case r.Event.PreviousPlace != nil:
-		feature.Previous = r.previousPlace()
+		feature.Previous = r.finishPreviousPlace()
 	}
 	if r.hasProperties() {
 		r.makeRoom(len(r.geo.lookup.Properties), 0)
@@ -138,10 +157,10 @@ func (b *Builder) observe(r *Row) {
 	}
 }
 
-// hasPreviousGeometry reports whether r.geo.before holds a previous geometry. It is valid between the look-up and FinishLookups.
+// hasPreviousGeometry reports whether r.geo.previous holds a previous geometry. It is valid between the look-up and FinishLookups.
 func (r *Row) hasPreviousGeometry() bool {
 	if r.isChange() {
-		return r.geo.before.lookup.Given
+		return r.geo.previous.lookup.Given
 	}
 	return r.Previous != nil
 }
@@ -158,15 +177,15 @@ func (r *Row) foundSuccessor() bool {
 	return stale || hasAnotherPlace
 }
 
-// previousPlace returns the previous place that addPlace has prepared, or nil if it is unknown. It reduces a looked-up result to point and
-// box. The result has no Status, by which route and package router tell a place from a previous geometry.
-func (r *Row) previousPlace() *geometry.Feature {
-	point, box := &r.geo.before.feature, &r.geo.before.before.feature
+// finishPreviousPlace reduces the results of addPlace to a point and a box, and returns them. It returns nil if the place is unknown.
+// The result must have no Status, because that is how route and package router tell a place from a previous geometry.
+func (r *Row) finishPreviousPlace() *geometry.Feature {
+	point, box := &r.geo.previous.feature, &r.geo.previousBox.feature
 	if !point.HasPoint {
 		return nil
 	}
-	if r.geo.before.lookup.Given {
-		if !r.geo.before.before.lookup.Given { // the shape has both
+	if r.geo.previous.lookup.Given {
+		if !r.geo.previousBox.lookup.Given { // the shape has both
 			box = point
 		}
 		*point = geometry.Feature{BBox: box.BBox, HasBBox: box.HasBBox, Lon: point.Lon, Lat: point.Lat, HasPoint: true}
@@ -178,8 +197,8 @@ func (r *Row) previousPlace() *geometry.Feature {
 // room for both geometries, only the bounding box and the point of the previous one are returned. It clears r.Previous, whose text is no
 // longer needed.
 func (r *Row) lookedUpPrevious() *geometry.Feature {
-	now, before := &r.geo.feature, &r.geo.before.feature
-	r.Previous, r.geo.before.lookup.Geometry = nil, nil
+	now, before := &r.geo.feature, &r.geo.previous.feature
+	r.Previous, r.geo.previous.lookup.Geometry = nil, nil
 	placeless := !now.HasBBox && !before.HasBBox
 	looksTheSame := (placeless || now.JSON != nil) && bytes.Equal(now.JSON, before.JSON)
 	if looksTheSame && r.Outbox.SameCell(r.Event.RoutingKey, now, before) {

@@ -49,7 +49,7 @@ func (b *Builder) omitsByFormerLimit(ctx context.Context, r *Row) bool {
 // lookupOmitted reports whether the row's geometry, its previous geometry or its properties were too large for the look-up.
 func (r *Row) lookupOmitted() bool {
 	const omitted = geometry.StatusOmittedTooLarge
-	if r.hasPreviousGeometry() && r.geo.before.feature.Status == omitted {
+	if r.hasPreviousGeometry() && r.geo.previous.feature.Status == omitted {
 		return true
 	}
 	if r.hasProperties() && r.geo.lookup.PropertiesStatus() == omitted {

@@ -31,7 +31,7 @@ func (r *Row) wholeSize() int {
 	if r.isChange() {
 		size += len(r.Event.Column(changes.PreviousColumn))
 	}
-	return size + len(r.geo.before.feature.JSON)
+	return size + len(r.geo.previous.feature.JSON)
 }
 
 // geometryLimit returns the most bytes that the row's geometries and properties may take together. 0 means no limit.

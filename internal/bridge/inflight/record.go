@@ -66,13 +66,13 @@ func (p *Pool) Row(rec Record) *Row {
 
 	fillErr := fill(ev, rec.Binding, rec.Values) // even an unreadable row is identified by its values
 	r.Unpublishable = cmp.Or(rec.Unreadable, rec.Omitted.Err, fillErr)
-	r.partial = rec.Omitted.Mapped
+	r.hasOmissions = rec.Omitted.Mapped
 	switch {
 	case r.Unpublishable == nil:
 	case rec.Omitted.Size > 0:
-		r.partial = true
+		r.hasOmissions = true
 	default:
-		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
+		r.unmapped = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
 
 	ev.XID = from.XID

@@ -33,10 +33,10 @@ type Row struct {
 	Number uint64
 	// Unpublishable is the reason why the row cannot be published; nil if it can.
 	Unpublishable error
-	// whole holds all columns if the row could not be read as configured.
-	whole *wholeRow
-	// partial means that the row was too large to be read with all that a retry may need.
-	partial bool
+	// unmapped holds all columns if the row could not be read as configured.
+	unmapped *wholeRow
+	// hasOmissions means that the row was too large to be read with all that a retry may need.
+	hasOmissions bool
 	// Unnamed replaces the key of a row that was read from its table and has no id.
 	Unnamed string
 	// Admitted means that the row has passed the barrier of its published table. Postponed is set on the begin or end of a copy that is
@@ -179,7 +179,7 @@ func (p *Pool) Put(r *Row) {
 		r.DropMessages()
 	}
 	r.Pub.Reset()
-	for g := r.geo; g != nil; g = g.before {
+	for g := range r.geo.parts {
 		g.lookup = lookup.Row{}
 		g.feature.Previous = nil
 	}
@@ -194,8 +194,8 @@ func (p *Pool) Put(r *Row) {
 	}
 	r.Outbox = nil
 	r.Unpublishable = nil
-	r.whole = nil
-	r.partial = false
+	r.unmapped = nil
+	r.hasOmissions = false
 	r.Unnamed = ""
 	r.Owner = nil
 	r.Parked = false
@@ -229,7 +229,7 @@ func (r *Row) Shed() {
 		e := &r.Event
 		r.Event = event.Event{Table: e.Table, Position: e.Position, CommittedAt: e.CommittedAt, Late: e.Late, Run: e.Run}
 		r.geo = nil
-		r.whole = nil
+		r.unmapped = nil
 		r.dropBodies()
 	}
 }
@@ -268,7 +268,7 @@ func (r *Row) Memory() int64 {
 	if r.left != nil { // its header values are shared with m
 		held += messageMemory(r.left) + len(r.left.ID)
 	}
-	for g := r.geo; g != nil; g = g.before {
+	for g := range r.geo.parts {
 		held += cap(g.feature.JSON) + int(unsafe.Sizeof(geo{}))
 	}
 	for _, s := range [...]*features.Version{r.Geometry, r.Previous} {
@@ -276,8 +276,8 @@ func (r *Row) Memory() int64 {
 			held += len(s.Geometry) + len(s.Values)
 		}
 	}
-	if r.whole != nil {
-		held += r.whole.size()
+	if r.unmapped != nil {
+		held += r.unmapped.size()
 	}
 	for i := range m.Headers { // values and subject are parts of one string
 		held += len(m.Headers[i].Value)
@@ -297,22 +297,30 @@ func Of(p *ordered.Row) *Row {
 // HasAggregate reports whether the aggregate of a row is known.
 func HasAggregate(r *Row) bool { return r.Event.AggregateID != nil && r.Event.AggregateType != nil }
 
+// HasLeft reports whether the message for subscribers of the previous place is stored already.
+func (r *Row) HasLeft() bool { return r.Pub.First != nil && r.Pub.Begun }
+
 // Content returns the columns and values from which a parked row is published later. Without any, it is read from its table again.
 func (r *Row) Content() ([]event.Column, decoder.Tuple) {
-	if r.partial {
+	switch {
+	case r.hasOmissions:
 		return nil, nil
+	case r.unmapped != nil:
+		return r.unmapped.columns, r.unmapped.values
+	case r.HasLeft():
+		return r.contentWithoutPrevious()
+	default:
+		return r.Event.Row()
 	}
-	if r.whole != nil {
-		return r.whole.columns, r.whole.values
-	}
+}
+
+// contentWithoutPrevious leaves out where the feature was, so that a retry does not announce its departure again.
+func (r *Row) contentWithoutPrevious() ([]event.Column, decoder.Tuple) {
 	ev := r.Event
-	hasLeft := r.Pub.First != nil && r.Pub.Begun // the message for the previous place is stored already
-	if hasLeft {
-		ev.PreviousKey, ev.PreviousPlace = nil, nil
-	}
+	ev.PreviousKey, ev.PreviousPlace = nil, nil
 	columns, values := ev.Row()
 	for i, c := range columns {
-		if hasLeft && r.isChange() && c.Name == changes.PreviousGeometryColumn {
+		if r.isChange() && c.Name == changes.PreviousGeometryColumn {
 			values[i] = decoder.Value{Kind: decoder.ValueNull}
 		}
 	}

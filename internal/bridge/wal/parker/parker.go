@@ -303,7 +303,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	p.Run = r.Event.Run
 	p.Late = event.LateParked
 	p.State = parking.Waiting
-	p.HasLeft = r.Pub.First != nil && r.Pub.Begun
+	p.HasLeft = r.HasLeft()
 	p.Marker = r.IsMarker()
 	p.Content.CommittedAt = r.Event.CommittedAt
 	if q.key != p.Name {

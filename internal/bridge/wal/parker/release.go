@@ -324,7 +324,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why := r.Unpublishable
 	own := s.ownQueue(r)
-	hasLeft := why != nil && r.Pub.First != nil && r.Pub.Begun
+	hasLeft := why != nil && r.HasLeft()
 	if hasLeft { // the next retry must not repeat the message for the previous place
 		kept.Content.Columns, kept.Content.Values = r.Content()
 		kept.Late, kept.HasLeft = r.Event.Late, true
