@@ -50,7 +50,10 @@ type Options struct {
 	Each       func(*missing.Finding)
 	Progress   func(missing.Progress)
 	OnCaughtUp func()
+}
 
+// purpose says which step of a repair or a replay a comparison is. It is zero for tidegate verify.
+type purpose struct {
 	forReplay   bool       // compare only rows that a lost slot may not have delivered
 	afterReplay bool       // compare the rows that a replay has left for later
 	needsSlot   bool       // fail if the slot is lost or being replaced
@@ -61,6 +64,7 @@ type Options struct {
 type verifying struct {
 	*Verifier
 	o    Options
+	why  purpose
 	read *pgx.Conn // holds the snapshot
 	now  *pgx.Conn // sees what is committed later
 }
@@ -68,7 +72,11 @@ type verifying struct {
 // Verify compares the outboxes with their streams, whether or not a bridge is running. It waits for rows that the slot has yet to
 // send, and writes nothing but a message into the WAL, which lets the confirmed LSN advance. Rows that a polling source has yet to
 // publish are not missing. Errors are *exitcode.Error. The caller closes the result.
-func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found, err error) {
+func (v *Verifier) Verify(ctx context.Context, o Options) (*missing.Found, error) {
+	return v.verifyFor(ctx, purpose{}, o)
+}
+
+func (v *Verifier) verifyFor(ctx context.Context, why purpose, o Options) (found *missing.Found, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	if !o.Window.Recovery { // a recovery goes on without rows
 		if err := v.Source.RequireKeptRows("verify"); err != nil {
@@ -76,13 +84,13 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		}
 	}
 
-	c := verifying{Verifier: v, o: o}
+	c := verifying{Verifier: v, o: o, why: why}
 	if c.read, err = v.Source.ConnectSQL(ctx, "verify"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.read)
-	if o.publisher != nil {
-		c.now = o.publisher.conn
+	if why.publisher != nil {
+		c.now = why.publisher.conn
 	} else {
 		if c.now, err = v.Source.ConnectSQL(ctx, "verify_now"); err != nil {
 			return nil, err
@@ -136,7 +144,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		cp = nil
 	}
 	isReplaying := cp != nil && cp.Phase == pipeline.PhaseReplay
-	if isReplaying && v.o.needsSlot {
+	if isReplaying && v.why.needsSlot {
 		return nil, anotherIncident()
 	}
 
@@ -144,12 +152,12 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err := v.readRecords(ctx, cp, &c); err != nil {
 		return nil, err
 	}
-	if v.o.afterReplay {
+	if v.why.afterReplay {
 		return v.compareOlder(ctx, c)
 	}
 
 	c.Gap = v.gapToCompare(cp)
-	if v.o.forReplay {
+	if v.why.forReplay {
 		if err := narrowToReplay(ctx, cp, &c); err != nil {
 			return nil, err
 		}
@@ -162,7 +170,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	isRepair := v.o.publisher != nil
+	isRepair := v.why.publisher != nil
 	if isRepair && !v.Source.Polls() { // a polling source has no boundaries
 		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())
@@ -178,7 +186,7 @@ func (v *verifying) newComparison(tx pgx.Tx, upto decoder.LSN, cp *publish.Check
 		Window: v.o.Window, OnlyMissing: v.o.OnlyMissing,
 		Memory: v.o.Memory, Recent: v.o.Recent,
 		Each: v.o.Each, Progress: v.o.Progress,
-		FromFirstMessage: v.Source.Config.Slot.Snapshot == "skip" || v.o.forReplay, // rows older than the first slot may never have been published
+		FromFirstMessage: v.Source.Config.Slot.Snapshot == "skip" || v.why.forReplay, // rows older than the first slot may never have been published
 		DeletedBefore:    v.Source.DeletedBefore(time.Now()),
 	}
 	if v.o.Memory == nil { // a repair has one, and needs every message to settle the boundaries
@@ -254,6 +262,5 @@ func narrowToReplay(ctx context.Context, cp *publish.Checkpoint, c *missing.Comp
 
 // Missing returns the rows that a replay would publish, as the tables are now. Errors are *exitcode.Error.
 func (v *Verifier) Missing(ctx context.Context, o Options) (*missing.Found, error) {
-	o.forReplay = true
-	return v.Verify(ctx, o)
+	return v.verifyFor(ctx, purpose{forReplay: true}, o)
 }

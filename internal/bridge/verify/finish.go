@@ -76,11 +76,9 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
-	o.afterReplay = true
-	o.needsSlot = true
 	o.OnlyMissing = true
 	o.Late = event.LateReplay
-	r, err := v.publishMissing(ctx, p, o)
+	r, err := v.publishMissing(ctx, purpose{publisher: p, afterReplay: true, needsSlot: true}, o)
 	if errors.Is(err, errClosed) {
 		return nil, nil
 	}

@@ -62,7 +62,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
-	if r, err = v.publishMissing(ctx, p, o); err != nil {
+	if r, err = v.publishMissing(ctx, purpose{publisher: p}, o); err != nil {
 		return nil, err
 	}
 	if err := v.settle(ctx, r, excused{}); err != nil {
@@ -91,26 +91,25 @@ func (v *Verifier) endsGap(w missing.Window, after *missing.Found) bool {
 	return w.Bounded() || after.LeftOut() == 0
 }
 
-// compareOnly is a repair that publishes nothing.
-func (v *Verifier) compareOnly(ctx context.Context, p *publisher, o Options) (*Repaired, error) {
+// compareOnly is a repair that publishes nothing. It still needs why.publisher, because the comparison waits for a running bridge.
+// The result has its own temporary files, so it stays valid after the Memory is closed.
+func (v *Verifier) compareOnly(ctx context.Context, why purpose, o Options) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.publisher = p
-	o.Recent = false
-	return v.beginRepair(ctx, o)
+	o.Recent = false // this comparison also serves as After, which must cover all rows
+	return v.beginRepair(ctx, why, o)
 }
 
 // publishMissing compares. If rows are missing, it publishes them and compares again.
-func (v *Verifier) publishMissing(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
+func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOptions) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
 	}
-	o.publisher = p
 	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
-	r, err := v.beginRepair(ctx, o.Options)
+	r, err := v.beginRepair(ctx, why, o.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +117,7 @@ func (v *Verifier) publishMissing(ctx context.Context, p *publisher, o RepairOpt
 		return r, nil
 	}
 
-	j := job{publisher: p, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
+	j := job{publisher: why.publisher, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
 	j.done.Total = r.Before.Missing()
 	if err := j.publish(ctx, missingOf(r.Before)); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
@@ -127,15 +126,15 @@ func (v *Verifier) publishMissing(ctx context.Context, p *publisher, o RepairOpt
 
 	o.Each = nil // or the caller would see findings twice
 	o.Recent = false
-	if r.After, err = v.Verify(ctx, o.Options); err != nil {
+	if r.After, err = v.verifyFor(ctx, why, o.Options); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
 	return r, nil
 }
 
 // beginRepair makes the first comparison, which also stands for the second until there is one.
-func (v *Verifier) beginRepair(ctx context.Context, o Options) (*Repaired, error) {
-	found, err := v.Verify(ctx, o)
+func (v *Verifier) beginRepair(ctx context.Context, why purpose, o Options) (*Repaired, error) {
+	found, err := v.verifyFor(ctx, why, o)
 	if err != nil {
 		return nil, err
 	}

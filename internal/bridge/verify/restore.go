@@ -19,11 +19,11 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 
 	switch {
 	case o.Replan != nil:
-		r, err = v.replanAndPublish(ctx, p, o)
+		r, err = v.replanAndPublish(ctx, purpose{publisher: p, needsSlot: !v.Source.Polls()}, o)
 	case replayed:
-		r, err = v.compareOnly(ctx, p, o.Options)
+		r, err = v.compareOnly(ctx, purpose{publisher: p}, o.Options)
 	default:
-		r, err = v.publishMissing(ctx, p, o)
+		r, err = v.publishMissing(ctx, purpose{publisher: p}, o)
 	}
 	if err != nil {
 		return nil, err
@@ -46,13 +46,11 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 	return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 }
 
-// replanAndPublish publishes the missing rows, after a comparison for the plan. If that finds nothing to publish, it is the only one.
-func (v *Verifier) replanAndPublish(ctx context.Context, p *publisher, o RepairOptions) (*Repaired, error) {
-	o.needsSlot = !v.Source.Polls()
-
+// replanAndPublish compares all rows, and passes the result to o.Replan. If any row is missing or in doubt, a whole repair follows.
+func (v *Verifier) replanAndPublish(ctx context.Context, why purpose, o RepairOptions) (*Repaired, error) {
 	counting := o.Options
 	counting.Window.Doubtful = false // so the rows in doubt are counted apart, as left out
-	r, err := v.compareOnly(ctx, p, counting)
+	r, err := v.compareOnly(ctx, why, counting)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +64,7 @@ func (v *Verifier) replanAndPublish(ctx context.Context, p *publisher, o RepairO
 	if err := r.Close(); err != nil {
 		return nil, err
 	}
-	return v.publishMissing(ctx, p, o)
+	return v.publishMissing(ctx, why, o)
 }
 
 // RequestCopies asks for a copy of each published table. The bridge begins them when it runs.

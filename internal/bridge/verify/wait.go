@@ -34,14 +34,14 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 
 		now := time.Now()
 		gone := srv.Slot == nil || srv.Slot.Lost()
-		if gone && v.o.needsSlot {
+		if gone && v.why.needsSlot {
 			return anotherIncident()
 		}
 		if gone || srv.Slot.Confirmed >= upto {
 			return nil
 		}
 
-		startsBridge := v.o.publisher != nil
+		startsBridge := v.why.publisher != nil
 		if !startsBridge && holder.absent(srv.Slot, now) {
 			return v.noBridge(srv.Slot.Confirmed, upto)
 		}
@@ -50,7 +50,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		}
 
 		if startsBridge {
-			if err := v.o.publisher.ensureBridge(ctx); err != nil {
+			if err := v.why.publisher.ensureBridge(ctx); err != nil {
 				return err
 			}
 		}
