@@ -26,6 +26,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -717,15 +718,22 @@ func (p *orderedPublisher) mayExceedUncovered(r *orderedRow) bool {
 	return r.ord < p.exemptBelow
 }
 
-// waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.
-func (p *orderedPublisher) waitsForOthers(oldest *orderedRow, d *orderedstreamAcks) bool {
+// waitsForOthers reports whether the oldest row is held up by something that does not concern the stream own: a missing consumer, or another
+// stream that refuses messages. oldest may be nil.
+//
+// If so, rows of own may be sent beyond MaxUncovered. A wrong false lets one stream stop all others. A wrong true leaves more messages
+// for the next session to read back.
+func (p *orderedPublisher) waitsForOthers(oldest *orderedRow, own *orderedstreamAcks) bool {
 	if oldest == nil {
 		return false
 	}
-	if oldest.acks != d && oldest.acks.refuses() {
-		return true
-	}
-	return oldest.queue != nil && oldest.queue.in == &p.noConsumer
+	refusedElsewhere := oldest.acks != own && oldest.acks.refuses()
+	return refusedElsewhere || p.awaitsConsumer(oldest.queue)
+}
+
+// awaitsConsumer reports whether the stream has no consumer for the first row of q, which may be nil.
+func (p *orderedPublisher) awaitsConsumer(q *orderedaggregateQueue) bool {
+	return q != nil && q.in == &p.noConsumer
 }
 
 // inFlightTable holds the messages that were sent and not yet answered. It matches acknowledgements to messages by reply subject.

@@ -55,13 +55,18 @@ func (p *Publisher) mayExceedUncovered(r *Row) bool {
 	return r.ord < p.exemptBelow
 }
 
-// waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.
-func (p *Publisher) waitsForOthers(oldest *Row, d *streamAcks) bool {
+// waitsForOthers reports whether the oldest row is held up by something that does not concern the stream own: a missing consumer, or another
+// stream that refuses messages. oldest may be nil.
+//
+// If so, rows of own may be sent beyond MaxUncovered. A wrong false lets one stream stop all others. A wrong true leaves more messages
+// for the next session to read back.
+func (p *Publisher) waitsForOthers(oldest *Row, own *streamAcks) bool {
 	if oldest == nil {
 		return false
 	}
-	if oldest.acks != d && oldest.acks.refuses() {
-		return true
-	}
-	return oldest.queue != nil && oldest.queue.in == &p.noConsumer
+	refusedElsewhere := oldest.acks != own && oldest.acks.refuses()
+	return refusedElsewhere || p.awaitsConsumer(oldest.queue)
 }
+
+// awaitsConsumer reports whether the stream has no consumer for the first row of q, which may be nil.
+func (p *Publisher) awaitsConsumer(q *aggregateQueue) bool { return q != nil && q.in == &p.noConsumer }

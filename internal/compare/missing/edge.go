@@ -143,8 +143,16 @@ func (r *run) findEdgeEvidence(side int) (*edgeEvidence, error) {
 	return e, err
 }
 
-// addStored takes the evidence of a row that was stored in order. after is the time from the table's first message to the row's. A row that was
-// stored later than edgeSpan only lowers end. The rows may come in any order.
+// addStored takes the evidence of a row that was stored in order. after is the time from the table's first message to the row's. The rows may
+// come in any order. For example, in a table that is sent in order:
+//
+//	row  after  shows of a row without a message
+//	110  0.5 s  below 110, it may have been in flight with the first message, and have expired (lastPeer)
+//	150  20 s   above 150 and of the same aggregate, it was stored later still, so it has not expired (lowestStored)
+//	900  2 min  from 900 on, it has not expired, whatever its aggregate (end)
+//
+// Neither error is safe. If the edge is too wide, a lost row counts as older, and only --all repairs it. If it is too narrow, a repair
+// publishes an expired event again.
 func (e *edgeEvidence) addStored(p *pair, after time.Duration) {
 	if after > edgeSpan {
 		e.end = min(e.end, p.rowNumber)
@@ -154,9 +162,10 @@ func (e *edgeEvidence) addStored(p *pair, after time.Duration) {
 		e.lastPeer = max(e.lastPeer, p.rowNumber)
 		e.peerAge = min(e.peerAge, p.age)
 	}
+
 	first, known := e.lowestStored[p.storedAggregate]
-	olderTwin := p.rowNumber == first.rowNumber && p.age > first.age // without an order, all rows have the same number
-	if !known || p.rowNumber < first.rowNumber || olderTwin {
+	sameNumberButOlder := p.rowNumber == first.rowNumber && p.age > first.age // without an order, all rows have the same number
+	if !known || p.rowNumber < first.rowNumber || sameNumberButOlder {
 		e.lowestStored[p.storedAggregate] = rank{p.rowNumber, p.age}
 	}
 }
