@@ -51,28 +51,36 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		return false, err
 	}
 
-	p.requests.open = slices.DeleteFunc(p.requests.open, func(r *request) bool {
+	finished := map[*request]bool{}
+	for _, r := range p.requests.open {
 		var did, done bool
-		switch {
-		case err != nil:
-			// An earlier request has failed, which ends the session.
-		case r.Action == parking.Publish && p.awaitsMapping(r.Table):
-			// The request is left to an instance with the recorded mapping.
-		case r.Action == parking.Publish:
-			did, done, err = p.publishRequested(ctx, r)
-		case r.Action == parking.Forget:
-			done, err = p.forget(ctx, r)
-		default:
-			did, done, err = p.retryOrDiscard(ctx, r)
-		}
+		did, done, err = p.carryOutRequest(ctx, r)
 		changed = changed || did
-		return done && err == nil
-	})
+		if err != nil { // it ends the session
+			break
+		}
+		finished[r] = done
+	}
+	p.requests.open = slices.DeleteFunc(p.requests.open, func(r *request) bool { return finished[r] })
 
 	if changed {
 		p.readAt = time.Time{}
 	}
 	return changed, err
+}
+
+func (p *Poller) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
+	switch {
+	case r.Action == parking.Publish && p.awaitsMapping(r.Table):
+		return false, false, nil // it is left to an instance with the recorded mapping
+	case r.Action == parking.Publish:
+		return p.publishRequested(ctx, r)
+	case r.Action == parking.Forget:
+		done, err = p.forget(ctx, r)
+		return false, done, err
+	default:
+		return p.retryOrDiscard(ctx, r)
+	}
 }
 
 // awaitsMapping reports whether the named table is configured, but its recorded mapping is not this poller's, or it is paused.
