@@ -234,7 +234,7 @@ func (c *Conn) getConsumed(ctx context.Context, stream *jetstream.StreamConfig, 
 		return nil, err
 	}
 	defer r.close(ctx)
-	for m, err := range r.fetch(ctx) {
+	for m, err := range r.pull.Fetch(ctx) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errIncomplete, err)
 		}

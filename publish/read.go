@@ -212,7 +212,7 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 	heardAt := time.Now()
 	for after < end {
 		before := delivered
-		for m, err := range r.fetch(ctx) {
+		for m, err := range r.pull.Fetch(ctx) {
 			if err != nil {
 				return fmt.Errorf("%w: %w", errIncomplete, err)
 			}

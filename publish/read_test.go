@@ -1,7 +1,6 @@
 package publish
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -86,55 +85,6 @@ func TestMessagesWithAStatusHeaderAreRead(t *testing.T) {
 	}
 	if !slices.Equal(read, statuses) {
 		t.Errorf("read %q, want %q", read, statuses)
-	}
-}
-
-// A cluster announces a new consumer before all its servers route requests to it. Here the consumer appears after the first request.
-func TestNewConsumerIsAskedAgainUntilItIsReached(t *testing.T) {
-	c, ctx := connect(t, startServer(t, nil)), testContext(t)
-	fill(t, c, ensure(t, c, StreamConfig{Name: "S"}, "x.*"), 3)
-	r, err := c.newReader(ctx, "S", jetstream.ConsumerConfig{}, 10)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.close(ctx)
-	remove := func() {
-		if err := c.js.DeleteConsumer(ctx, "S", r.info.Name); err != nil {
-			t.Fatal(err)
-		}
-	}
-	remove()
-	r.newUntil = time.Now().Add(time.Minute)
-	replies := r.replies
-	r.replies = make(chan *nats.Msg)
-	go func() { // passes the replies on, and creates the consumer after the first
-		for first := true; ; first = false {
-			select {
-			case m := <-replies:
-				if first {
-					_, _ = c.js.CreateConsumer(ctx, "S", r.info.Config)
-				}
-				r.replies <- m
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	fetch := func() (n int, err error) {
-		for _, err := range r.fetch(ctx) {
-			if err != nil {
-				return n, err
-			}
-			n++
-		}
-		return n, nil
-	}
-	if n, err := fetch(); n != 3 || err != nil {
-		t.Fatalf("fetched %d messages (%v), want 3", n, err)
-	}
-	remove()
-	if _, err := fetch(); !errors.Is(err, errUnrouted) || ctx.Err() != nil {
-		t.Errorf("a consumer that is gone: got %v, want %v at once", err, errUnrouted)
 	}
 }
 

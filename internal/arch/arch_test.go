@@ -151,7 +151,7 @@ var private = map[string][]string{
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
-		"internal/text/wildcard",
+		"internal/text/wildcard", "internal/process/natspull",
 	},
 	"outbox": {"internal/pg/pgquote"},
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
@@ -162,6 +162,8 @@ var private = map[string][]string{
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
+
+	"internal/process/natspull": {"internal/process/natsreply", "internal/retry"},
 }
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.

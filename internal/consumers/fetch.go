@@ -2,63 +2,47 @@ package consumers
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/natsreply"
+	"github.com/tidegate-cdc/tidegate/internal/process/natspull"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // fetchWait is how long fetch waits for all of its messages.
-const fetchWait = 2 * time.Second
+const fetchWait = 3 * time.Second
 
-// unroutedPause is how long fetch waits before it repeats a request that has reached no consumer.
-const unroutedPause = 20 * time.Millisecond
-
-// fetch returns the next messages of a consumer: at most batch, and fewer if the server is slow or refuses. The client's own function
-// fails at a subject that an older server has cut. The end of ctx is no error either: it returns what has arrived.
-func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, batch int) ([]*nats.Msg, error) {
-	nc := s.conn.NATS()
-	replies := make(chan *nats.Msg, batch+1)
-	sub, err := nc.ChanSubscribe(nc.NewInbox(), replies)
+// fetch returns the next messages of a consumer: at most wanted, and fewer if the server is slow or refuses. The end of ctx is no error
+// either: it returns what has arrived.
+func (s *survey) fetch(ctx context.Context, of *jetstream.ConsumerInfo, wanted int) ([]*nats.Msg, error) {
+	reader, err := natspull.Open(s.conn.NATS(), source.API(s.conn), of, wanted)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = sub.Unsubscribe() }()
-	body := fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, batch, fetchWait)
-	request := func() error {
-		return nc.PublishRequest(source.API(s.conn)+"CONSUMER.MSG.NEXT."+of.Stream+"."+of.Name, sub.Subject, body)
-	}
-	if err := request(); err != nil {
-		return nil, err
-	}
+	defer reader.Close()
 
-	ctx, cancel := context.WithTimeout(ctx, fetchWait+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, fetchWait)
 	defer cancel()
-	var all []*nats.Msg
-	var again <-chan time.Time
-	for len(all) < batch {
-		select {
-		case m := <-replies:
-			switch {
-			case m.Reply != "":
-				natsreply.Restore(m, sub.Subject)
-				all = append(all, m)
-			case m.Header.Get("Status") == "503": // a cluster announces a new consumer before all its servers route requests to it
-				again = time.After(unroutedPause)
-			default: // another answer of the server
-				return all, nil
+	return collect(ctx, reader, wanted), nil
+}
+
+// collect fetches one batch after the other, until it has enough messages or gets no more.
+func collect(ctx context.Context, reader *natspull.Reader, wanted int) (all []*nats.Msg) {
+	for {
+		before := len(all)
+		for m, err := range reader.Fetch(ctx) {
+			if err != nil {
+				return all
 			}
-		case <-again:
-			if err := request(); err != nil {
-				return nil, err
+			all = append(all, m)
+			if len(all) == wanted {
+				return all
 			}
-		case <-ctx.Done():
-			return all, nil
+		}
+		if len(all) == before {
+			return all
 		}
 	}
-	return all, nil
 }

@@ -38,3 +38,32 @@ func TestFetchAsksAgainUntilANewConsumerIsReached(t *testing.T) {
 		t.Errorf("fetched %d messages (%v), want 1", len(got), err)
 	}
 }
+
+func TestFetchObeysTheLargestBatch(t *testing.T) {
+	ctx := t.Context()
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	conn, err := publish.Connect(ctx, publish.Config{URL: natstest.Start(t, nil).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	must(conn, err)
+	t.Cleanup(conn.Close)
+
+	const stored = 10
+	js := conn.JetStream()
+	must(js.CreateStream(ctx, jetstream.StreamConfig{Name: "S"}))
+	for range stored {
+		must(js.Publish(ctx, "S", nil))
+	}
+
+	for _, wanted := range []int{2, 6, 7, stored, stored + 1} {
+		consumer, err := js.CreateConsumer(ctx, "S", jetstream.ConsumerConfig{MaxRequestBatch: 3})
+		must(consumer, err)
+		got, err := (&survey{conn: conn}).fetch(ctx, consumer.CachedInfo(), wanted)
+		if err != nil || len(got) != min(wanted, stored) {
+			t.Errorf("asked for %d of %d messages, and got %d (%v)", wanted, stored, len(got), err)
+		}
+	}
+}
