@@ -64,6 +64,9 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 			nats := e.followNATS()
 			sessionsBefore := endedChildrenSeconds(e.postgres.PID())
 			err := p.whileStreaming(ctx, r, func() (err error) {
+				if err := p.awaitFirstEvent(ctx); err != nil {
+					return err
+				}
 				took, err = p.commitAndReceive(ctx, d.rate)
 				return err
 			})
@@ -118,6 +121,22 @@ func (p *pass) whileStreaming(ctx context.Context, r rival, do func() error) err
 		return err
 	}
 	return p.dropSlot(ctx, p.slot)
+}
+
+// awaitFirstEvent commits a row that is not measured, and waits for its message. A bridge may have its walsender long before it publishes.
+func (p *pass) awaitFirstEvent(ctx context.Context) error {
+	consumer, err := p.js.CreateConsumer(ctx, streamName, jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy})
+	if err != nil {
+		return err
+	}
+	if _, err := p.sql.Exec(ctx, `INSERT INTO `+tableName(0)+` (aggregate_type, aggregate_id, event_type, payload)
+		VALUES ('order', 'first', 'OrderPlaced', '{}')`); err != nil {
+		return err
+	}
+	if _, err := consumer.Next(jetstream.FetchMaxWait(stuck)); err != nil {
+		return fmt.Errorf("wait for the first event: %w", err)
+	}
+	return p.js.DeleteConsumer(ctx, streamName, consumer.CachedInfo().Name)
 }
 
 // commitAndReceive commits rows at a rate, and receives their events.
