@@ -135,7 +135,7 @@ faults-each: programs
 		$(GOTEST) -timeout 4h -parallel $(if $(filter 1,$(ROUNDS)),6,4) -v $(FLAGS) ./test/faults
 
 faults-commands: programs
-	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
+	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible|AFullTMPDIR' $(FLAGS) ./test/repair ./test/acceptance
 
 chaos: programs ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
 	$(if $(filter-out patroni%,$(ONLY)),,@scripts/setup.sh patroni)

@@ -1,6 +1,7 @@
 package repair_test
 
 import (
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -12,7 +13,9 @@ import (
 )
 
 func TestAFullTMPDIRSaysHowMuchIsNeededAndLosesNothing(t *testing.T) {
-	testkit.Long(t)
+	if os.Getenv("ROUNDS") == "" {
+		t.Skip("part of make faults, which needs root to mount a small disk")
+	}
 	t.Parallel()
 	s := env.New(t, env.Options{Config: env.Config + "slot: {verify_interval: 1s}\n"})
 	const insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 1000, 'e', '{}' FROM generate_series(1, $1) n"
