@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -93,7 +94,7 @@ func explainCapture(err error) error {
 	explained := explainMigration(err)
 	var pg *pgconn.PgError
 	var e *exitcode.Error
-	denied := errors.As(err, &pg) && pg.Code == "42501" && !namesGrant(pg)
+	denied := errors.As(err, &pg) && pg.Code == pgerr.InsufficientPrivilege && !namesGrant(pg)
 	if denied && errors.As(explained, &e) {
 		e.Hint = "run it as the owner of the table, or let a DBA run what --sql prints"
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -290,13 +291,13 @@ func explainMigration(err error) error {
 		e.Hint = "run this command with the newer tidegate; nothing was changed"
 	case pg != nil && (pg.Code == "0A000" || pg.Code == "58P01"):
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
-	case pg != nil && pg.Code == "42501" && errkind.NoPostGIS.Is(err):
+	case pg != nil && pg.Code == pgerr.InsufficientPrivilege && errkind.NoPostGIS.Is(err):
 		e.Hint = installPostGIS
 	case namesGrant(pg) && errkind.OnlyLooks.Is(err):
 		e.Hint = "run it as the owner of the database, with --url. If this role only has to see that no migration is pending: " + pg.Hint
 	case namesGrant(pg):
 		e.Hint = pg.Hint
-	case pg != nil && pg.Code == "42501" && !whileConnecting:
+	case pg != nil && pg.Code == pgerr.InsufficientPrivilege && !whileConnecting:
 		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints"
 	case pg != nil && pg.Code == "55P03":
 		e.Hint = "a long transaction uses the table: run it again later"
@@ -308,5 +309,5 @@ func explainMigration(err error) error {
 
 // namesGrant reports whether a migration was refused with the missing grant as its hint.
 func namesGrant(pg *pgconn.PgError) bool {
-	return pg != nil && pg.Code == "42501" && pg.SchemaName == migrations.Schema
+	return pg != nil && pg.Code == pgerr.InsufficientPrivilege && pg.SchemaName == migrations.Schema
 }

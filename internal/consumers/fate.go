@@ -3,14 +3,13 @@ package consumers
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -112,7 +111,7 @@ func (c *Consumer) recall(ctx context.Context, f *Fate, id string) {
 	)
 	forms := storedForms(id)
 	err := db.Conn.QueryRow(ctx, query, f.Name, forms).Scan(&at, &parked, &failure)
-	if pg, is := errors.AsType[*pgconn.PgError](err); is && pg.Code == "22P05" { // its encoding lacks a character, so it has only the hash
+	if pgerr.Is(err, pgerr.UntranslatableCharacter) { // its encoding lacks a character, so it has only the hash
 		err = db.Conn.QueryRow(ctx, query, f.Name, forms[:1]).Scan(&at, &parked, &failure)
 	}
 	switch {

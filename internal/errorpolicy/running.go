@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -78,8 +79,7 @@ func isDenied(err error) bool {
 	if coded, is := errors.AsType[*exitcode.Error](err); is {
 		return coded.Denied
 	}
-	refusal, is := errors.AsType[*pgconn.PgError](err)
-	return is && refusal.Code == "42501" || errors.Is(err, nats.ErrPermissionViolation)
+	return pgerr.Is(err, pgerr.InsufficientPrivilege) || errors.Is(err, nats.ErrPermissionViolation)
 }
 
 // lastingStates returns the SQLSTATEs that end a running bridge.

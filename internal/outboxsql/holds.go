@@ -2,15 +2,14 @@ package outboxsql
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // CheckConstraints returns an *event.SchemaError if the length, the domain or a constraint of a column excludes a value of only or
@@ -61,8 +60,7 @@ func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string,
 			" FROM (SELECT " + Literal(value) + "::" + typ + " AS " + ident(column) + ") AS t"
 		var held bool
 		err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&held)
-		const checkViolation = "23514"
-		if refusal := (*pgconn.PgError)(nil); err != nil && (!errors.As(err, &refusal) || refusal.Code != checkViolation) {
+		if err != nil && !pgerr.Is(err, pgerr.CheckViolation) {
 			return fmt.Errorf("check %s of %s: %w", key, t.Name, err)
 		}
 		if held {

@@ -2,12 +2,10 @@ package outboxsql
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // Activity is what the server's statistics and catalog say about a table with its partitions.
@@ -69,6 +67,5 @@ func (t *Table) MayRead(ctx context.Context, q Querier) (may bool, err error) {
 
 // TimedOut reports whether a statement was ended by statement_timeout or lock_timeout.
 func TimedOut(err error) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && (refusal.Code == "57014" || refusal.Code == "55P03")
+	return pgerr.Is(err, pgerr.QueryCanceled, pgerr.LockNotAvailable)
 }

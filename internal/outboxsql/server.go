@@ -18,6 +18,13 @@ func InsertLSN(ctx context.Context, conn *pgx.Conn) (decoder.LSN, error) {
 	return decoder.ParseLSN(lsn)
 }
 
+// IsConfirmed reports whether a slot exists, and is confirmed up to an LSN.
+func IsConfirmed(ctx context.Context, conn *pgx.Conn, slot string, upto decoder.LSN) (confirmed bool, err error) {
+	const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
+	err = conn.QueryRow(ctx, query, slot, upto.String()).Scan(&confirmed)
+	return confirmed, err
+}
+
 // FlushWAL lets the stream reach an LSN. It sends only flushed WAL, and an idle server leaves its last page unflushed for many seconds. So
 // this commits an empty message, or only a transaction id, which needs no privilege and is flushed after wal_writer_delay.
 func FlushWAL(ctx context.Context, conn *pgx.Conn, upto decoder.LSN) error {

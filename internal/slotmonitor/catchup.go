@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // readerProgress tells how far the reader of a slot has published. Rows prove to be published only by a snapshot, so a count includes all rows
@@ -45,8 +46,7 @@ func (p readerProgress) reaches(ctx context.Context, conn *pgx.Conn, s *Slot, ls
 		return await(ctx, min(storeWithin, p.maxWait), storeEvery, func() (bool, error) { return p.storedLSN() >= lsn, nil })
 	}
 	return await(ctx, min(confirmWithin, p.maxWait), confirmEvery, func() (confirmed bool, err error) {
-		const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
-		if err := conn.QueryRow(ctx, query, s.Name, lsn.String()).Scan(&confirmed); err != nil {
+		if confirmed, err = outboxsql.IsConfirmed(ctx, conn, s.Name, lsn); err != nil {
 			return false, fmt.Errorf("read confirmed LSN: %w", err)
 		}
 		return confirmed, nil

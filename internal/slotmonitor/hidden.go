@@ -2,18 +2,16 @@ package slotmonitor
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // isRefusal reports whether err says that a function is switched off, revoked, unsupported or missing.
 func isRefusal(err error) bool {
-	answer, answered := errors.AsType[*pgconn.PgError](err)
-	return answered && slices.Contains([]string{"55000", "42501", "0A000", "42883"}, answer.Code)
+	return pgerr.Is(err, pgerr.ObjectNotInPrerequisiteState, pgerr.InsufficientPrivilege, pgerr.FeatureNotSupported, pgerr.UndefinedFunction)
 }
 
 // view is ReadView. A source without a slot may be on a server that refuses the functions about WAL, and then sees no slots.

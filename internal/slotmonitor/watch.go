@@ -2,17 +2,16 @@ package slotmonitor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -282,8 +281,7 @@ func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if slot.Transient(err) {
 		return "", err
 	}
-	const queryCanceled = "57014"
-	if server, ok := errors.AsType[*pgconn.PgError](err); ok && server.Code == queryCanceled {
+	if pgerr.Is(err, pgerr.QueryCanceled) {
 		return "", err
 	}
 	return err.Error(), nil

@@ -32,7 +32,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		if l != nil {
 			continue
 		}
-		if l, err = lookup.NewWithLogin(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Log); err != nil {
+		if l, err = lookup.New(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Log); err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "check postgres.lookup_url"}
 		}
 	}
@@ -42,7 +42,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 // TryLookup tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
 // It asks for the made-up id 0, on connections of its own, and ignores whether that feature exists.
 func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away string, err error) {
-	l, err := lookup.NewWithLogin(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +59,7 @@ const sampleBytes = 1 << 20
 
 // LookUpSample returns the geometries of a few features, without versions and properties. It asks the primary, on a connection of its own.
 func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids []string) ([]geometry.Feature, error) {
-	l, err := lookup.NewWithLogin(cfg.Postgres.Lookup(), "", cfg.Login, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(cfg.Postgres.Lookup(), "", cfg.Login, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}

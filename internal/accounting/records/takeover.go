@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -146,9 +145,8 @@ func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began
 		return nil, err
 	}
 	k, err := t.ReadTakeover(ctx, tx, began)
-	refusal := (*pgconn.PgError)(nil)
 	switch {
-	case errors.As(err, &refusal) && refusal.Code == "42501": // a slot needs no privilege on the table
+	case pgerr.Is(err, pgerr.InsufficientPrivilege): // a slot needs no privilege on the table
 		s.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)
 		return nil, nil
 	case err != nil:

@@ -159,8 +159,7 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 	}
 	_ = outboxsql.FlushWAL(bounded, r.SQL, lsn) // without it, the wait only takes longer
 	return r.await(ctx, records.VerifyBacklog, func(ctx context.Context) (confirmed bool, err error) {
-		const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
-		err = r.SQL.QueryRow(ctx, query, r.Source.Slot.Slot, lsn.String()).Scan(&confirmed)
+		confirmed, err = outboxsql.IsConfirmed(ctx, r.SQL, r.Source.Slot.Slot, lsn)
 		if err != nil || !confirmed {
 			return false, err
 		}

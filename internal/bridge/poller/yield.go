@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -21,7 +22,7 @@ const yieldSoon = "lock_timeout = '250ms'"
 // retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
 // one that is needed.
 func retryIfAltered(err error) error {
-	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42703" {
+	if pgerr.Is(err, pgerr.UndefinedColumn) {
 		return fmt.Errorf("a table was altered: %s: %w", err.Error(), errorpolicy.ErrOutboxChanged)
 	}
 	return err

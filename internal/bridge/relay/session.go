@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
@@ -16,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -192,8 +192,7 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 		return nil, err
 	}
 	created, err := b.createWithRetries(ctx, next != pipeline.ModeCreate)
-	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) && refusal.Code == "42710" { // duplicate_object
+	if pgerr.Is(err, pgerr.DuplicateObject) {
 		return nil, fmt.Errorf("create slot %s: %w", b.slotName(), errorpolicy.ErrConcurrentStart)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -44,7 +45,7 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 		}
 	}
 	err := s.findFork(ctx, sql, c.Slot, pgquote.Ident(c.Publication), cp)
-	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42704" { // the drift check reports a missing publication
+	if pgerr.Is(err, pgerr.UndefinedObject) { // the drift check reports a missing publication
 		return nil
 	}
 	return err

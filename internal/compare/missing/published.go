@@ -2,14 +2,13 @@ package missing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // PublishedAs describes under which message ids, and to which stream, an outbox is published, and which rows are older than that. It is
@@ -61,8 +60,7 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 // After a timeout, or if the role may not read the table, it returns zoneSlack from now, so that the existing rows count as redated.
 func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.Time, error) {
 	key, err := t.NewestKey(ctx, conn)
-	var refusal *pgconn.PgError
-	denied := errors.As(err, &refusal) && refusal.Code == "42501" // a slot needs no privilege on the table
+	denied := pgerr.Is(err, pgerr.InsufficientPrivilege) // a slot needs no privilege on the table
 	if outboxsql.TimedOut(err) || denied {
 		return time.Now().Add(zoneSlack), nil
 	}

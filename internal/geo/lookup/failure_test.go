@@ -211,7 +211,7 @@ func standby(t *testing.T, pg *testkit.PG) {
 }
 
 func TestInvalidURLIsRefused(t *testing.T) {
-	if _, err := lookup.New("postgres://localhost:port/app", "", nil); err == nil {
+	if _, err := lookup.New("postgres://localhost:port/app", "", nil, nil); err == nil {
 		t.Error("no error")
 	}
 }

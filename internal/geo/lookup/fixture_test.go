@@ -44,7 +44,7 @@ func newFixtureOn(t testing.TB, pg *testkit.PG, columns string) *fixture {
 
 func open(t testing.TB, url string) *lookup.Lookup {
 	t.Helper()
-	l, err := lookup.New(url, "", slog.New(slog.DiscardHandler))
+	l, err := lookup.New(url, "", nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

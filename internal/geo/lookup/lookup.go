@@ -91,12 +91,8 @@ type Lookup struct {
 
 // New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
 // empty, it is the server to ask before the primary: a standby, or the primary through another address.
-func New(primary, first string, log *slog.Logger) (*Lookup, error) {
-	return NewWithLogin(primary, first, nil, log)
-}
-
-// NewWithLogin is New for credentials that may change.
-func NewWithLogin(primary, first string, login Login, log *slog.Logger) (*Lookup, error) {
+// login supplies credentials that may change. It may be nil.
+func New(primary, first string, login Login, log *slog.Logger) (*Lookup, error) {
 	l, err := newLookup(server{primary, login}, log)
 	if err != nil || first == "" {
 		return l, err

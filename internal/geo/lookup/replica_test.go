@@ -36,7 +36,7 @@ func newReplicaFixture(t *testing.T) *replicaFixture {
 		t.Fatal(err)
 	}
 	p.standby, p.control = standby.URL(config.Database), standby.URL("postgres")
-	p.lookup, err = lookup.New(p.url, p.standby, slog.New(slog.NewTextHandler(&p.log, nil)))
+	p.lookup, err = lookup.New(p.url, p.standby, nil, slog.New(slog.NewTextHandler(&p.log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func (p *replicaFixture) testPromotedStandbyIsNotAsked(t *testing.T) {
 func TestLookupURLMayPointToThePrimary(t *testing.T) {
 	f := newFixture(t, "id int PRIMARY KEY, version int, geom geometry")
 	f.exec("INSERT INTO features VALUES (1, 1, 'SRID=4326;POINT(1 1)')")
-	l, err := lookup.New(f.url, f.url, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(f.url, f.url, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

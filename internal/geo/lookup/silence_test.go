@@ -66,7 +66,7 @@ func TestSlowStatementKeepsItsConnection(t *testing.T) {
 	f.exec("INSERT INTO features VALUES (2, 1, 'SRID=4326;POINT(13.405 52.525)')")
 	f.exec(insertComb)
 	var log logBuffer
-	l, err := lookup.New(f.url, "", slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	l, err := lookup.New(f.url, "", nil, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if err != nil {
 		t.Fatal(err)
 	}

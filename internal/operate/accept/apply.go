@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -112,11 +112,7 @@ var (
 
 // IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free.
 func IsOvertaken(err error) bool {
-	const objectInUse = "55006"
-	if refusal, is := errors.AsType[*pgconn.PgError](err); is && refusal.Code == objectInUse {
-		return true
-	}
-	return errors.Is(err, errWritten) || errors.Is(err, errRunning)
+	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errRunning)
 }
 
 const stopAll = "stop all instances of the bridge first"

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
@@ -111,7 +112,7 @@ func TestRefusalIsRetriedOnlyWithAChatAndPostedOnce(t *testing.T) {
 			go m.alerter.Run(t.Context())
 			go r.watch(t.Context(), nil)
 
-			refusal := &pgconn.PgError{Code: insufficientPrivilege}
+			refusal := &pgconn.PgError{Code: pgerr.InsufficientPrivilege}
 			err := r.retryRefusals(t.Context(), func() error { attempts++; return refusal }, func() int { return c.missing })
 			if !errors.Is(err, refusal) || time.Since(began) != c.lasts || attempts != c.attempts || len(room.Posts()) != c.posts {
 				t.Errorf("%s: %v after %v and %d attempts; the chat has %v", name, err, time.Since(began), attempts, room.Posts())

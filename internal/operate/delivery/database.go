@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -19,8 +20,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
-
-const insufficientPrivilege = "42501"
 
 // newPool returns the pool for the inbox's tables. It works through a pooler in transaction mode.
 func (r *run) newPool(ctx context.Context) (*pgxpool.Pool, error) {
@@ -90,7 +89,7 @@ func (r *run) prepareTables(ctx context.Context, pool *pgxpool.Pool) error {
 		return missingTables(errors.New("the database lacks the tables of the schema tidegate_inbox"), "add --create-tables. Or, in a migration, run")
 	case r.CreateTables:
 		err := deliver.CreateTables(ctx, pool, r.source.Log)
-		if sqlState(err) != insufficientPrivilege {
+		if !pgerr.Is(err, pgerr.InsufficientPrivilege) {
 			return err
 		}
 		if !exist {
@@ -134,13 +133,6 @@ func missingTables(err error, advice string) error {
 	return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("deliver: %w", err), Hint: advice + " the output of tidegate deliver --print-schema"}
 }
 
-func sqlState(err error) string {
-	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return server.Code
-	}
-	return ""
-}
-
 // explain adds an exit code and advice to an error of the inbox. An error that comes neither from PostgreSQL nor from a closed connection to
 // NATS counts as one of the flags.
 func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error {
@@ -149,7 +141,7 @@ func (r *run) explain(ctx context.Context, pool *pgxpool.Pool, err error) error 
 		return nil
 	case errors.Is(err, nats.ErrConnectionClosed):
 		return &exitcode.Error{Code: exitcode.NATS, Err: fmt.Errorf("deliver: %w", nats.ErrConnectionClosed), Hint: "check the credentials for NATS, and start again"}
-	case sqlState(err) != "":
+	case pgerr.Code(err) != "":
 		return errorpolicy.ToExit(r.explainDatabase(ctx, pool, err))
 	}
 	return &exitcode.Error{Code: exitcode.Usage, Err: inFlags(err)}
@@ -166,7 +158,7 @@ func (r *run) explainDatabase(ctx context.Context, pool *pgxpool.Pool, err error
 	switch server.Code {
 	case "42P01", "3F000", "42703": // no such table, schema or column
 		return missingTables(server, "add --create-tables. Or, in a migration, run")
-	case insufficientPrivilege:
+	case pgerr.InsufficientPrivilege:
 		if pool.QueryRow(ctx, "SELECT current_user").Scan(&role) != nil { // the role may not connect
 			return err
 		}

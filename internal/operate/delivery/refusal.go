@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -72,7 +73,7 @@ func (r *run) postEnd(ctx context.Context, err error) {
 
 // isRefusal reports whether a privilege is missing, or a login is refused that has not worked. One that has may be renewed by a restart.
 func (r *run) isRefusal(err error) bool {
-	if sqlState(err) == insufficientPrivilege || errors.Is(err, nats.ErrPermissionViolation) {
+	if pgerr.Is(err, pgerr.InsufficientPrivilege) || errors.Is(err, nats.ErrPermissionViolation) {
 		return true
 	}
 	if err == nil || r.monitoring.health.WasReady() {

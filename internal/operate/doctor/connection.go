@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -190,9 +191,9 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 			script += " --provider " + f.provider
 		}
 		return []Step{step(Do, "run the SQL that this command prints, which creates the role"), step(Command, "%s", script)}
-	case pg.Code == "42501" && strings.Contains(pg.Message, "permission denied for database"):
+	case pg.Code == pgerr.InsufficientPrivilege && strings.Contains(pg.Message, "permission denied for database"):
 		return []Step{as("the database's owner"), step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
-	case pg.Code == "42501":
+	case pg.Code == pgerr.InsufficientPrivilege:
 		return f.letReplicate(at.User)
 	case pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders"):
 		return f.orPoll(f.setting("max_wal_senders", "20", true)...)

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -40,7 +41,7 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 		}
 
 		s, err := f.sample(ctx, o, t.outbox, true)
-		if hasState(err, canceled) { // no index has the order
+		if pgerr.Is(err, pgerr.QueryCanceled) { // no index has the order
 			s, err = f.sample(ctx, o, t.outbox, false)
 		}
 		if err != nil {

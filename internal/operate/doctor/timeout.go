@@ -5,16 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
-)
-
-// SQLSTATEs of statement_timeout and lock_timeout.
-const (
-	canceled = "57014"
-	locked   = "55P03"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // TimedOut counts the findings that are unknown because a server did not answer in time.
@@ -39,18 +33,13 @@ func isTimeout(err error) bool {
 	if errors.As(err, &late) && late.Timeout() {
 		return true
 	}
-	return errors.Is(err, nats.ErrTimeout) || hasState(err, canceled) || hasState(err, locked)
-}
-
-func hasState(err error, code string) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && refusal.Code == code
+	return errors.Is(err, nats.ErrTimeout) || pgerr.Is(err, pgerr.QueryCanceled, pgerr.LockNotAvailable)
 }
 
 // couldNotSample returns the finding for a failed read that stops on purpose when a table is large. That is no timeout, unless the table is
 // locked. If the server does not answer at all, the check's own time ends. The steps in right grant access to the table.
 func couldNotSample(what string, err error, right ...Step) Finding {
-	if isTimeout(err) && !hasState(err, locked) {
+	if isTimeout(err) && !pgerr.Is(err, pgerr.LockNotAvailable) {
 		return couldNotCheck(what+" in the time allowed for it", nil)
 	}
 	return couldNotCheck(what, err, right...)

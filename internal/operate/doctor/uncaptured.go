@@ -2,12 +2,11 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -32,9 +31,8 @@ func checkUncaptured(ctx context.Context, f *Facts) []Finding {
 		})
 	}
 
-	var pg *pgconn.PgError
 	switch {
-	case errors.As(err, &pg) && pg.Code == "42P01": // the database has no capture triggers
+	case pgerr.Is(err, pgerr.UndefinedTable): // the database has no capture triggers
 		return nil
 	case err != nil:
 		return one(couldNotCheck("tidegate.uncaptured", err))

@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -179,7 +180,7 @@ func (x *explaining) read(ctx context.Context) error {
 				Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid id for %s: %s", x.out.ID, x.out.Table, pg.Message),
 				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(x.out.ID),
 			}
-		case pg.Code == "42501":
+		case pg.Code == pgerr.InsufficientPrivilege:
 			const seeEveryRow = "if the table has row security, the role must see every row"
 			hint := cmp.Or(privilege.Advice(ctx, x.sql.PgConn(), x.out.Table), seeEveryRow)
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
@@ -258,7 +259,7 @@ func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) (int, error
 	for _, r := range rows {
 		r.Table = &places
 	}
-	l, err := lookup.NewWithLogin(x.Source.Config.Postgres.Lookup(), x.Source.Config.Postgres.LookupURL, x.Source.Config.Login, x.Source.Log)
+	l, err := lookup.New(x.Source.Config.Postgres.Lookup(), x.Source.Config.Postgres.LookupURL, x.Source.Config.Login, x.Source.Log)
 	if err != nil {
 		return 0, err
 	}

@@ -4,7 +4,6 @@ package firststart
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -14,13 +13,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
@@ -223,8 +222,7 @@ func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *outboxsql.Ta
 		sql := "SELECT count(*) FILTER (WHERE " + t.IsDue() + "), count(*) FILTER (WHERE NOT " + t.IsDue() + ")" + t.From() + " WHERE " + t.Unpublished()
 		return tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&p.Publish, &p.NotDue)
 	})
-	const canceled = "57014"
-	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == canceled {
+	if pgerr.Is(err, pgerr.QueryCanceled) {
 		return nil
 	}
 	p.exact = err == nil

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -137,7 +137,7 @@ func idsOf(events []Event) (ids []int64) {
 
 // explain adds an exit code to an error; nil stays nil. For a missing privilege, action completes "role R may not … consumer C".
 func (in *Inbox) explain(err error, action string) error {
-	if pg, is := errors.AsType[*pgconn.PgError](err); !is || pg.Code != "42501" {
+	if !pgerr.Is(err, pgerr.InsufficientPrivilege) {
 		return errorpolicy.ToExit(err)
 	}
 	role := in.pool.Config().ConnConfig.User

@@ -2,17 +2,16 @@ package maintain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -92,10 +91,10 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 		name := partitionName(t.Table, from, length)
 		m.showProgress("creating partition "+name, 0)
 		err := m.attach(ctx, t, name, last.Options, from, from.Add(length), limit)
-		switch code := sqlState(err); {
-		case code == checkViolation: // the default partition has rows of this range already
+		switch code := pgerr.Code(err); {
+		case code == pgerr.CheckViolation: // the default partition has rows of this range already
 			continue
-		case code == queryCanceled:
+		case code == pgerr.QueryCanceled:
 			return &exitcode.Error{
 				Code: exitcode.Postgres, Err: fmt.Errorf("create partition %s: the default partition is too large to be checked while writers wait", name),
 				Hint: "see docs/maintenance.md, \"A large default partition\"",
@@ -228,31 +227,14 @@ func (m *Maintainer) inOwnerTx(ctx context.Context, t *outbox, do func(pgx.Tx) e
 			}
 			return do(tx)
 		})
-		if sqlState(err) == insufficientPrivilege {
+		if pgerr.Is(err, pgerr.InsufficientPrivilege) {
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: fmt.Sprintf("only the owner may change partitions: GRANT %s TO %s", owner, user)}
 		}
-		if sqlState(err) != lockNotAvailable || try == lockTries {
+		if !pgerr.Is(err, pgerr.LockNotAvailable) || try == lockTries {
 			return err
 		}
 		if err := retry.Sleep(ctx, lockPause); err != nil {
 			return err
 		}
 	}
-}
-
-// Error codes of PostgreSQL.
-const (
-	checkViolation        = "23514"
-	insufficientPrivilege = "42501"
-	lockNotAvailable      = "55P03"
-	queryCanceled         = "57014"
-)
-
-// sqlState returns the error code of PostgreSQL, or "" if err has none.
-func sqlState(err error) string {
-	var refused *pgconn.PgError
-	if errors.As(err, &refused) {
-		return refused.Code
-	}
-	return ""
 }

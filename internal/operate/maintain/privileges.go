@@ -8,12 +8,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // adviseRole names the role of tidegate maintain if a privilege is missing.
 func (m *Maintainer) adviseRole(err error) error {
-	if sqlState(err) != insufficientPrivilege || errorpolicy.IsCoded(err) || m.change == nil {
+	if !pgerr.Is(err, pgerr.InsufficientPrivilege) || errorpolicy.IsCoded(err) || m.change == nil {
 		return err
 	}
 	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.roleHint()}
@@ -57,7 +58,7 @@ func (m *Maintainer) checkMayPartition(ctx context.Context, t *outbox) error {
 	}
 
 	err := m.inOwnerTx(ctx, t, func(pgx.Tx) error { return nil })
-	if sqlState(err) == insufficientPrivilege {
+	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
 		t.Denied = exitcode.Hint(err)
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -90,7 +91,7 @@ func (m *Maintainer) adviseOnRefusal(ctx context.Context, t *outbox, err error) 
 	switch {
 	case outboxsql.IsRefusal(err):
 		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: t.sql.AdviseOnRefusal(ctx, m.change, err)}
-	case sqlState(err) == insufficientPrivilege:
+	case pgerr.Is(err, pgerr.InsufficientPrivilege):
 		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.deleteHint(ctx, t)}
 	}
 	return err

@@ -9,15 +9,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-)
-
-// SQLSTATEs of a failed script.
-const (
-	insufficientPrivilege = "42501"
-	lockNotAvailable      = "55P03"
 )
 
 // checkTables refuses a reset if a table is missing, or if the administrator does not own one that is published.
@@ -102,7 +97,7 @@ func (r *Removal) explainScript(ctx context.Context, failure error) error {
 }
 
 func (r *Removal) adviseOnScript(ctx context.Context, failure *pgconn.PgError) string {
-	denied := failure.Code == insufficientPrivilege
+	denied := failure.Code == pgerr.InsufficientPrivilege
 	owner, publication := r.neededOwner(ctx)
 	switch {
 	case denied && publication != "":
@@ -114,7 +109,7 @@ func (r *Removal) adviseOnScript(ctx context.Context, failure *pgconn.PgError) s
 		return "this command runs the script, as the role of --admin-url. " + failure.Hint
 	case denied:
 		return "in --admin-url, name a role that also owns what the error names"
-	case failure.Code == lockNotAvailable:
+	case failure.Code == pgerr.LockNotAvailable:
 		return "stop your application, end open transactions on its tables, and repeat this command"
 	}
 	return "make the tables fit the configuration, and repeat this command. tidegate doctor shows what differs"

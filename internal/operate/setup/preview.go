@@ -2,7 +2,6 @@ package setup
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"os"
@@ -10,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
@@ -18,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -84,8 +83,7 @@ func (f *Found) readNewest(ctx context.Context, src *source.Source) {
 	newest, err := explain.Newest(ctx, src, f.Table)
 	if err != nil {
 		f.Problem = "cannot be shown: " + pgsession.OneLine(err).Error()
-		refusal, isAnswer := errors.AsType[*pgconn.PgError](err)
-		f.Denied = isAnswer && refusal.Code == "42501"
+		f.Denied = pgerr.Is(err, pgerr.InsufficientPrivilege)
 		return
 	}
 	if newest == nil {

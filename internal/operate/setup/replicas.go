@@ -21,15 +21,16 @@ func (d *decision) addReplicas() {
 		return
 	}
 
+	replicas := strconv.Itoa(fitness.SafeReplicas)
 	if why := whyNoReplicas(nats); why != "" {
 		d.note("A new stream keeps one replica, because " + why + ". " +
-			"If NATS has room for it on three JetStream servers, set streams[].replicas to 3 before the first start.")
+			"If NATS has room for it on three JetStream servers, set streams[].replicas to " + replicas + " before the first start.")
 		return
 	}
 
-	stream := map[string]string{"name": nats.Stream, "replicas": strconv.Itoa(fitness.SafeReplicas)}
+	stream := map[string]string{"name": nats.Stream, "replicas": replicas}
 	d.Draft.Streams = []config.DraftItem{{Values: stream}}
-	d.note("NATS is a cluster, so stream " + nats.Stream + " gets 3 replicas. Events are then stored while any one server is down.")
+	d.note("NATS is a cluster, so stream " + nats.Stream + " gets " + replicas + " replicas. Events are then stored while any one server is down.")
 }
 
 // whyNoReplicas returns what is missing from the proof that there is room for three replicas, or "".

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // Fault says why a connection to a server cannot be made. It is empty if none is known. The values are labels of a metric.
@@ -52,9 +52,7 @@ func (a *Attempts) Record(name string, err error) {
 
 // lacksPrivilege reports whether PostgreSQL has accepted the credentials, but the role may not connect or replicate.
 func lacksPrivilege(err error) bool {
-	const insufficientPrivilege = "42501"
-	server, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && server.Code == insufficientPrivilege
+	return pgerr.Is(err, pgerr.InsufficientPrivilege)
 }
 
 // Fault returns the fault of the latest attempt that has failed, unless that login has worked since, or was not tried for a minute.

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -91,7 +91,7 @@ func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error
 	if err == nil {
 		err = rollbackErr
 	}
-	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "XX000" && q.Box != nil {
+	if pgerr.Is(err, pgerr.InternalError) && q.Box != nil {
 		q.Box = nil // PostGIS cannot transform some row. Too many rows do no harm.
 		return ReadChunk(ctx, conn, q)
 	}

@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -102,8 +102,7 @@ func ReadPart(ctx context.Context, q outboxsql.Querier, shape *changes.Shape, oi
 const briefly = "100ms"
 
 func isLocked(err error) bool {
-	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && (pg.Code == "55P03" || pg.Code == "40P01") // lock_not_available, deadlock_detected
+	return pgerr.Is(err, pgerr.LockNotAvailable, pgerr.DeadlockDetected)
 }
 
 // readEmpty returns the tables whose files have never had a row, and an LSN after it has seen that. VACUUM can shrink a file to nothing, but
@@ -132,7 +131,7 @@ func readKept(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, oids []
 			WHERE ctid = ANY (ARRAY(SELECT format('(%s,%s)', page, line)::tid FROM generate_series(0, 3) page, generate_series(1, 64) line))
 			  AND tableoid = ANY ($1) AND age(xmin) > age($2::text::xid))`, oids, strconv.FormatUint(checked%(1<<32), 10)).Scan(&kept)
 	})
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (pg.Code == "42501" || pg.Code == "42P01") {
+	if pgerr.Is(err, pgerr.InsufficientPrivilege, pgerr.UndefinedTable) {
 		return nil, nil // privileges on columns do not include xmin, or the table is gone
 	}
 	return kept, err

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
@@ -196,7 +196,7 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
 			return err
 		})
-		if pg := (*pgconn.PgError)(nil); errors.As(failed, &pg) && pg.Code == "42501" { // insufficient_privilege
+		if pgerr.Is(failed, pgerr.InsufficientPrivilege) {
 			m.added = shape.OID
 		}
 		in, err = read()
