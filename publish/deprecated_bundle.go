@@ -26,7 +26,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
-
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
