@@ -227,3 +227,16 @@ func waitMonitorMetrics(t *testing.T, file string, lines ...string) {
 		t.Error(err)
 	}
 }
+
+func TestWALOfOthersHidesOnlyAReassuringLimit(t *testing.T) {
+	for retained, want := range map[slotmonitor.Number]string{1: "without the WAL that others retain", 60: "40 B left", 200: "nothing left"} {
+		f := &condition.Facts{
+			Slot:   &slotmonitor.Report{Exists: true, Retained: retained, Limit: 100, Safe: 100, Used: retained / 100},
+			Server: &slotmonitor.Server{Archiver: &slotmonitor.Archiver{Retained: 1 << 30}},
+			Limits: slotmonitor.Limits{Warn: slotmonitor.Bound{Used: 0.5}},
+		}
+		if got := roomText(f); !strings.HasSuffix(got, want) {
+			t.Errorf("with %v of 100 bytes, status says %q, want %q", retained, got, want)
+		}
+	}
+}

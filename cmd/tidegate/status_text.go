@@ -137,11 +137,7 @@ func addBacklog(facts *screen.Facts, f *condition.Facts) {
 func addSlot(facts *screen.Facts, f *condition.Facts, findings []condition.Finding) {
 	r := f.Slot
 	if r.Exists && r.Level != slotmonitor.Lost {
-		room := r.LimitText()
-		if len(condition.OtherWAL(f.Server, f.Limits)) > 0 {
-			room = "without the WAL that others retain"
-		}
-		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), room)
+		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), roomText(f))
 		facts.Add("growth", "%s", growthText(r))
 	}
 	facts.Add("spill files", "%s", r.Spill.Text())
@@ -152,6 +148,15 @@ func addSlot(facts *screen.Facts, f *condition.Facts, findings []condition.Findi
 			facts.Add("cause", "%s", screen.Cause(c.Text))
 		}
 	}
+}
+
+// roomText says how much of its limit the slot has used. While others fill the disk, it leaves out a share that would reassure.
+func roomText(f *condition.Facts) string {
+	isNearLimit := float64(f.Slot.Used) >= f.Limits.Warn.Used
+	if !isNearLimit && len(condition.OtherWAL(f.Server, f.Limits)) > 0 {
+		return "without the WAL that others retain"
+	}
+	return f.Slot.LimitText()
 }
 
 // addOtherSlots adds the slots for which a monitor may have alerted. A single look does not show whether they move.
