@@ -95,6 +95,8 @@ func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 		rows   = "outbox_unpublished_rows"
 		age    = "outbox_oldest_unpublished_age_seconds"
 		lost   = "tidegate_reconnects_total"
+
+		archiver = "tidegate_archiver_retained_bytes"
 	)
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -105,7 +107,7 @@ func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 			fromPostgres := []string{age}
 			if !mode.Polls() {
 				config += "slot: {heartbeat_interval: 1s}\n"
-				fromPostgres = append(fromPostgres, "tidegate_slot_", "tidegate_heartbeat_seconds", "tidegate_parked_", "tidegate_confirmed_lsn", "tidegate_received_lsn")
+				fromPostgres = append(fromPostgres, "tidegate_slot_", archiver, "tidegate_heartbeat_seconds", "tidegate_parked_", "tidegate_confirmed_lsn", "tidegate_received_lsn")
 			}
 			s := env.New(t, env.Options{Mode: mode, Config: config})
 			bridge := s.Start(t)
@@ -124,7 +126,7 @@ func TestMetricsNeverShowWhatCannotBeRead(t *testing.T) {
 			if mode.Polls() {
 				awaitGauges(t, second, "after a start without NATS", map[string]float64{rows: 20}, age)
 			} else {
-				awaitGauges(t, second, "after a start without NATS", nil, "outbox_", "tidegate_slot_")
+				awaitGauges(t, second, "after a start without NATS", nil, "outbox_", "tidegate_slot_", archiver)
 			}
 			testkit.Eventually(t, time.Minute, func() bool { return bridge.Metric(t, age) > 2 }, "the backlog ages")
 			if first, late := bridge.Metric(t, lost), second.Metric(t, lost); first != 1 || late != 0 {
