@@ -16,7 +16,8 @@ func TestBucketFullOfDiscardedRowsIsFreedByForget(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
 	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
-		SELECT 'bad', n, 'large', jsonb_build_object('pad', repeat('x', 2000)) FROM generate_series(1, 200) n`)
+		SELECT 'bad', n, 'large', jsonb_build_object('pad', repeat('x', 2000)) FROM generate_series(1, 150) n`)
+	// The bucket holds about 100 rows. The others must not fill it again, or the order of the partitions would decide whether z is published.
 	b := e.start(pollConfig + "park: {max_bytes: 128KiB}\n")
 	testkit.Eventually(t, 20*time.Second, func() bool { return b.log.has("publishing is paused") }, "the bucket is full")
 	e.Resolve(parking.Discard, e.RowsIn(parking.Parked)[1:])
