@@ -112,7 +112,8 @@ func takeForecasts(reports []slotmonitor.Report, bridge *relay.Status) {
 func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o slotmonitor.Options, asJSON bool) error {
 	var bridge *relay.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
-		if bridge, _ = status.Ask(ctx, cfg, cfg.HTTP.Listen); bridge == nil { // The bridge is optional.
+		bridge, _ = status.Ask(ctx, cfg, cfg.HTTP.Listen) // The bridge is optional.
+		if bridge == nil {
 			return nil
 		}
 		return &bridge.Bridge

@@ -107,7 +107,9 @@ func (f *Facts) levelOfWAL(r *slotmonitor.Report) (slotmonitor.Level, []string) 
 
 // onlyWAL returns the limits without those for old rows and an absent reader.
 func onlyWAL(l slotmonitor.Limits) slotmonitor.Limits {
-	l.Warn.Age, l.Critical.Age, l.Critical.Inactive = 0, 0, 0
+	l.Warn.Age = 0
+	l.Critical.Age = 0
+	l.Critical.Inactive = 0
 	return l
 }
 

@@ -20,9 +20,7 @@ func TestFetchAsksAgainUntilANewConsumerIsReached(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	conn, err := publish.Connect(ctx, publish.Config{URL: natstest.Start(t, nil).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
-	must(conn, err)
-	t.Cleanup(conn.Close)
+	conn := connectToNewServer(t)
 
 	answers := make(chan *nats.Msg, 2)
 	answers <- &nats.Msg{Header: nats.Header{"Status": {"503"}}}
@@ -47,9 +45,7 @@ func TestFetchObeysTheLargestBatch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	conn, err := publish.Connect(ctx, publish.Config{URL: natstest.Start(t, nil).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
-	must(conn, err)
-	t.Cleanup(conn.Close)
+	conn := connectToNewServer(t)
 
 	const stored = 10
 	js := conn.JetStream()
@@ -66,4 +62,14 @@ func TestFetchObeysTheLargestBatch(t *testing.T) {
 			t.Errorf("asked for %d of %d messages, and got %d (%v)", wanted, stored, len(got), err)
 		}
 	}
+}
+
+func connectToNewServer(t *testing.T) *publish.Conn {
+	t.Helper()
+	conn, err := publish.Connect(t.Context(), publish.Config{URL: natstest.Start(t, nil).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	return conn
 }

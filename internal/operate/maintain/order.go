@@ -28,7 +28,8 @@ func orderOf(ctx context.Context, q *pgx.Conn, t *outboxsql.Table, from string) 
 		return order{}, err
 	}
 	var o order
-	if o.Index, o.indexed = indexes.Ordering(t.Growing()...); !o.indexed {
+	o.Index, o.indexed = indexes.Ordering(t.Growing()...)
+	if !o.indexed {
 		o.Column = t.CreatedName()
 	}
 

@@ -52,7 +52,9 @@ func (j *Judge) Facts(c Check) condition.Facts {
 
 	if answer := j.preferActive(c.Answer); answer != nil {
 		f.Bridge, f.Uptime = &answer.Bridge, c.Answer.Uptime.Duration()
-		f.Tables, f.Unsent, f.Consumers = answer.Tables, answer.Unsent, answer.Consumers
+		f.Tables = answer.Tables
+		f.Unsent = answer.Unsent
+		f.Consumers = answer.Consumers
 	}
 	return f
 }

@@ -69,7 +69,8 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	s.Skipped = answer.Skipped
 	s.Uncounted = answer.Uncounted
 	s.Verified = answer.Verified
-	if s.Consumers = answer.Consumers; s.Consumers != nil {
+	s.Consumers = answer.Consumers
+	if s.Consumers != nil {
 		s.Consumers.Problems = nil // They are for the monitor. tidegate consumers lists all.
 	}
 

@@ -168,7 +168,8 @@ func (t *timing) isOver(now time.Time) bool {
 // isNews reports whether a finding has lasted, and is missing from the messages of the open alert.
 func (t *timing) isNews(f Finding) bool {
 	wasCritical := !t.posted[topic{f.Key, Critical}].IsZero()
-	return t.belongs(f) && !t.wasPosted(f) && !wasCritical && t.topics[f.topic()].lastedEnough
+	isKnown := t.wasPosted(f) || wasCritical
+	return t.belongs(f) && !isKnown && t.topics[f.topic()].lastedEnough
 }
 
 // belongs reports whether a finding may be in a message of the open alert. A critical one that has not lasted stays out of a warning.
