@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -41,6 +42,14 @@ func PgBouncer(t testing.TB, database string, settings ...string) string {
 	return u.String()
 }
 
+// poolerPorts holds the ports that lead to a PgBouncer.
+var poolerPorts sync.Map
+
+func isPooler(port uint16) bool {
+	_, is := poolerPorts.Load(int(port))
+	return is
+}
+
 // withoutCancels returns an address that passes every connection on to target, except requests to cancel a query. PgBouncer 1.18
 // and 1.19.0 crash if the sender of such a request leaves before the answer (https://github.com/pgbouncer/pgbouncer/pull/846). pgx sends one
 // in the background when a context ends, so any process that exits may do that. PostgreSQL never promises that a request has an effect.
@@ -61,6 +70,10 @@ func withoutCancels(t testing.TB, target string, certs *Certs) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() }) // the connections end with PgBouncer
+	port := listener.Addr().(*net.TCPAddr).Port
+	poolerPorts.Store(port, true)
+	t.Cleanup(func() { poolerPorts.Delete(port) })
+
 	go func() {
 		for {
 			client, err := listener.Accept()

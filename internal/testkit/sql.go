@@ -65,6 +65,9 @@ func dial(t testing.TB, url string) *pgx.Conn {
 	}
 	config.StatementCacheCapacity, config.DescriptionCacheCapacity = 0, 0 // tests change tables, which would invalidate the caches
 	config.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
+	if isPooler(config.Port) { // it may change the session between describing a statement and running it
+		config.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
 	conn, err := pgx.ConnectConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
