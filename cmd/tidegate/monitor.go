@@ -142,7 +142,7 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o s
 	}
 
 	takeForecasts(reports, bridge)
-	printSlots(out, reports, onStandbys, archiver, o.Slot)
+	printSlots(out, reports, onStandbys, archiver, o)
 	if err == nil && slices.ContainsFunc(reports, func(r slotmonitor.Report) bool { return r.Level.Bad() }) {
 		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
@@ -172,15 +172,16 @@ func notSeen(err error) error {
 	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "check postgres.url; any role that can log in will do"}
 }
 
-// printSlots prints a table of all slots. own is the name of the bridge's.
-func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, archiver *slotmonitor.Archiver, own string) {
+// printSlots prints a table of all slots.
+func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, archiver *slotmonitor.Archiver, o slotmonitor.Options) {
+	server := &slotmonitor.Server{Archiver: archiver} // other slots have their own lines
 	var table [][]string
 	var troubled []string
 	worst, next := screen.Good, ""
 	for i := range reports {
 		r := &reports[i]
 		left := r.Safe
-		if archiver != nil {
+		if condition.RoomMisleads(r, server, o.Limits) {
 			left = slotmonitor.Unknown()
 		}
 		table = append(table, []string{
@@ -193,9 +194,9 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 		if worst != screen.Bad {
 			worst = toneOf(r.Level)
 		}
-		if r.Slot == own && r.Level == slotmonitor.Lost {
+		if r.Slot == o.Slot && r.Level == slotmonitor.Lost {
 			next = incident.Command
-		} else if r.Slot == own {
+		} else if r.Slot == o.Slot {
 			next = "tidegate status"
 		}
 	}
@@ -214,7 +215,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 		out.Say("slot %s: %s", s.Slot, s)
 		out.Advice(screen.Plain, "slot "+s.Slot+": ", s.Advice())
 	}
-	for _, found := range condition.OtherWAL(&slotmonitor.Server{Archiver: archiver}, slotmonitor.Limits{}) {
+	for _, found := range condition.OtherWAL(server, o.Limits) {
 		out.Say("%s.", found.Title)
 		next = cmp.Or(next, found.Hint)
 	}

@@ -152,8 +152,7 @@ func addSlot(facts *screen.Facts, f *condition.Facts, findings []condition.Findi
 
 // roomText says how much of its limit the slot has used. While others fill the disk, it leaves out a share that would reassure.
 func roomText(f *condition.Facts) string {
-	isNearLimit := float64(f.Slot.Used) >= f.Limits.Warn.Used
-	if !isNearLimit && len(condition.OtherWAL(f.Server, f.Limits)) > 0 {
+	if condition.RoomMisleads(f.Slot, f.Server, f.Limits) {
 		return "without the WAL that others retain"
 	}
 	return f.Slot.LimitText()

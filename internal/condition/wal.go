@@ -24,6 +24,12 @@ func OtherWAL(server *slotmonitor.Server, limits slotmonitor.Limits) []Finding {
 	return slices.Concat(f.largeSlots(), f.otherSlots(), f.stalledSlots(), f.archiver())
 }
 
+// RoomMisleads reports whether the room that is left to a slot would reassure falsely, because others fill the disk.
+func RoomMisleads(slot *slotmonitor.Report, server *slotmonitor.Server, limits slotmonitor.Limits) bool {
+	isNearLimit := float64(slot.Used) >= limits.Warn.Used
+	return !isNearLimit && len(OtherWAL(server, limits)) > 0
+}
+
 // others returns the slots that are not the source's.
 func (f *Facts) others() (all []*slotmonitor.Report) {
 	for i := range cmp.Or(f.Server, &slotmonitor.Server{}).OtherSlots {
