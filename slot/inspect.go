@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/rowlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
@@ -118,21 +119,6 @@ func (s *Server) read(ctx context.Context, conn *pgx.Conn) error {
 	return conn.QueryRow(ctx, identity).Scan(&s.SystemID, &s.Timeline)
 }
 
-// slotRow has the columns of all versions. Those that a version lacks stay zero.
-type slotRow struct {
-	Type         string  `json:"slot_type"`
-	Plugin       string  `json:"plugin"`
-	Database     string  `json:"database"`
-	Temporary    bool    `json:"temporary"`
-	TwoPhase     bool    `json:"two_phase"`
-	ActivePID    int     `json:"active_pid"`
-	Confirmed    *string `json:"confirmed_flush_lsn"`
-	Restart      *string `json:"restart_lsn"`
-	WALStatus    string  `json:"wal_status"`
-	Conflicting  bool    `json:"conflicting"`
-	Invalidation string  `json:"invalidation_reason"`
-}
-
 // readSlot returns the slot's row, or nil if there is none.
 func readSlot(ctx context.Context, conn *pgx.Conn, name string) (*State, error) {
 	var text string
@@ -143,31 +129,17 @@ func readSlot(ctx context.Context, conn *pgx.Conn, name string) (*State, error) 
 	if err != nil {
 		return nil, err
 	}
-	var row slotRow
+
+	var row pgcatalog.SlotRow
 	if err := json.Unmarshal([]byte(text), &row); err != nil {
 		return nil, err
 	}
-	return row.state()
-}
 
-func (r *slotRow) state() (*State, error) {
 	s := &State{
-		Type: r.Type, Plugin: r.Plugin, Database: r.Database, Temporary: r.Temporary, TwoPhase: r.TwoPhase, ActivePID: r.ActivePID,
-		WALStatus: r.WALStatus, Invalidation: r.Invalidation,
+		Type: row.Type, Plugin: row.Plugin, Database: row.Database, Temporary: row.Temporary, TwoPhase: row.TwoPhase, ActivePID: row.PID,
+		WALStatus: row.WALStatus, Invalidation: row.Invalidation(),
 	}
-	// PostgreSQL 16 also calls a slot conflicting whose WAL it has removed. That one has no restart_lsn.
-	if r.Conflicting && r.Restart != nil && s.Invalidation == "" {
-		s.Invalidation = "conflict with recovery"
-	}
-	var err error
-	if r.Confirmed != nil {
-		if s.Confirmed, err = decoder.ParseLSN(*r.Confirmed); err != nil {
-			return nil, err
-		}
-	}
-	if r.Restart != nil {
-		s.Restart, err = decoder.ParseLSN(*r.Restart)
-	}
+	s.Confirmed, s.Restart, err = row.Positions()
 	return s, err
 }
 

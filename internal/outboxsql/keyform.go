@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // KeyForm describes the columns from which the keys of a table's rows (event.AppendKey) are made. It is stored as JSON.
@@ -86,14 +87,11 @@ func (f KeyForm) SameTime(was KeyForm) bool {
 // see TimedOut.
 func (t *Table) NewestKey(ctx context.Context, conn *pgx.Conn) (key string, err error) {
 	sql := "SELECT " + t.Key() + t.From() + " WHERE " + t.Created("<", time.Now().AddDate(100, 0, 0)) + " ORDER BY 2 DESC LIMIT 1"
-	err = Reading(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil {
-			return err
-		}
+	err = Reading(ctx, conn, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
 		return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			key = string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
 			return nil
 		})
-	})
+	}))
 	return key, err
 }

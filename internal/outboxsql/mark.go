@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // PublishedAt is the column in which polling marks published rows, unless another is configured.
@@ -122,8 +123,7 @@ func (t *Table) equal(ctx context.Context, q Querier, key, column, value string,
 	}
 	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+List(others, Literal), ", ") + ")"
 	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.TypeOf(column)}, nil, nil).Read()
-	const noOperator = "42883"
-	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == noOperator) {
+	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == pgerr.UndefinedFunction) {
 		return false, &event.SchemaError{Table: t.Name, Column: column, Reason: "a value of " + key + " does not fit: " + refusal.Message}
 	}
 	if result.Err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // IsRefusal reports whether a constraint or a trigger of the application has made an UPDATE or a DELETE fail.
@@ -92,12 +93,11 @@ func (g *trigger) isNamedIn(line string) bool {
 }
 
 func (g *trigger) advise(server *pgconn.PgError) string {
-	const insufficientPrivilege, undefinedTable = "42501", "42P01"
 	named := "the trigger " + g.Name + " on " + g.Table
 	switch {
-	case server.Code == undefinedTable:
+	case server.Code == pgerr.UndefinedTable:
 		return named + " does not find a table: in its function " + g.Function + ", name each table with its schema"
-	case server.Code != insufficientPrivilege:
+	case server.Code != pgerr.InsufficientPrivilege:
 		return named + " fails: change its function " + g.Function + ", or the data that it refuses"
 	}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -112,38 +113,24 @@ type viewRow struct {
 	// Keep is in MiB, or -1 without a limit.
 	Keep int64 `json:"keep"`
 	// WALKeep is in MiB.
-	WALKeep  int64       `json:"wal_keep"`
-	Standbys string      `json:"standbys"`
-	Waited   string      `json:"waited"`
-	Slots    []slotRow   `json:"slots"`
-	Waiting  []Committer `json:"committers"`
+	WALKeep  int64            `json:"wal_keep"`
+	Standbys string           `json:"standbys"`
+	Waited   string           `json:"waited"`
+	Slots    []slotWithSender `json:"slots"`
+	Waiting  []Committer      `json:"committers"`
 	// ListsFiles is null before PostgreSQL 15.
 	ListsFiles bool `json:"lists_files"`
 	Archives   bool `json:"archives"`
 }
 
-// slotRow has the columns of all server versions. Columns that a version lacks stay zero.
-type slotRow struct {
-	Name          string     `json:"slot_name"`
-	Type          string     `json:"slot_type"`
-	Plugin        string     `json:"plugin"`
-	Database      string     `json:"database"`
-	Temporary     bool       `json:"temporary"`
-	Failover      bool       `json:"failover"`
-	PID           int        `json:"active_pid"`
-	Confirmed     string     `json:"confirmed_flush_lsn"`
-	Restart       string     `json:"restart_lsn"`
-	WALStatus     string     `json:"wal_status"`
-	Safe          *float64   `json:"safe_wal_size"`
-	Conflicting   bool       `json:"conflicting"`
-	Invalid       string     `json:"invalidation_reason"`
-	InactiveSince *time.Time `json:"inactive_since"`
-	CatalogXmin   string     `json:"catalog_xmin"`
-	Application   string     `json:"application"`
-	Address       string     `json:"address"`
-	Seen          bool       `json:"seen"`
-	WaitType      string     `json:"wait_type"`
-	Wait          string     `json:"wait"`
+// slotWithSender is a slot, and what pg_stat_activity shows of the session that holds it.
+type slotWithSender struct {
+	pgcatalog.SlotRow
+	Application string `json:"application"`
+	Address     string `json:"address"`
+	Seen        bool   `json:"seen"`
+	WaitType    string `json:"wait_type"`
+	Wait        string `json:"wait"`
 }
 
 // ReadView reads a View.
@@ -199,18 +186,14 @@ func (r *viewRow) view() (*View, error) {
 	return v, nil
 }
 
-func (r *slotRow) slot() (Slot, error) {
+func (r *slotWithSender) slot() (Slot, error) {
 	s := Slot{
 		Name: r.Name, Type: r.Type, Plugin: r.Plugin, Database: r.Database, Temporary: r.Temporary, Failover: r.Failover,
-		WALStatus: r.WALStatus, Invalid: r.Invalid, Safe: Unlimited(), CatalogXmin: r.CatalogXmin, Spilled: Unknown(),
+		WALStatus: r.WALStatus, Invalid: r.Invalidation(), Safe: Unlimited(), CatalogXmin: r.CatalogXmin, Spilled: Unknown(),
 		SenderWaitType: r.WaitType, SenderWait: r.Wait, SenderSeen: r.Seen,
 	}
 	if r.PID != 0 {
 		s.Holder = &Holder{PID: r.PID, Application: r.Application, Address: r.Address}
-	}
-	// PostgreSQL 16 also calls a slot conflicting whose WAL it has removed. That one has no restart_lsn.
-	if r.Conflicting && r.Restart != "" && s.Invalid == "" {
-		s.Invalid = "conflict with recovery"
 	}
 	if r.Safe != nil {
 		s.Safe = Number(*r.Safe)
@@ -219,18 +202,8 @@ func (r *slotRow) slot() (Slot, error) {
 		s.InactiveSince = *r.InactiveSince
 	}
 	var err error
-	if s.Confirmed, err = parse(r.Confirmed); err != nil {
-		return s, err
-	}
-	s.Restart, err = parse(r.Restart)
+	s.Confirmed, s.Restart, err = r.Positions()
 	return s, err
-}
-
-func parse(text string) (decoder.LSN, error) {
-	if text == "" {
-		return 0, nil
-	}
-	return decoder.ParseLSN(text)
 }
 
 // readSpilled reads how much decoding has written to disk, from PostgreSQL 14 on.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -82,12 +83,9 @@ func (w *watcher) spill(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 func sumSpillFiles(ctx context.Context, conn *pgx.Conn, slot string) (Number, error) {
 	const query = "SELECT coalesce(sum(size), 0)::float8 FROM pg_ls_replslotdir($1) WHERE name LIKE '%.spill'"
 	var size float64
-	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '2s'"); err != nil {
-			return err
-		}
+	err := pgx.BeginFunc(ctx, conn, pgsession.Within(ctx, 2*time.Second, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, query, slot).Scan(&size)
-	})
+	}))
 	if err != nil {
 		return Unknown(), err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -77,10 +78,7 @@ func isOfWAL(e *pgconn.PgError) bool {
 // any other step. The server drops a temporary slot after an error, and the transaction keeps a pooler on one session.
 func decodeCopy(ctx context.Context, sql *pgx.Conn, name string, publications []string, limit time.Duration) (failure *pgconn.PgError) {
 	trial := "tidegate_trial_" + strings.ToLower(rand.Text())
-	_ = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", limit.Milliseconds())); err != nil {
-			return err
-		}
+	_ = pgx.BeginFunc(ctx, sql, pgsession.Within(ctx, limit, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SELECT pg_copy_logical_replication_slot($1, $2, true)", name, trial); err != nil {
 			return err
 		}
@@ -92,6 +90,6 @@ func decodeCopy(ctx context.Context, sql *pgx.Conn, name string, publications []
 		}
 		_, err = tx.Exec(ctx, "SELECT pg_drop_replication_slot($1)", trial)
 		return err
-	})
+	}))
 	return failure
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -59,13 +61,10 @@ func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark
 	if may, err := former.MayRead(ctx, sql); !may || err != nil {
 		return false, err
 	}
-	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil { // only a search that finds nothing takes long
-			return err
-		}
+	err = outboxsql.Reading(ctx, sql, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+outboxsql.And(t.Unpublished(), former.Done())+")").Scan(&republishes)
-	})
-	if outboxsql.TimedOut(err) {
+	}))
+	if outboxsql.TimedOut(err) { // only a search that finds nothing takes long
 		return false, nil
 	}
 	return republishes, err

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // fillGroup fills rows of one statementKey until their bytes reach room, and postpones the others.
@@ -117,8 +119,7 @@ func (s *session) answerSlow(ctx context.Context, r *Row) error {
 // PostGIS cannot process, version and SRID are kept. cause is the value error of the first attempt. If a property cannot be converted to
 // UTF-8, the row also becomes Unreadable.
 func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error {
-	const untranslatable = "22P05"
-	if sqlState(cause) == untranslatable && len(r.Table.Properties) > 0 {
+	if pgerr.Is(cause, pgerr.UntranslatableCharacter) && len(r.Table.Properties) > 0 {
 		r.Unreadable = fmt.Errorf("read the properties of the feature in %s: %s: correct the value there, and retry the row", r.Table.Table, message(cause))
 	}
 	err := s.askPatiently(ctx, r, r.Table.plainSQL(s.catalogs[r.statementKey()]))
@@ -128,7 +129,7 @@ func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error 
 		giveUpKey(r.Feature, err)
 		err = s.takeSnapshot(ctx) // no statement has brought one
 	}
-	s.log.Warn("feature refused by the server", "table", r.Table.Table, "id", string(r.ID[:min(len(r.ID), 100)]), "sqlstate", sqlState(cause))
+	s.log.Warn("feature refused by the server", "table", r.Table.Table, "id", string(r.ID[:min(len(r.ID), 100)]), "sqlstate", pgerr.Code(cause))
 	return err
 }
 

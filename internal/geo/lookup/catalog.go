@@ -78,12 +78,6 @@ func (s *session) columnType(ctx context.Context, t *Table, column string) (stri
 	return "", drift
 }
 
-// SQLSTATEs of a statement that has waited too long.
-const (
-	lockTimeout = "55P03"
-	cancelled   = "57014"
-)
-
 // lockHolder returns which process has locked the table that was last queried; "" if that is unknown.
 func (s *session) lockHolder(ctx context.Context) string {
 	if s == nil || s.asked == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
@@ -45,20 +46,20 @@ func classify(doing string, err error) error {
 		return fmt.Errorf("%s: %w", doing, err)
 	}
 	refuse := func(code int, hint string) error {
-		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint, Denied: pg.Code == "42501" || strings.HasPrefix(pg.Code, "28")}
+		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint, Denied: pg.Code == pgerr.InsufficientPrivilege || strings.HasPrefix(pg.Code, "28")}
 	}
 	switch class := pg.Code[:min(2, len(pg.Code))]; {
 	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58", class == "72", class == "F0":
 		// Connection, rollback, resources, lock or state, operator, system, snapshot too old, configuration file.
 		return fmt.Errorf("%s: %w", doing, err)
-	case pg.Code == "42501" && strings.Contains(pg.Message, "row-level security"):
+	case pg.Code == pgerr.InsufficientPrivilege && strings.Contains(pg.Message, "row-level security"):
 		return refuse(exitcode.Postgres, "row-level security hides features, which then look deleted: "+
 			"ALTER ROLE … BYPASSRLS, or set feature.table to a view whose owner sees all features")
 	case class == "26", pg.Code == "42P05": // a prepared statement is unknown, or exists twice
 		return refuse(exitcode.Postgres, "the connection seems to go through a transaction pooler: set postgres.lookup_url to the server itself")
 	case class == "0A": // a change of the table invalidated the plan
 		return fmt.Errorf("%s: %w", doing, err)
-	case pg.Code == "42501": // insufficient privilege
+	case pg.Code == pgerr.InsufficientPrivilege:
 		return refuse(exitcode.Postgres, "let the owner of what the error names grant it to the bridge's role")
 	case class == "42", class == "3F": // a table, column, function or schema does not fit
 		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version, .geometry and .properties of the outbox")
@@ -83,15 +84,7 @@ func (s *session) adviseGrants(ctx context.Context, err error) {
 
 // mayBeTimeout reports whether statement_timeout may have caused err. That includes every value error, because PostGIS can report the
 // cancellation as another error. Only the elapsed time tells them apart.
-func mayBeTimeout(err error) bool { return isValueError(err) || sqlState(err) == cancelled }
-
-func sqlState(err error) string {
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
-		return pg.Code
-	}
-	return ""
-}
+func mayBeTimeout(err error) bool { return isValueError(err) || pgerr.Is(err, pgerr.QueryCanceled) }
 
 func message(err error) string {
 	var pg *pgconn.PgError

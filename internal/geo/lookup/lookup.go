@@ -23,6 +23,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
@@ -284,10 +285,10 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			return err
 		default:
 			cause := "geometry look-up: " + brief(err)
-			if sqlState(err) == cancelled {
+			if pgerr.Is(err, pgerr.QueryCanceled) {
 				cause = "geometry look-up: PostGIS has not answered in time"
 			}
-			if sqlState(err) == lockTimeout {
+			if pgerr.Is(err, pgerr.LockNotAvailable) {
 				cause = "geometry look-up: lock timeout" + l.session.lockHolder(ctx)
 			}
 			l.disconnect()
@@ -310,7 +311,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 // hasWaitedEnough reports whether a command that only looks must stop retrying after an error.
 func hasWaitedEnough(ctx context.Context, began time.Time, err error) bool {
 	limits, limited := waitlimit.Of(ctx)
-	if sqlState(err) == lockTimeout {
+	if pgerr.Is(err, pgerr.LockNotAvailable) {
 		return limited && time.Since(began) >= limits.Lock
 	}
 	return limited && time.Since(began) >= limits.Answer

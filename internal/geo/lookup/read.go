@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // fill sets r's Feature from one row of the answer. values is indexed by the col constants, with nil for NULL, and is not kept. Unless the
@@ -133,7 +134,7 @@ func giveUp(f *geometry.Feature, cause error) {
 func giveUpKey(f *geometry.Feature, cause error) {
 	f.Reset()
 	f.Status = geometry.StatusUnsupported
-	if strings.HasPrefix(sqlState(cause), "22") {
+	if strings.HasPrefix(pgerr.Code(cause), "22") {
 		f.Status = geometry.StatusMissing
 	}
 }

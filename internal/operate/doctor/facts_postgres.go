@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -26,27 +27,15 @@ type database struct {
 	monitor                       bool // is a member of pg_monitor or pg_read_all_stats
 	backend                       int  // the session's process id, as reported by pg_backend_pid()
 	settings                      map[string]string
-	slots                         []slotRow
+	slots                         []pgcatalog.SlotRow
 	walsenders                    int
 	standbys                      []string // application names of physical walsenders
 	slotsync                      bool     // a standby synchronizes slots
 	patroni                       bool     // it manages the server
 }
 
-// slotRow is a row of pg_replication_slots. Columns that the server's version lacks stay zero.
-type slotRow struct {
-	Name     string `json:"slot_name"`
-	Type     string `json:"slot_type"`
-	Plugin   string `json:"plugin"`
-	Database string `json:"database"`
-	Active   bool   `json:"active"`
-	PID      int    `json:"active_pid"`
-	Failover bool   `json:"failover"`
-	Synced   bool   `json:"synced"`
-}
-
 // slot returns the row of the named slot, or nil.
-func (d *database) slot(name string) *slotRow {
+func (d *database) slot(name string) *pgcatalog.SlotRow {
 	for i := range d.slots {
 		if d.slots[i].Name == name {
 			return &d.slots[i]
@@ -146,7 +135,7 @@ func (f *Facts) readSlots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.slots, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (s slotRow, err error) {
+	d.slots, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (s pgcatalog.SlotRow, err error) {
 		var text string
 		if err := row.Scan(&text); err != nil {
 			return s, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -22,15 +23,15 @@ func TestSettingsOfOtherPostgresVersionsAreChecked(t *testing.T) {
 	}
 	standbys := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": ""})
 	standbys.database.standbys = []string{"far"}
-	standbys.database.slots = []slotRow{{Name: "tidegate"}}
+	standbys.database.slots = []pgcatalog.SlotRow{{Name: "tidegate"}}
 	synchronized := func(copied bool, waitsFor string) *Facts {
 		f := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": waitsFor})
 		f.database.standbys, f.database.slotsync = []string{"far"}, copied
-		f.database.slots = []slotRow{{Name: "tidegate", Failover: true}, {Name: "far", Active: true}}
+		f.database.slots = []pgcatalog.SlotRow{{Name: "tidegate", Failover: true}, {Name: "far", Active: true}}
 		return f
 	}
 	waits := facts(selfHosted, 170006, map[string]string{"synchronized_standby_slots": "far"})
-	waits.database.slots = []slotRow{{Name: "tidegate", Failover: true}}
+	waits.database.slots = []pgcatalog.SlotRow{{Name: "tidegate", Failover: true}}
 	for name, tc := range map[string]struct {
 		found []Finding
 		level Level
@@ -84,7 +85,7 @@ func TestAdvisedStandbysCanConfirmACommit(t *testing.T) {
 func TestFailedReadDoesNotPass(t *testing.T) {
 	f := &Facts{
 		sql: testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t)), server: &slot.Server{},
-		database: database{slots: []slotRow{{Plugin: slot.Plugin}}}, databaseErr: context.Canceled,
+		database: database{slots: []pgcatalog.SlotRow{{Plugin: slot.Plugin}}}, databaseErr: context.Canceled,
 	}
 	if _, err := f.sql.Exec(t.Context(), "REVOKE SELECT ON pg_publication_tables FROM PUBLIC; SET ROLE pg_monitor"); err != nil {
 		t.Fatal(err)

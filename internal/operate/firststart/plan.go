@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
@@ -99,12 +100,7 @@ func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error
 	if limit < time.Millisecond {
 		return context.DeadlineExceeded
 	}
-	return outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", limit.Milliseconds())); err != nil {
-			return err
-		}
-		return read(tx)
-	})
+	return outboxsql.Reading(ctx, conn, pgsession.Within(ctx, limit, read))
 }
 
 // sample is the part of a table that is counted.

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -202,11 +204,8 @@ func (r *Removal) isDrained(ctx context.Context, publications []publication) (dr
 	if !complete {
 		return false
 	}
-	err := pgx.BeginFunc(ctx, r.sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil {
-			return err
-		}
+	err := pgx.BeginFunc(ctx, r.sql, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, query, r.source.Slot.Slot, pgquote.Idents(names...)).Scan(&drained)
-	})
+	}))
 	return err == nil && drained
 }

@@ -2,6 +2,7 @@
 // locks, and from PostgreSQL 16 on so does pg_publication_tables: one migration would then hold up every table of a source.
 //
 // The SQL runs on every supported version. Arguments are SQL expressions, and a publication is the alias of a row of pg_publication.
+// The package also has the row of a replication slot.
 package pgcatalog
 
 // Parts returns a query for the OIDs of a table and its partitions.

@@ -6,6 +6,8 @@ import (
 	"net"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // ErrBalanced means that a connection writes to the primary, but may read older data from a standby.
@@ -38,7 +40,7 @@ func refuseBalancer(ctx context.Context, pg *pgconn.PgConn, clientPort string) e
 		results, err := pg.Exec(ctx, probe).ReadAll()
 		refusal, refused := errors.AsType[*pgconn.PgError](err)
 		switch {
-		case refused && refusal.Code == queryCanceled: // statement_timeout is not turned off yet
+		case refused && refusal.Code == pgerr.QueryCanceled: // statement_timeout is not turned off yet
 		case err != nil:
 			return err
 		case len(results) == 1 && len(results[0].Rows) > 0:

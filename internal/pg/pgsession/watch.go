@@ -2,7 +2,6 @@ package pgsession
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
@@ -11,20 +10,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// SQLSTATEs of lock_timeout and statement_timeout.
-const (
-	lockNotAvailable = "55P03"
-	queryCanceled    = "57014"
-)
-
 // IsLockTimeout reports whether a statement has stopped waiting for a lock.
-func IsLockTimeout(err error) bool {
-	refusal, is := errors.AsType[*pgconn.PgError](err)
-	return is && refusal.Code == lockNotAvailable
-}
+func IsLockTimeout(err error) bool { return pgerr.Is(err, pgerr.LockNotAvailable) }
 
 // UnlockAdvice says what to do about a lock timeout.
 const UnlockAdvice = "let the session that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
@@ -176,7 +167,7 @@ func (w *watch) receive() (m pgproto3.BackendMessage, err error) {
 	case *pgproto3.ReadyForQuery:
 		w.lock.Store(nil)
 	case *pgproto3.ErrorResponse:
-		timedOut := m.Code == lockNotAvailable || m.Code == queryCanceled
+		timedOut := m.Code == pgerr.LockNotAvailable || m.Code == pgerr.QueryCanceled
 		if lock := w.lock.Load(); timedOut && lock != nil && *lock != "" {
 			m.Message += ": " + *lock
 		}
