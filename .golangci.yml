@@ -3,7 +3,7 @@ version: "2"
 
 run:
   timeout: 10m
-  build-tags: [release, upgrade, record, gis, large, nocgo, natspy, mutants]
+  build-tags: [release, upgrade, record, gis, large, nocgo, natspy, orms, mutants]
 
 formatters:
   enable:

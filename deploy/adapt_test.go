@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 var (
@@ -66,7 +68,7 @@ func TestEveryIncidentPagesWithoutAnyOneAlert(t *testing.T) {
 	for _, in := range incidents {
 		removable = append(removable, in.alert)
 	}
-	if !testing.Short() {
+	if testkit.IsLong() {
 		removable = alertNames(t)
 	}
 	slices.Sort(removable)

@@ -26,7 +26,7 @@ func startPrometheus(t *testing.T, targets []string) prometheusServer {
 		_, err = os.Stat(program)
 	}
 	if err != nil {
-		t.Fatalf("%v: run make bin/tools/prometheus", err)
+		t.Fatalf("%v: run make setup", err)
 	}
 	config := testkit.ConfigFile(t, `
 global: {scrape_interval: 250ms}

@@ -74,7 +74,7 @@ func (r ruleRun) ask(t *testing.T, query string) []sample {
 	out, err := exec.CommandContext(t.Context(), "../bin/tools/promtool", "test", "rules", filepath.Join(dir, "test.yml")).CombinedOutput()
 	_, result, answered := strings.Cut(string(out), "got:")
 	if err != nil && !answered {
-		t.Fatalf("promtool, which make bin/tools/promtool installs: %v\n%s", err, out)
+		t.Fatalf("promtool, which make setup installs: %v\n%s", err, out)
 	}
 	return parseSamples(t, result)
 }

@@ -20,7 +20,7 @@ func promtool(t *testing.T, args ...string) {
 	t.Helper()
 	const program = "../bin/tools/promtool"
 	if _, err := os.Stat(program); err != nil {
-		t.Fatalf("%v: run make bin/tools/promtool", err)
+		t.Fatalf("%v: run make setup", err)
 	}
 	if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)

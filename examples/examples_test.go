@@ -1,5 +1,5 @@
 // Package examples_test runs the examples as their readers do: against the servers of `tidegate demo`, at the addresses that it prints.
-// It needs Node.js, npm and psycopg, which `make examples` installs.
+// It needs Node.js, npm and psycopg, which `make setup` installs.
 package examples_test
 
 import (

@@ -37,7 +37,7 @@ func applyDespiteFaults(t *testing.T, partitions int) {
 	aggregates, versions := 40, 200
 	if partitions > 0 {
 		versions = 30
-	} else if testing.Short() {
+	} else if !testkit.IsLong() {
 		versions = 15
 	}
 	published := make(chan error, 1)

@@ -9,48 +9,48 @@ BESIDE := -released bin/released/$(V0_3) -also $(V0_4)=bin/released/$(V0_4)/tide
 bench: bench-durable ## compare the speed with two releases, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=7)
 	bench/run $(BESIDE) -shapes S,B,G -polling=false
 
-bench-durable: setup build $(RIVALS) ## measure with fsync and sync_interval: always, on one nats-server and on three
+bench-durable: servers build $(RIVALS) ## measure with fsync and sync_interval: always, on one nats-server and on three
 	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,$(V0_3),$(V0_4)
 	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate,$(V0_3),$(V0_4),tidegate polling,$(V0_3) polling,$(V0_4) polling'
 	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,$(V0_3),$(V0_4)
 
-bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a millisecond apart
+bench-cluster: servers build $(RIVALS) ## measure with 3 replicas, on servers a millisecond apart
 	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,$(V0_3),$(V0_4),raw publish'
 
 LAYERS = bench/run -released bin/released/$(LAST_RELEASE) -rows 40000 -rounds $(or $(ROUNDS),5)
 
-bench-layers: setup build bin/released/$(LAST_RELEASE)/tidegate ## measure geometries with a long tail and of equal size, near and 4 ms away, in turn with the last release
+bench-layers: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure geometries with a long tail and of equal size, near and 4 ms away, in turn with the last release
 	$(LAYERS) -shapes T -distance 4ms -near-nats
 	$(LAYERS) -shapes G -distance 4ms -near-nats -rows 100000
 	$(LAYERS) -shapes T
 	$(LAYERS) -shapes G
 
-bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
+bench-cost: servers build $(RIVALS) ## count the statements and blocks that a bridge costs its database
 	bench/run -cost -rows 200000 -duration 30s -released bin/released/$(V0_4)
 	bench/run -cost -sources 20 -duration 30s -released bin/released/$(V0_4)
 
-bench-spill: setup build ## measure the pause of events and the spill files beside a large transaction
+bench-spill: servers build ## measure the pause of events and the spill files beside a large transaction
 	ROWS=$(or $(ROWS),3000000) bench/run -spill
 
-bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
+bench-growth: servers build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
 		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
 
-bench-tables: setup build $(RIVALS) ## measure published tables: their changes, the cost to a writer, and a copy
+bench-tables: servers build $(RIVALS) ## measure published tables: their changes, the cost to a writer, and a copy
 	bench/run -changes -rows 100000
 	bench/run $(BESIDE) -copy
 	bench/run $(BESIDE) -copy -distance 2ms
 
-bench-stages: setup build bin/released/$(V0_3)/tidegate bin/released/$(V0_3)/bench-consumer ## measure slot, polling and inbox beside 0.3.0 (ONLY='inbox effect')
+bench-stages: servers build bin/released/$(V0_3)/tidegate bin/released/$(V0_3)/bench-consumer ## measure slot, polling and inbox beside 0.3.0 (ONLY='inbox effect')
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
 	bench/stages bin/released/$(V0_3) $(ONLY)
 
-bench-subjects: setup bin/released/$(LAST_RELEASE)/bench-consumer ## measure the CPU time of nats-server for an inbox with two subjects, in turn with the last release
+bench-subjects: servers bin/released/$(LAST_RELEASE)/bench-consumer ## measure the CPU time of nats-server for an inbox with two subjects, in turn with the last release
 	go build -o bin/bench-consumer ./bench/consumer
 	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/bin/released/$(LAST_RELEASE)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
 
-bench-recover: setup bin/released/$(V0_8)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.8.0 (ONLY=AGap)
+bench-recover: servers bin/released/$(V0_8)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.8.0 (ONLY=AGap)
 	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
 
 bench-deliver: programs bin/released/$(V0_8)/tidegate ## measure tidegate deliver in turn with 0.8.0, and its memory (ONLY=Memory)

@@ -4,7 +4,7 @@
 .PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
-mutants: setup ## plant bugs in the code that decides about rows, and check that make test catches each (ONLY='maintain deletes')
+mutants: servers ## plant bugs in the code that decides about rows, and check that a short test catches each (ONLY='maintain deletes')
 	TMPDIR=$$(scripts/tmpdir.sh) go test -count=1 -vet=off -parallel 8 -timeout 60m -v -tags mutants $(if $(ONLY),-run '/$(ONLY)') $(FLAGS) ./test/mutants
 
 repeat: programs ## look for unsteady tests: repeat make test in other orders, beside busy cores (ROUNDS=4 SEED=1 TARGET=test-all FLAGS='-run Name -count 50')
@@ -22,7 +22,8 @@ part = $(shell printf '%s\n' $(1) | PART=$(PART) scripts/part.sh)
 LONG = PART= $(GOTEST) -timeout 45m
 # These have targets of their own, which run more of them than `make test-long` does.
 SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/retention ./test/upgrade
-RACED = $(IN_PROCESS) $(CONCURRENT)
+# The race detector also watches the packages that run a bridge or a publisher in their own process.
+RACED = ./publish/ordered ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept $(CONCURRENT)
 
 test-long: test-long-race test-long-sim test-long-slow test-long-quick test-long-faults ## run every test in its long form (HISTORIES=1000 SEED=1 for the simulation)
 
@@ -60,7 +61,7 @@ test-gis: ## load, append to and overwrite published layers with ogr2ogr
 	@scripts/setup.sh gis
 	go test -count=1 -vet=off -timeout 15m -tags gis $(FLAGS) ./test/gis
 
-test-release: setup ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
+test-release: servers ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
 # The released commits, oldest first. The first has no inbox, and so no consumer.
@@ -93,10 +94,10 @@ bin/released/%/http:
 bin/released/%/consumer: test/upgrade/consumer/main.go
 	test/upgrade/build.sh $* ./test/upgrade/consumer $@
 
-test-versions: setup ## run the protocol tests on every supported PostgreSQL and nats-server (ONLY='13 18 nats-2.9.10')
+test-versions: servers ## run the protocol tests on every supported PostgreSQL and nats-server (ONLY='13 18 nats-2.9.10')
 	@scripts/test-versions.sh
 
-verify-large: setup ## verify two million rows with planted faults, and print the time and memory that it takes (ROWS=2000000)
+verify-large: servers ## verify two million rows with planted faults, and print the time and memory that it takes (ROWS=2000000)
 	VERIFY_ROWS=$(or $(ROWS),2000000) go test -count=1 -timeout 30m -v -run TestVerifyFindsEveryPlantedFault $(FLAGS) ./test/repair
 
 incidents: programs ## cause every incident in docs/incidents, and follow its guide
@@ -148,5 +149,5 @@ vulnerabilities: ## look up known vulnerabilities of the code that the program c
 cover: programs $(PROMTOOL) ## show the coverage of each package; fail if the core is below 95 %
 	scripts/cover.sh
 
-fuzz: setup ## run every fuzz target (FUZZTIME=30s each)
+fuzz: servers ## run every fuzz target (FUZZTIME=30s each)
 	scripts/fuzz.sh

@@ -516,10 +516,7 @@ moved 43 2`)
 func TestConcurrentChangesOfARowAreCapturedInOrder(t *testing.T) {
 	c := newCaptureTest(t, "INSERT INTO features (id) SELECT generate_series(1, 5)")
 	c.create(migrations.Capture{Table: "features"})
-	rounds := 300
-	if testing.Short() {
-		rounds = 60
-	}
+	rounds := testkit.Repeats(60, 300)
 	var sessions sync.WaitGroup
 	for range 4 {
 		conn := connect(t, c.url)

@@ -77,10 +77,7 @@ func TestEventsMatchCommittedChanges(t *testing.T) {
 	testkit.Exec(t, url, changeTables)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	rounds := 400
-	if testing.Short() {
-		rounds = 60
-	}
+	rounds := testkit.Repeats(60, 400)
 	var writers sync.WaitGroup
 	for w := range uint64(4) {
 		dice := rand.New(rand.NewPCG(seed, w))
@@ -253,10 +250,7 @@ func TestEventsMatchChangesAfterAProcessIsKilled(t *testing.T) {
 	t.Parallel()
 	url := database(t)
 	testkit.Exec(t, url, changeTables)
-	rounds := 20
-	if testing.Short() {
-		rounds = 3
-	}
+	rounds := testkit.Repeats(3, 20)
 	for round := range rounds {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), writerURL+"="+url)

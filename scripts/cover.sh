@@ -9,7 +9,7 @@ profile=coverage.out
 packages=$(go list ./... | grep -v '/examples$' | scripts/part.sh)
 
 # shellcheck disable=SC2086 # several packages
-PART='' TMPDIR=$(scripts/tmpdir.sh) TEST_PROGRAMS=$PWD/bin/test go test -short -vet=off -p 4 -parallel 3 -timeout 15m -coverprofile="$profile" $packages
+PART='' TMPDIR=$(scripts/tmpdir.sh) TEST_PROGRAMS=$PWD/bin/test go test -vet=off -p 4 -parallel 3 -timeout 15m -coverprofile="$profile" $packages
 awk -v least="$least" -v part="${PART:-}" '
 	BEGIN {
 		split("decoder event router slot/position.go", want, " ")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
-# what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js, psycopg and Python's ORMs,
+# what it does, does nothing if everything is there, and may run any number of times. `setup.sh tests` also installs Node.js and psycopg, `setup.sh examples` those and Python's ORMs,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page and the site, and
 # `setup.sh release` only what builds a release.
@@ -135,9 +135,11 @@ if [ "${1:-}" != demo ]; then
 	# Only one test needs it. Systems without apt-get may not have it at all.
 	! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
 fi
-if [ "${1:-}" = examples ]; then
+if [ "${1:-}" = tests ] || [ "${1:-}" = examples ]; then
 	need_node
 	need_python psycopg
+fi
+if [ "${1:-}" = examples ]; then
 	install_orms
 fi
 if [ "${1:-}" = console ]; then

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // secretPlace is a key, and a value of it in which § stands for the secret, and ¶ for the secret with percent-encoding.
@@ -50,12 +51,12 @@ func FuzzNoSecretAppearsInAnyOutput(f *testing.F) {
 	places := secretPlaces()
 	for i := range places {
 		for n, middle := range []string{"", "@", "/", "#", "&", ",", "'", ";%", "`: "} {
-			if !testing.Short() || n%3 == i%3 {
+			if testkit.IsLong() || n%3 == i%3 {
 				f.Add(uint8(i), uint8(0), middle)
 			}
 		}
 		for first := range uint8(4) {
-			if !testing.Short() || int(first) == i%4 {
+			if testkit.IsLong() || int(first) == i%4 {
 				f.Add(uint8(i), first+1, "")
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // allowedModules lists the modules that a package may bring to an application that imports it. pgx, h3-go and
@@ -32,7 +34,7 @@ func TestProducersNeedNoCCompiler(t *testing.T) {
 	if found := modules(t, "outbox", "0"); slices.Contains(found, "github.com/uber/h3-go/v4") {
 		t.Errorf("without cgo, outbox needs H3, which is written in C: %q", found)
 	}
-	if testing.Short() {
+	if !testkit.IsLong() {
 		return // building pgx without cgo takes 40 seconds the first time
 	}
 	command := exec.Command("go", "build", "./outbox")

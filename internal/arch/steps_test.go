@@ -92,7 +92,12 @@ type step struct {
 func stepsOf(t *testing.T, lines []string) (steps []step) {
 	t.Helper()
 	// Even with --dry-run, make executes a line that has $(MAKE).
-	makefile := strings.ReplaceAll(read(t, "Makefile"), "$(MAKE)", "make")
+	makefile, included, _ := strings.Cut(read(t, "Makefile"), "\ninclude ")
+	for file := range strings.FieldsSeq(included) {
+		makefile += "\n" + read(t, file)
+	}
+	makefile = strings.ReplaceAll(makefile, "$(MAKE)", "make")
+
 	scripts, running := make([]bytes.Buffer, len(lines)), sync.WaitGroup{}
 	for i, line := range lines {
 		cmd := exec.CommandContext(t.Context(), "bash", "-c", line+" --dry-run --file -")

@@ -1,6 +1,7 @@
 package deliver
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -10,10 +11,11 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 var (
-	histories = flag.Uint64("histories", 1000, "how many histories the simulation draws, or a fiftieth of them with -short")
+	histories = flag.Uint64("histories", 0, "how many histories the simulation draws; the default is 20, or 1000 with TEST_LONG=1")
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first history")
 	tracing   = flag.Bool("requests", false, "print each request of the simulation")
 )
@@ -120,10 +122,7 @@ func (c *scenario) possibleRate() float64 {
 }
 
 func TestSimulatedHistoriesKeepThePromises(t *testing.T) {
-	count := *histories
-	if testing.Short() {
-		count /= 50
-	}
+	count := cmp.Or(*histories, uint64(testkit.Repeats(20, 1000)))
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // world is a model of a source. It knows what each action needs and does, but not in which order a plan has them.
@@ -147,7 +149,7 @@ func TestEveryStateHasAWayOutAndNoCircle(t *testing.T) {
 	const runs = 4 // the steps by hand, a first start, a slot that turns out to be stuck, and the rest
 	states := 0
 	for start := range worlds() {
-		if testing.Short() && len(start.observe().Divergences) > 1 {
+		if !testkit.IsLong() && len(start.observe().Divergences) > 1 {
 			continue
 		}
 		states++

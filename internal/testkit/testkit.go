@@ -26,22 +26,6 @@ const (
 	shownLines = 60
 )
 
-// Long marks a test that -short leaves to `make long`, because it takes long and a quicker test checks the same promise.
-func Long(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("part of make long")
-	}
-}
-
-// Repeats returns how many seeds or iterations a test runs: short with -short, and otherwise long.
-func Repeats(short, long int) int {
-	if testing.Short() {
-		return short
-	}
-	return long
-}
-
 // Main runs a package's tests and then stops the servers that they shared. Call it from TestMain. Without it, the
 // shared servers stop shortly after the test binary has ended.
 func Main(m *testing.M) {

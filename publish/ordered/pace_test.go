@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // pacedServer stores all that it has received, in a time that depends on how it was sent, and then answers all at once.
@@ -86,7 +88,7 @@ func TestABacklogTakesAboutTheTimeOfTheFasterWay(t *testing.T) {
 	const µs, rows = time.Microsecond, 60_000
 	for n, sync := range []time.Duration{0, 20 * µs, 50 * µs, 130 * µs, 1000 * µs, 10_000 * µs} {
 		for seed, slowness := range []time.Duration{1, 1, 4} { // of the processor
-			if testing.Short() && (seed != 1 || n%2 == 1) {
+			if !testkit.IsLong() && (seed != 1 || n%2 == 1) {
 				continue
 			}
 			aggregates := []int{10_000, 100, 10_000}[seed]

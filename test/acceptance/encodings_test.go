@@ -35,7 +35,7 @@ streams: [{name: OUTBOX, duplicate_window: 100ms}]
 func TestEveryPathKeepsTheTextOfEveryEncoding(t *testing.T) {
 	t.Parallel()
 	for _, e := range encodings {
-		if e.encoding == "LATIN1" && testing.Short() { // WIN1252 is converted in the same way
+		if e.encoding == "LATIN1" && !testkit.IsLong() { // WIN1252 is converted in the same way
 			continue
 		}
 		for name, path := range map[string]func(*encodedSystem, *testing.T){

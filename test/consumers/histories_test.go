@@ -231,7 +231,7 @@ func (f *fleet) rollingUpdate() {
 	f.catchUp()
 	f.expectWarning(otherSubjects)
 	f.compare("while both versions run")
-	if !testing.Short() { // A loss would still page after the update.
+	if testkit.IsLong() { // A loss would still page after the update.
 		f.comparePages("while both versions run")
 	}
 	f.wantNoAlarm()

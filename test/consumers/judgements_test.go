@@ -25,7 +25,7 @@ func TestALossStaysRedAndItsAdviceHarmsNoOne(t *testing.T) {
 	t.Parallel()
 	first := firstSeed()
 	seeds := uint64(8)
-	if testing.Short() {
+	if !testkit.IsLong() {
 		seeds = 1
 	}
 	for seed := first; seed < first+seeds; seed++ {

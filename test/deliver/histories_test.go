@@ -51,7 +51,7 @@ func TestRandomHistoriesDeliverEveryOtherEventOnceAndInOrder(t *testing.T) {
 				"kill an instance": h.killInstance, "stop an instance": h.stopInstance, "kill the application": h.killApplication,
 				"deploy": h.deploy, "limit the rate": h.limitRate, "stop the database": h.stopDatabase,
 			}
-			if !testing.Short() {
+			if testkit.IsLong() {
 				faults["freeze an instance"] = h.freezeInstance
 			}
 

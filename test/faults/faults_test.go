@@ -126,9 +126,9 @@ func (f settings) scale(least, full int) int {
 // roundsOf returns the number of rounds for a fault in a mode.
 func (f settings) roundsOf(x fault, mode env.Mode) int {
 	switch {
-	case x.except[mode] != "", !f.long && testing.Short() && !slices.Contains(x.quick, mode):
+	case x.except[mode] != "", !f.long && !testkit.IsLong() && !slices.Contains(x.quick, mode):
 		return 0
-	case !f.long && !testing.Short() && mode == env.Mark+env.Mode(f.random(x.name).IntN(2)): // the seed leaves out one mode of polling
+	case !f.long && testkit.IsLong() && mode == env.Mark+env.Mode(f.random(x.name).IntN(2)): // the seed leaves out one mode of polling
 		return 0
 	case !f.long:
 		return x.short

@@ -59,7 +59,7 @@ func TestConsumersEndWithTheirAreas(t *testing.T) {
 			}
 			w.start(kind)
 			w.round()
-			if !testing.Short() {
+			if testkit.IsLong() {
 				w.round()
 				w.round()
 			}

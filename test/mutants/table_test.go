@@ -1,4 +1,4 @@
-// Package mutants_test plants bugs in the code that decides about rows, and checks that `make test` notices each. The bugs are in testdata.
+// Package mutants_test plants bugs in the code that decides about rows, and checks that a short test notices each. The bugs are in testdata.
 package mutants_test
 
 import (

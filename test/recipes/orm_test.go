@@ -1,3 +1,5 @@
+//go:build orms
+
 package recipes_test
 
 import (

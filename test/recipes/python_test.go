@@ -1,3 +1,5 @@
+//go:build orms
+
 package recipes_test
 
 import (
@@ -119,7 +121,7 @@ func newPythonProject(t *testing.T) *pythonProject {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(programs); err != nil {
-		t.Fatalf("%v; run scripts/setup.sh examples", err)
+		t.Fatalf("%v; run make examples", err)
 	}
 
 	pg := testkit.Postgres(t, testkit.Password("hunter2"))

@@ -24,7 +24,7 @@ type reuseTest struct {
 func TestRowsWithReusedIDsAreEachPublishedOnce(t *testing.T) {
 	t.Parallel()
 	steps, seed := 12, rand.Uint64()
-	if testing.Short() {
+	if !testkit.IsLong() {
 		steps = 5
 	}
 	var err error

@@ -155,7 +155,7 @@ func (h *history) run() {
 		h.Log("step:", step.name)
 		step.do(h)
 		isOld := n < length/2 && os.Getenv("UPGRADE_FROM") != ""
-		if !isOld && (!testing.Short() || n%4 == 0) {
+		if !isOld && (testkit.IsLong() || n%4 == 0) {
 			h.checkAgreement()
 		}
 	}

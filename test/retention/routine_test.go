@@ -94,7 +94,7 @@ func scenarios(t *testing.T) (all []*scenario) {
 			{seed: 1, mode: env.Slot, layout: sharedLayout, expiry: expireByCount, changes: changesNamed(t, "rewrite,subject")},
 			{seed: 1, mode: env.Mark, layout: ownLayout, expiry: neverExpire, changes: changesNamed(t, "rename-database,other-mark")},
 		}
-		if testing.Short() {
+		if !testkit.IsLong() {
 			return all[:1]
 		}
 		return all

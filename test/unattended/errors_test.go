@@ -87,7 +87,7 @@ const everyClass = `03000 08006 08P01 09000 0A000 0B000 0F000 0L000 0P000 0Z000 
 func TestOnlyDocumentedSQLStatesEndARunningBridge(t *testing.T) {
 	ending := documentedStates(t)
 	codes := append(strings.Fields(everyClass), ending...)
-	if testing.Short() {
+	if !testkit.IsLong() {
 		codes = []string{"57014", "XX000", ending[0]}
 	}
 	eachKind(t, func(t *testing.T, mode env.Mode) {
@@ -121,7 +121,7 @@ func TestNoJetStreamErrorCodeEndsARunningBridge(t *testing.T) {
 	codes := slices.DeleteFunc(slices.Sorted(maps.Keys(server.ApiErrors)), func(code server.ErrorIdentifier) bool {
 		return code == server.JSStreamNotFoundErr || code == server.JSStreamMessageExceedsMaximumErr
 	})
-	if testing.Short() {
+	if !testkit.IsLong() {
 		codes = []server.ErrorIdentifier{server.JSBadRequestErr, server.JSNotEnabledForAccountErr}
 	}
 	eachKind(t, func(t *testing.T, mode env.Mode) {

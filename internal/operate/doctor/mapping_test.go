@@ -90,7 +90,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 				want.level = doctor.Fail
 			}
 			kinds := []string{"wal", "poll"}
-			if testing.Short() && c.check != "order" {
+			if !testkit.IsLong() && c.check != "order" {
 				kinds = kinds[i%2:][:1]
 			}
 			if c.only != "" {

@@ -49,7 +49,7 @@ func TestRowsThatCameWithAnAttachedPartitionStay(t *testing.T) {
 			t.Fatalf("%s: the row is not deleted", c.name)
 		}
 		testkit.Exec(t, s.URL, "DROP TABLE IF EXISTS part")
-		if testing.Short() {
+		if !testkit.IsLong() {
 			break
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/chat"
 )
 
@@ -56,7 +57,7 @@ const (
 // TestEveryLastingTroubleIsToldAndNoneIsResolvedEarly lets up to three troubles come and go, among restarts and imports.
 func TestEveryLastingTroubleIsToldAndNoneIsResolvedEarly(t *testing.T) {
 	seeds := uint64(500)
-	if testing.Short() {
+	if !testkit.IsLong() {
 		seeds = 60
 	}
 	for seed := range seeds {

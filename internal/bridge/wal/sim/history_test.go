@@ -19,15 +19,12 @@ import (
 )
 
 var (
-	histories = flag.Int("histories", 0, "how many random histories to run; the default is 4 with -short, and otherwise 1000")
+	histories = flag.Int("histories", 0, "how many random histories to run; the default is 4, or 1000 with TEST_LONG=1")
 	firstSeed = flag.Int("seed", 1, "the seed of the first history")
 )
 
 func TestRandomHistoriesKeepThePromise(t *testing.T) {
-	n := cmp.Or(*histories, 1000)
-	if testing.Short() {
-		n = cmp.Or(*histories, 4)
-	}
+	n := cmp.Or(*histories, testkit.Repeats(4, 1000))
 	part := testkit.PartOf(t)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		part.Run(fmt.Sprint(seed), func(t *testing.T) {
