@@ -141,6 +141,7 @@ func TestIdleSlotAdvancesWithWritesToOtherDatabases(t *testing.T) {
 
 // TestSessionSurvivesAFullHandler pauses for longer than wal_sender_timeout, with more data pending than the socket buffers hold.
 func TestSessionSurvivesAFullHandler(t *testing.T) {
+	testkit.RealClock(t, "wal_sender_timeout")
 	c := withSetting(t, newSlot(t, testkit.SharedPostgres(t)), "wal_sender_timeout=2s")
 	before := confirmedFlush(t, c)
 	rec := &recorder{confirms: true}

@@ -144,7 +144,7 @@ func TestDataOfAClientResetDuringAPauseIsDiscarded(t *testing.T) {
 	if err := errors.Join(conn.(*net.TCPConn).SetLinger(0), conn.Close()); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(100 * time.Millisecond) // the reset reaches the proxy
+	testkit.Eventually(t, time.Minute, p.HasDeadLink, "the reset reaches the proxy")
 	p.Resume()
 	select {
 	case err := <-closed:

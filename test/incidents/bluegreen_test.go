@@ -71,13 +71,12 @@ func checkpoint(t *testing.T, s *env.System) (*publish.Checkpoint, *publish.Chec
 func leaveBlue(t *testing.T, blue *env.System, bridge *testkit.Process) {
 	t.Helper()
 	env.Stop(t, bridge)
-	stopped := time.Now()
 	cp, points := checkpoint(t, blue)
-	cp.WrittenAt = stopped.Add(-time.Hour)
+	cp.WrittenAt = time.Now().Add(-time.Hour)
 	if err := points.Save(t.Context(), cp); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, timeout, func() bool { return time.Since(stopped) > 4*time.Second }, "the stream has forgotten the ids")
+	testkit.AwaitForgottenIDs(t, blue.JS, env.Stream)
 }
 
 func acceptGreen(t *testing.T, green *env.System) string {

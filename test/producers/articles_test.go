@@ -92,10 +92,7 @@ func (s *system) killInTurnAndTogether(bridges []*testkit.Process) {
 		for _, b := range bridges {
 			b.Kill(s.t)
 		}
-		testkit.Eventually(s.t, patience, func() bool {
-			info := s.stream().CachedInfo()
-			return time.Since(info.State.LastTime) > 2*info.Config.Duplicates
-		}, "the duplicate window has passed")
+		testkit.AwaitForgottenIDs(s.t, s.js, env.Stream)
 		for i := range bridges {
 			bridges[i] = s.run()
 		}

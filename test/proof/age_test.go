@@ -71,7 +71,7 @@ func (s *unevenScene) publish(ids string) {
 	s.awaitFreeSlot()
 }
 
-// eachUnevenTable runs a test for a stream that begins with a row of either writer. With -short, the tables take turns.
+// eachUnevenTable runs a test for a stream that begins with a row of either writer. In the short form, the tables take turns.
 func eachUnevenTable(t *testing.T, test func(t *testing.T, table unevenTable, kept string)) {
 	for n, name := range slices.Sorted(maps.Keys(unevenTables)) {
 		for turn, kept := range []string{"l3 h4", "h3 l4"} {

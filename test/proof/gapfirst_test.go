@@ -158,6 +158,29 @@ func TestARecoveryReportsAGapThatItsStreamCannotHold(t *testing.T) {
 	}
 }
 
+func TestOlderRowsThatTheStreamCannotHoldArePublishedOnce(t *testing.T) {
+	t.Parallel()
+	const older = streamHolds + 5
+	s := newScene(t, withSlot, plainTable)
+	s.exec("INSERT INTO outbox (id, status, created_at) SELECT generate_series(1, $1::int), 'SENT', "+old, older)
+	s.runBridge()
+	s.cutHere()
+	s.loseSlotWith("gap")
+	before := s.stream().CachedInfo().State.LastSeq
+
+	r := s.plan(flags{afterReplay: "UPDATE outbox SET status = 'NEW' WHERE status = 'SENT'"})
+	wasBrief := r.State.OnlyGap
+	_, err := r.Apply(t.Context())
+	s.must(err)
+	s.awaitFreeSlot()
+	if stored := s.stream().CachedInfo().State.LastSeq - before; !wasBrief || stored != older+1 {
+		t.Errorf("the plan was brief: %t; %d rows were stored", wasBrief, stored)
+	}
+	if next := s.plan(flags{onlyPlan: true}); len(next.Happened) > 0 {
+		t.Errorf("the next plan has %v", next.Happened)
+	}
+}
+
 // A new slot waits twice for open transactions. Its snapshot sees the commits of the first wait, but its xmax can be below their ids.
 func TestRowsThatCommitWhileTheSlotIsCreatedAreReplayed(t *testing.T) {
 	t.Parallel()

@@ -24,13 +24,22 @@ import (
 )
 
 // flags are those of tidegate recover.
-type flags struct{ dismiss, onlyPlan bool }
+type flags struct {
+	dismiss, onlyPlan bool
+	// afterReplay is SQL that the application runs between the replay and the last comparison.
+	afterReplay string
+}
 
 func (s *scene) plan(f flags) *recovery.Recovery {
 	s.Helper()
 	r, err := recovery.Read(s.Context(), s.config(), s.log(), recovery.Options{
 		Dismiss: f.dismiss, OnlyPlan: f.onlyPlan, Timeout: testkit.Patience(timeout),
-		Progress: func(missing.Progress) {}, OnDone: func(incident.Step, *recovery.Result) {}, OnPlan: func() {},
+		Progress: func(missing.Progress) {}, OnPlan: func() {},
+		OnDone: func(step incident.Step, _ *recovery.Result) {
+			if step.Action == incident.Replay && f.afterReplay != "" {
+				s.exec(f.afterReplay)
+			}
+		},
 	})
 	s.must(err)
 	s.Cleanup(r.Close)

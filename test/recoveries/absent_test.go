@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -124,8 +123,7 @@ func (s *system) liveFirstLife() {
 	s.startActive()
 	s.write(s.main, earlierRows, ordinary)
 	s.awaitPublished()
-	published := time.Now()
-	testkit.Eventually(s, timeout, func() bool { return time.Since(published) > 2*duplicateWindow }, "the duplicate window has passed")
+	testkit.AwaitForgottenIDs(s, s.JS, env.Stream)
 	s.stopBridges(syscall.SIGTERM)
 }
 

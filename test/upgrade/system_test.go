@@ -137,9 +137,7 @@ func (s *system) limitMessages(bytes int32) {
 // awaitDuplicateWindow waits until JetStream has forgotten all message ids, so that only the bridge can prevent duplicates.
 func (s *system) awaitDuplicateWindow() {
 	s.Helper()
-	testkit.Eventually(s, timeout, func() bool {
-		return time.Since(s.stream(stream).CachedInfo().State.LastTime) > duplicateWindow*3/2
-	}, "the duplicate window has passed")
+	testkit.AwaitForgottenIDs(s, s.js, stream)
 }
 
 // parkedRow holds the fields of tidegate parked list --json that every release prints.

@@ -38,6 +38,7 @@ func unansweredBatch(stored bool) func(*pollEnv, string) {
 }
 
 func TestBusyAggregateIsStoredOnceAndInOrder(t *testing.T) {
+	t.Parallel()
 	wantBatch := func(e *pollEnv, config string, want bool) {
 		e.start(config)
 		e.wantPending(0)

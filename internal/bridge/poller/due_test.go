@@ -32,6 +32,7 @@ func dueIn(interval, numbers string) string {
 }
 
 func TestRowWaitsForItsTimeAndHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 5, 1)+dueIn("1 day", "1, 2")+dueIn("-1 day", "3")) // 4 and 5 have NULL
 		e.start(config)
@@ -53,6 +54,7 @@ func TestRowWaitsForItsTimeAndHoldsUpNoOther(t *testing.T) {
 }
 
 func TestRowThatIsPostponedWhileItIsSentIsFinished(t *testing.T) {
+	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 3, 1))
 		_, unlock := e.storeUnmarked(config, 3)
@@ -63,6 +65,7 @@ func TestRowThatIsPostponedWhileItIsSentIsFinished(t *testing.T) {
 }
 
 func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
+	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 9, 1)+dueIn("-1 min", "1, 2, 3, 4")+dueIn("1 day", "5, 6, 7, 8, 9"))
 		b, unlock := e.storeUnmarked(config, 4)
@@ -105,6 +108,7 @@ func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
 }
 
 func TestParkedRowsThatArePostponed(t *testing.T) {
+	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1)+mappedRows("b", 3, 3, 2000)+mappedRows("b", 4, 4, 1))
 		e.start(config)

@@ -43,8 +43,8 @@ func (e *pollEnv) count() int {
 
 // waitForDuplicateWindow waits until the stream no longer recognizes the ids of its messages.
 func (e *pollEnv) waitForDuplicateWindow() {
-	began := time.Now()
-	testkit.Eventually(e.t, 5*time.Second, func() bool { return time.Since(began) > 300*time.Millisecond }, "the duplicate window is over")
+	e.t.Helper()
+	testkit.AwaitForgottenIDs(e.t, e.JS, "OUTBOX")
 }
 
 // A batch is interrupted at each of its steps, for longer than the duplicate window. The next instance reads smaller batches.
@@ -150,6 +150,7 @@ func (e *pollEnv) interruptCommit(fault testkit.CommitFault) {
 
 // A promoted standby may lack the last commits, and so the published_at of several batches.
 func TestLostMarksCauseNoDuplicates(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]string{
 		"marks":          "UPDATE outbox SET published_at = NULL WHERE event_type >= '3'",
 		"marks and rows": "UPDATE outbox SET published_at = NULL WHERE event_type >= '3'; DELETE FROM outbox WHERE event_type = '5'",

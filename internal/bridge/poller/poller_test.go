@@ -143,6 +143,7 @@ func (b *bridge) wait() error {
 }
 
 func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
+	t.Parallel()
 	e := newPollEnv(t)
 	const insert = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 5000) n`
 	testkit.Exec(t, e.URL, insert)
@@ -159,6 +160,7 @@ func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
 }
 
 func TestPollingWorksThroughPgBouncerInTransactionMode(t *testing.T) {
+	t.Parallel()
 	e := newPollEnv(t)
 	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 3000) n`)
 	e.role.URL = testkit.PgBouncer(t, e.role.URL)

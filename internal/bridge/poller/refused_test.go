@@ -26,6 +26,7 @@ func (b *bridge) wantRefused(wantText, hint string) {
 
 // TestUnsuitableTableIsReportedWithAFix breaks an outbox, and repairs it with the SQL of the hint.
 func TestUnsuitableTableIsReportedWithAFix(t *testing.T) {
+	t.Parallel()
 	e := newPollEnv(t)
 	role := `"` + e.role.Name + `"`
 	onOutbox := " ON public.outbox TO " + e.role.Name
@@ -109,6 +110,7 @@ func TestPolledSourceIsNotPublishedFromASlot(t *testing.T) {
 
 // Two events of one aggregate have the same id, so NATS would refuse a batch that contains both.
 func TestReusedIDDoesNotStopPolling(t *testing.T) {
+	t.Parallel()
 	e := newPollEnv(t)
 	testkit.Exec(t, e.URL, `ALTER TABLE outbox DROP CONSTRAINT outbox_pkey;
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'busy', 'created' FROM generate_series(1, 1000);

@@ -9,6 +9,7 @@ import (
 )
 
 func TestRefusedMarkIsNamedAndRepeatsNothing(t *testing.T) {
+	t.Parallel()
 	const archive = `CREATE TABLE archive (id uuid);
 		CREATE FUNCTION archive() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 		CREATE TRIGGER harmless AFTER UPDATE OR DELETE ON outbox FOR EACH ROW EXECUTE FUNCTION archive();

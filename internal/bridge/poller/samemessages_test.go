@@ -90,8 +90,11 @@ func TestSameRowsGiveTheSameMessages(t *testing.T) {
 		"delete/live": (*sameRowsEnv).live, "delete/release": (*sameRowsEnv).released, "slot/explain": (*sameRowsEnv).explained,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			kind, _, _ := strings.Cut(name, "/")
+			if kind == "delete" { // it reads rows as mark does
+				testkit.Long(t)
+			}
+			t.Parallel()
 			for id, got := range way(newSameRowsEnv(t, kind)) {
 				if got != want[id] {
 					t.Errorf("got\n%.1500s\nlive from a slot\n%.1500s", got, want[id])

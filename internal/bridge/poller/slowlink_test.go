@@ -11,6 +11,7 @@ import (
 
 // Every read of the stream takes longer than a quarter of its duplicate window of 100 ms.
 func TestInterruptedBatchEndsOnASlowLink(t *testing.T) {
+	testkit.RealClock(t, "a slow link")
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.Insert("a", 1, 10)

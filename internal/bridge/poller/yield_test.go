@@ -9,6 +9,8 @@ import (
 
 // The application holds one lock, the bridge waits for it, and the application needs another one, as in REINDEX.
 func TestBatchYieldsToTheApplication(t *testing.T) {
+	testkit.RealClock(t, "deadlock_timeout")
+	t.Parallel()
 	for name, steps := range map[string][2]string{
 		"table": {"LOCK outbox IN SHARE MODE", "REINDEX TABLE outbox"},
 		"rows":  {"SELECT FROM outbox WHERE event_type = '2' FOR UPDATE", "SELECT FROM outbox FOR UPDATE"},

@@ -125,7 +125,7 @@ func TestMoveIsPublishedOnceToBothAreas(t *testing.T) {
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(2500 * time.Millisecond) // longer than the duplicate window
+	testkit.AwaitForgottenIDs(t, s.js, "OUTBOX")
 	s.setMaxMsgs(t, -1)
 	b = s.run(t)
 	testkit.Exec(t, s.url, "BEGIN; DELETE FROM features; SELECT emit('1', 3); COMMIT")

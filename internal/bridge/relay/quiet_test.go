@@ -14,6 +14,7 @@ import (
 )
 
 func TestQuietSourceDoesNotReadWhatOthersHaveStored(t *testing.T) {
+	testkit.RealClock(t, "the checkpoint of an idle bridge")
 	t.Parallel()
 	const others = 500
 	s := inprocess.New(t, testkit.SharedPostgres(t), nil)

@@ -11,6 +11,7 @@ import (
 
 // The replication connection breaks without notice, and the server would keep the old walsender for 60 s.
 func TestHalfOpenReplicationConnectionReleasesTheSlot(t *testing.T) {
+	testkit.RealClock(t, "the timeout of a silent connection")
 	t.Parallel()
 	url := testkit.Postgres(t).PlainDatabase(t) // its own, because the test bounds seconds
 	nats := testkit.NATS(t)

@@ -112,6 +112,7 @@ func TestOneLargeShapeDoesNotShrinkLaterBatches(t *testing.T) {
 
 // TestSlowReadsKeepBatchesAndValidity has a view whose queries take longer than the validity check may, and one whose rows do so together.
 func TestSlowReadsKeepBatchesAndValidity(t *testing.T) {
+	testkit.RealClock(t, "slow queries")
 	t.Parallel()
 	for name, delay := range map[string]string{"query": "(SELECT pg_sleep(1.1))", "row": "pg_sleep(0.02 + 0 * version)"} {
 		t.Run(name, func(t *testing.T) {

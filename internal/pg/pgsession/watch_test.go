@@ -44,6 +44,7 @@ func directAndPooled(t *testing.T, test func(t *testing.T, direct, url string)) 
 }
 
 func TestALockTimeoutNamesTheLockAndItsHolder(t *testing.T) {
+	testkit.RealClock(t, "lock timeouts")
 	directAndPooled(t, func(t *testing.T, direct, url string) {
 		testkit.Exec(t, direct, "CREATE TABLE locked (); CREATE TABLE queued (); CREATE TABLE unrelated ()")
 		bystander, holder, migration := testkit.Connect(t, direct), testkit.Connect(t, direct), testkit.Connect(t, direct)
@@ -77,6 +78,7 @@ func TestALockTimeoutNamesTheLockAndItsHolder(t *testing.T) {
 }
 
 func TestASlowStatementGoesOnWhileTheServerAnswers(t *testing.T) {
+	testkit.RealClock(t, "a slow statement")
 	directAndPooled(t, func(t *testing.T, _, url string) {
 		limit := testkit.Patience(time.Second)
 		conn := connectWatched(t, url, waitlimit.Limits{Lock: limit, Answer: limit})
