@@ -96,7 +96,7 @@ func TestRecordedIncidentsAreFresh(t *testing.T) {
 	checkIncidents(t, fresh)
 	checkMonitor(t, fresh, freshChecks)
 	if got, stored := fresh.metrics(), storedRecordings(t).metrics(); !slices.Equal(got, stored) {
-		t.Errorf("%s is stale: run go test ./deploy -run %s -update\nexported: %v\nstored:   %v", recordingsFile, t.Name(), got, stored)
+		t.Errorf("%s is stale: run TEST_LONG=1 go test ./deploy -run %s -update\nexported: %v\nstored:   %v", recordingsFile, t.Name(), got, stored)
 	}
 }
 

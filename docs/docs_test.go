@@ -120,7 +120,7 @@ func TestPathsExist(t *testing.T) {
 
 // TestMakeTargetsExist checks every code span, and every line of a code block, that begins with make.
 func TestMakeTargetsExist(t *testing.T) {
-	makefile := read(t, "../Makefile") + read(t, "../make/suites.mk") + read(t, "../make/bench.mk")
+	makefile := read(t, "../Makefile") + read(t, "../make/test.mk") + read(t, "../make/suites.mk") + read(t, "../make/bench.mk")
 	call := regexp.MustCompile(`(?m)^ *(?:\$ )?make((?: [a-z][a-z-]*)+)`)
 	seen := 0
 	for _, p := range pages(t) {
