@@ -176,6 +176,13 @@ func TestDuplicateAndStaleEventsAreLeftOutThroughAPooler(t *testing.T) {
 		if s := c.Stats(); s.Handled != 4 || s.Duplicates != 2 || s.Stale != 2 {
 			t.Errorf("%+v", s)
 		}
+
+		// The highest version of each aggregate outlasts its batch, and any stale event.
+		drain(t, c, message("b", 2), message("b", 9), message("c", 3), message("b", 5))
+		drain(t, c, message("b", 6), message("c", 4))
+		drain(t, c, message("b", 7), message("c", 2))
+		e.waitApplied(t, "b", 2, 9)
+		e.waitApplied(t, "c", 3, 4)
 		testkit.ProbePool(t, pooled, "")
 	})
 }
@@ -196,6 +203,7 @@ func TestBatchIsBoundedByEventsAndBytes(t *testing.T) {
 }
 
 func TestMarkersAreBarriersBetweenBatches(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	e, random := newEnv(t, jetstream.StreamConfig{}), rand.New(rand.NewPCG(1, 1))
 	var fails [200]atomic.Bool

@@ -2,12 +2,15 @@ package inbox
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 )
 
 func TestWhenAnAttemptIsRepeated(t *testing.T) {
@@ -99,5 +102,49 @@ func TestASweepSelectsWhatTheServerWould(t *testing.T) {
 				t.Errorf("%s selects %s: %t", filter, subject, got)
 			}
 		}
+	}
+}
+
+func TestIDsStayWithoutALimitAndWhileAnyEventIsUnfinished(t *testing.T) {
+	for name, change := range map[string]func(*session){
+		"no limit":       func(s *session) { s.keepIDs = 0 },
+		"a queued event": func(s *session) { s.queue.tryAdd(&Event{}) },
+		"a slow partition": func(s *session) {
+			s.share = &share{}
+			s.share.latest.Store(&group{Partitions: []partition{{Seq: 4}, {Seq: 3}}})
+		},
+	} {
+		store := &countingStore{}
+		c := &Consumer{store: store, log: slog.New(slog.DiscardHandler)}
+		s := &session{Consumer: c.UseShortIntervals(), keepIDs: time.Hour, until: 5, queue: newQueue(streamPlace{seq: 4}, 1)}
+		s.seen.Store(5)
+		change(s)
+		succeed(t, s.removeIDs(t.Context()))
+		if store.statements > 0 {
+			t.Errorf("ids are removed in spite of %s", name)
+		}
+	}
+}
+
+func TestPausesBetweenAttemptsGrowFromASecondToAnHour(t *testing.T) {
+	s := &session{Consumer: &Consumer{cfg: Config{Attempts: 100}, tuning: tuning{pause: time.Second}}}
+	for attempts, want := range map[int]any{1: 1e3, 2: 4e3, 3: 16e3, 7: 3600e3, 99: 3600e3, 100: nil, 101: nil} {
+		if got := s.retryDelay(attempts); got != want {
+			t.Errorf("after %d attempts: %v ms, want %v", attempts, got, want)
+		}
+	}
+}
+
+func TestSweepQueuesOnlyItsSubjectsUpToItsLastMessage(t *testing.T) {
+	s := &session{Consumer: &Consumer{cfg: Config{Subjects: []string{"a", "b"}}}, lease: &lease{}, queue: newQueue(streamPlace{}, 10)}
+	r := &reader{sweep: newSweep(2, 4)}
+	var err error
+	for i, subject := range []string{"a", "other", "b"} {
+		succeed(t, err)
+		m := &nats.Msg{Subject: subject, Sub: &nats.Subscription{}, Reply: fmt.Sprintf("$JS.ACK.S.c.1.%d.%[1]d.1.%d", i+1, 3-i)}
+		err = s.enqueue(t.Context(), r, m, false)
+	}
+	if !errors.Is(err, errSwept) || r.last.seq != 3 || s.queue.length() != 2 {
+		t.Errorf("%d events are queued up to %v: %v", s.queue.length(), r.last, err)
 	}
 }

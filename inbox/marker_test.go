@@ -42,6 +42,7 @@ func (e *env) wantMarkersInOrder(t *testing.T, effects int) {
 }
 
 func TestMarkersAreBarriersDespiteFailuresAndRedelivery(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	e, random := newEnv(t, jetstream.StreamConfig{}), rand.New(rand.NewPCG(1, 1))
 	keys := []string{"a", "b", "c", "d", "e", "f", "g", "h", longKey, "$all"}

@@ -40,3 +40,40 @@ func TestPositionStopsBeforeTheOldestUnfinishedEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestMessagesOfOtherPartitionsMoveThePositionPastNoUnfinishedEvent(t *testing.T) {
+	q := newQueue(streamPlace{}, 10)
+	for i, owner := range "-a--b-" {
+		at := streamPlace{uint64(i + 1), int64(i + 1)}
+		if owner == '-' {
+			q.pass(at)
+		} else {
+			q.tryAdd(&Event{aggregate: string(owner), streamPlace: at})
+		}
+	}
+	for _, want := range []int64{1, 4} {
+		oldest, _ := q.oldest()
+		if q.position().stored != want || oldest != want+1 {
+			t.Errorf("the position is %v and the oldest event %d, want %d and the next", q.position(), oldest, want)
+		}
+		q.finish(<-q.ready)
+	}
+}
+
+func TestEveryDueAggregateIsReleasedByOneWorker(t *testing.T) {
+	q := newQueue(streamPlace{}, 10)
+	q.maxReleasing = 2
+	q.release("a")
+	q.release("a", "b", "c")
+	q.tryAdd(&Event{aggregate: "b"})
+	a, b := <-q.ready, <-q.ready
+	fresh := <-q.ready
+	if b.aggregate != "b" || fresh.parked || !q.hold(fresh) {
+		t.Fatalf("got the lanes %v, %v and %v", a, b, fresh)
+	}
+
+	q.released(b, false)
+	if len(q.ready) != 2 || q.another() != fresh || q.another().aggregate != "c" {
+		t.Error("the held lane and the next aggregate do not follow")
+	}
+}

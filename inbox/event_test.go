@@ -1,0 +1,38 @@
+package inbox
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+)
+
+func TestDifferentEventsAndAggregatesStayApart(t *testing.T) {
+	long := strings.Repeat("x", 3000)
+	taken := map[string]bool{}
+	for _, c := range [][3]string{
+		{"app/t/1", "order", "1"},
+		{"other/t/1", "order", "1"},
+		{"app/u/1", "order", "1"},
+		{"app/t/2", "user", "1"},
+		{"app/t/a%2Fb", "order/a", "b"},
+		{"app/t/a/b", "order", "a/b"},
+		{"app/t/" + long + "1", "order", long + "1"},
+		{"app/t/" + long + "2", "order", long + "2"},
+	} {
+		header := nats.Header{nats.MsgIdHdr: {c[0]}, "Tidegate-Aggregate-Type": {c[1]}, "Tidegate-Aggregate-Id": {c[2]}}
+		e := newEvent("here", header, nil, "")
+		for _, stored := range []string{e.key, e.aggregate} {
+			if taken[stored] || len(stored) > 2000 {
+				t.Errorf("%.40q is taken, or too long for an index", stored)
+			}
+			taken[stored] = true
+		}
+		if moved := newEvent("there", header, nil, ""); moved.aggregate != e.aggregate {
+			t.Errorf("%.40q loses its order when its subject changes", e.aggregate)
+		}
+		if e.Data == nil {
+			t.Error("an empty payload has become NULL")
+		}
+	}
+}
