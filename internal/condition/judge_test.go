@@ -61,6 +61,9 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 	missing := &slotmonitor.Report{Level: critical}
 	lost := &slotmonitor.Report{Exists: true, Level: slotmonitor.Lost}
 	refused := errors.New("connection refused")
+	restricted := func(what string) *slotmonitor.Bridge {
+		return &slotmonitor.Bridge{Ready: true, Degraded: []health.Problem{{What: health.ProblemTables}, {What: what}}}
+	}
 	aged := func(seconds slotmonitor.Number) *slotmonitor.Backlog { return &slotmonitor.Backlog{Age: seconds} }
 
 	for _, c := range []struct {
@@ -87,6 +90,15 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 		{"an open gap warns", Facts{Bridge: ready, Gap: "the slot was lost"}, findings{GapOpen: warn}},
 		{"rows that the slot passed over are critical", Facts{Bridge: ready, Unsent: []slotmonitor.Unsent{{Reason: rowstate.PassedOver}}}, findings{Unsent: critical}},
 		{"a suspended table is critical", Facts{Bridge: ready, Tables: []changes.Status{{State: changes.Suspended}}}, findings{Table: critical}},
+		{"a second table counts too", Facts{Bridge: ready, Tables: []changes.Status{{}, {State: changes.Incomplete}}}, findings{Table: warn}},
+		{"a table that is being added warns", Facts{Bridge: ready, Tables: []changes.Status{{State: changes.Adding}}}, findings{Table: warn}},
+		{"tables that cannot be read are not green", Facts{Bridge: ready, TablesUnknown: "denied"}, findings{Table: warn}},
+		{"a failing capture hides no gap", Facts{Bridge: ready, Captures: []string{"ended"}, Gap: "rows"}, findings{CaptureFails: warn, GapOpen: warn}},
+		{"a slot that cannot be decoded is critical", Facts{Bridge: ready, Undecodable: "damaged"}, findings{SlotUndecodable: critical}},
+		{"both servers can be down", Facts{Bridge: ready, NATSErr: refused, PostgresErr: refused}, findings{NATSDown: critical, PostgresDown: warn}},
+		{"a standby sees a standstill", Facts{Bridge: restricted(health.ProblemActive)}, findings{RowsWait: critical}},
+		{"a restore opens a gap", Facts{Bridge: restricted(health.ProblemRollback)}, findings{GapOpen: warn}},
+		{"parked rows without a number warn", Facts{Bridge: restricted(health.ProblemParked)}, findings{Restriction: warn}},
 		{"a postponed copy warns", Facts{Bridge: ready, Tables: []changes.Status{{State: changes.Postponed}}}, findings{Table: warn}},
 	} {
 		c.facts.Config = cfg

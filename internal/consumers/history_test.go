@@ -118,3 +118,26 @@ func TestAHistoryEndsOnlyIfItsConsumerIsKnownToBeGone(t *testing.T) {
 		t.Errorf("got %+v", after)
 	}
 }
+
+func TestASecondLossKeepsTheBeginningOfTheFirst(t *testing.T) {
+	first := look{At: minute(59), Oldest: 11, Stored: minute(0), Position: 10, Last: 30}
+	second := look{At: minute(61), Oldest: 16, Stored: minute(2), Position: 10, Last: 30, first: 16}
+	third := look{At: minute(63), Oldest: 21, Stored: minute(4), Position: 10, Last: 30, first: 21}
+	got := loss{}.extend(first, second, false).extend(second, third, false).extend(third, third, true)
+	if want := (loss{Seen: minute(63), Since: minute(0), Count: 10, UpTo: 20, Certain: true}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestNamesakesHaveHistoriesOfTheirOwn(t *testing.T) {
+	var s survey
+	for _, id := range []Identity{{}, {Stream: "other"}, {Kind: Inbox}, {Name: "other"}, {ByURL: true}} {
+		s.Consumers = append(s.Consumers, &Consumer{Identity: id, unknown: "denied"})
+	}
+	s.compare(memory{Identity{}.key(): {Loss: loss{Count: 1}}})
+	for i, c := range s.Consumers {
+		if c.Lost != (i == 0) {
+			t.Errorf("%+v has lost events: %t", c.Identity, c.Lost)
+		}
+	}
+}

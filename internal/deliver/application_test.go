@@ -1,8 +1,12 @@
 package deliver
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,4 +47,29 @@ func answeringHTML(t *testing.T, o Options, status int, body string) *Applicatio
 		_, _ = w.Write([]byte(body))
 	})
 	return a
+}
+
+func TestEventArrivesWholeWithTheCurrentToken(t *testing.T) {
+	o := defaultOptions()
+	o.HealthPath = "/health"
+	a := mustApplication(t, o)
+	a.options.TokenFile = filepath.Join(t.TempDir(), "token")
+	var got []string
+	a.client.Transport = handlerTransport(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		got = []string{r.Method, r.URL.Path, r.Header.Get("Authorization"), r.Header.Get("Nats-Msg-Id"), string(body)}
+		got = slices.Concat(got, r.Header["Tidegate-Version"], r.Header["Event-Header-Tag"])
+	})
+	e := &receiver.Event{ID: " a%2Fü ", Body: []byte(" \x00\xff\n"), Header: map[string][]string{"Tidegate-Version": {"7"}, "tag": {"a", "b\n"}}}
+
+	for _, token := range []string{"first", "second"} {
+		if err := os.WriteFile(a.options.TokenFile, []byte(token+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		a.post(t.Context(), e)
+		want := []string{http.MethodPost, "/events", "Bearer " + token, "%20a%252F%C3%BC%20", string(e.Body), "7", "a", "b%0A"}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

@@ -94,3 +94,27 @@ func TestOnlyProgressEndsAProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestOldestOfSeveralProblemsDecides(t *testing.T) {
+	for _, names := range [][]string{{ProblemNATS, ProblemPublish}, {ProblemPublish, ProblemNATS}} {
+		h, advance := health(time.Minute)
+		h.Prove()
+		h.Report(names[0], "old")
+		advance(time.Minute)
+		h.Report(names[1], "young")
+		h.Report(ProblemSession, "young")
+		if h.Readiness().Ready {
+			t.Errorf("%q: a young problem hides an old one", names)
+		}
+
+		h.Carry(ProblemNATS, ProblemPublish, ProblemDrift)
+		if r := h.Readiness(); r.Ready || len(r.Problems) != 1 || r.Problems[0].Why != "old" {
+			t.Errorf("%q are carried as %+v", names, r)
+		}
+		h.Disprove()
+		h.Clear(ProblemSession)
+		if h.Readiness().Ready {
+			t.Error("ready without a new proof")
+		}
+	}
+}
