@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -95,5 +96,68 @@ func TestABlockedPlanSaysThatItHasCountedNothing(t *testing.T) {
 		if got := slices.ContainsFunc(checks, func(c Cost) bool { return c.Kind == "not_compared" }); got != test.want {
 			t.Errorf("%s: the plan asks to check %+v", name, checks)
 		}
+	}
+}
+
+func TestEachReasonForALossOrARepeatIsAnnounced(t *testing.T) {
+	after := func(slot Slot, k Kind) State { return State{Slot: slot, Divergences: []Incident{k.Incident("")}} }
+	lacking, complete := Outbox{Kept: true, Missing: 5, Doubtful: 2}, Outbox{Kept: true}
+	pending := Outbox{Kept: true, Pending: 1}
+	list := func(costs []Cost) (kinds []string) {
+		for _, c := range costs {
+			if c.Table == "t" || c.Table == "" {
+				kinds = append(kinds, fmt.Sprint(c.Kind, ":", c.Rows))
+			}
+		}
+		return kinds
+	}
+
+	for i, c := range []struct {
+		state  State
+		stream Stream
+		outbox Outbox
+		want   string // what is lost, and what may arrive twice
+	}{
+		{State{Slot: Held}, Stream{}, lacking, "[deleted:0] [lost:7]"},
+		{after(Free, SlotAhead), Stream{}, lacking, "[deleted:0] [lost:7]"},
+		{after(Free, CheckpointLost), Stream{}, lacking, "[deleted:0] [lost:7]"},
+		{after(Free, BucketLost), Stream{}, lacking, "[deleted:0 parked:0] [lost:7]"},
+		{State{Slot: Free}, Stream{Missing: true}, lacking, "[deleted:0] [lost:7]"},
+		{State{Slot: Lost, All: true}, Stream{}, lacking, "[deleted:0] [doubtful:7]"},
+		{State{Slot: Lost}, Stream{InDoubt: true}, lacking, "[deleted:0] [doubtful:7]"},
+		{State{Slot: Lost}, Stream{}, Outbox{Kept: true, Missing: 3, Marked: 2, Redated: 1}, "[deleted:0] [redated:1 other_relay:2]"},
+		{State{Slot: Lost}, Stream{}, Outbox{Kept: true, Doubtful: 1, LeftNeedsWAL: true}, "[deleted:0 previous_places:0] [doubtful:1]"},
+		{State{Slot: Lost}, Stream{}, Outbox{Kept: true, Extra: 3}, "[deleted:0 foreign_events:3] []"},
+		{after(Free, CheckpointLost), Stream{}, Outbox{Kept: true, Older: 3}, "[deleted:0 not_examined:3] []"},
+		{State{Slot: Held, Dismiss: true}, Stream{}, Outbox{Kept: true, Unproven: 3}, "[dismissed:3] []"},
+
+		{State{Slot: Lost}, Stream{Trimmed: true}, complete, "[deleted:0] [sent_again:0]"},
+		{State{Slot: Held, Gap: "open"}, Stream{Trimmed: true}, lacking, "[deleted:0] [doubtful:2 sent_again:0]"},
+		{after(Free, HistoryDiverged), Stream{Trimmed: true}, complete, "[deleted:0] [sent_again:0]"},
+		{after(Free, HistoryDiverged), Stream{Consumed: true}, complete, "[deleted:0] [sent_again:0]"},
+		{after(Free, CheckpointLost), Stream{}, Outbox{}, "[not_kept:0] [sent_again:0]"},
+		{after(Free, StreamLost), Stream{Emptied: true}, Outbox{}, "[not_kept:0] [sent_again:0]"},
+		{State{Slot: Polled}, Stream{Trimmed: true}, pending, "[] [sent_again:0]"},
+		{State{Slot: Polled}, Stream{Emptied: true}, Outbox{}, "[] [sent_again:0]"},
+		{after(Polled, BucketLost), Stream{}, pending, "[deleted:0 parked:0] [sent_again:0]"},
+
+		{after(Free, StreamLost), Stream{}, complete, "[] []"},
+		{after(Free, StreamLost), Stream{InDoubt: true}, complete, "[deleted:0] []"},
+		{after(Free, StreamLost), Stream{}, Outbox{Kept: true, Doubtful: 1}, "[deleted:0] [doubtful:1]"},
+	} {
+		s := among(c.state, c.stream, c.outbox)
+		p := Make(s)
+		losses, _ := p.Losses(s)
+		if got := fmt.Sprint(list(losses), list(p.Twice)); got != c.want {
+			t.Errorf("case %d: got %s, want %s", i, got, c.want)
+		}
+	}
+}
+
+func TestJoinedCaveatsNameEveryTable(t *testing.T) {
+	f := frame{"lost: ", "."}
+	got := Caveats([]Cost{f.cost("", "a", 2), {What: "other"}, f.cost("", "b", 1), f.cost("", "c", 0), f.cost("", "d", 3)})
+	if want := []string{"lost: 2 rows of a, c and 3 rows of d.", "other", "lost: 1 row of b."}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

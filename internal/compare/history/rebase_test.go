@@ -1,6 +1,7 @@
 package history
 
 import (
+	"maps"
 	"math"
 	"reflect"
 	"strings"
@@ -128,5 +129,68 @@ func TestRebaseKeepsWhatAnIntactStreamHolds(t *testing.T) {
 		t.Errorf("no finding for a stream whose consumed messages cannot be compared: %+v", p.Findings)
 	} else if p.Findings[0].Purged || !p.Findings[1].Purged {
 		t.Errorf("the purge is not that of stream A: %+v", p.Findings)
+	}
+}
+
+func TestRebaseKeepsNoSequenceThatAStreamWillUseAgain(t *testing.T) {
+	type marks = map[string]publish.Mark
+	type sequences = map[string]uint64
+	checkpoint := func() *publish.Checkpoint {
+		return &publish.Checkpoint{
+			Source: "app", Identity: me, Position: pos(3, 0x5000), Confirmable: 0x5200, CommittedAt: accepted.Add(-time.Hour),
+			Phase: publish.PhaseInitial, Overlaps: true, Subjects: map[string][]string{"intact": {"a.>"}},
+			Streams:     marks{"gone": {Seq: 40}, "restored": {Seq: 40}, "purged": {Seq: 40}, "intact": {Seq: 40}},
+			InitialFrom: marks{"gone": {Seq: 10}, "restored": {Seq: 10}, "purged": {Seq: 10}, "intact": {Seq: 10}},
+			ForeignUpTo: sequences{"gone": 20, "restored": 20, "purged": 20, "intact": 20},
+			Lost:        sequences{"gone": 30, "restored": 30, "intact": 30},
+		}
+	}
+	streams := []Stream{
+		{Name: "gone", Missing: true, Lost: &publish.LostError{}},
+		{Name: "restored", Last: 5, Before: 4, Lost: &publish.LostError{}},
+		{Name: "purged", Last: 50, Before: 49, Lost: &publish.LostError{}, Fingerprint: publish.Fingerprint{First: 45}},
+		{Name: "intact", Last: 50, Before: 49},
+		{Name: "added", Last: 9, Before: 8},
+	}
+
+	want := checkpoint()
+	want.AcceptedAt, want.WrittenAt = accepted, accepted
+	want.Streams = marks{"restored": {Seq: 4}, "purged": {Seq: 49}, "intact": {Seq: 40}, "added": {Seq: 8}}
+	want.InitialFrom = marks{"restored": {Seq: 5}, "purged": {Seq: 10}, "intact": {Seq: 10}}
+	want.ForeignUpTo = sequences{"restored": 5, "purged": 20, "intact": 20}
+	want.Lost = sequences{"restored": 5, "purged": 50, "intact": 30}
+	want.Fingerprints = map[string]publish.Fingerprint{"restored": {}, "purged": {First: 45}, "intact": {}, "added": {}}
+
+	cp := checkpoint()
+	p := Rebase("app", cp, promoted(t), streams, nil, nil, accepted)
+	if !reflect.DeepEqual(p.Next, want) || len(p.Findings) != 3 {
+		t.Errorf("found %v\ngot  %+v\nwant %+v", p.Findings, p.Next, want)
+	}
+	if !reflect.DeepEqual(cp, checkpoint()) {
+		t.Errorf("the old checkpoint has become %+v", cp)
+	}
+}
+
+func TestAnUndoneTransactionVoidsTheOrderOfEveryStream(t *testing.T) {
+	cp := &publish.Checkpoint{Identity: me, Position: pos(3, 0x5000), Confirmable: 0x5200, ForeignUpTo: map[string]uint64{"A": 20}}
+	streams := []Stream{{Name: "unused", Missing: true}, {Name: "A", Last: 50}, {Name: "B", Last: 60}}
+	for name, c := range map[string]struct {
+		events   []Event
+		parked   []string
+		findings int
+	}{
+		"an event that was accepted": {events: []Event{{Stream: "A", Seq: 20}}},
+		"a later event":              {events: []Event{{Stream: "A", Seq: 20}, {Stream: "A", Seq: 21}}, findings: 1},
+		"an event of another stream": {events: []Event{{Stream: "B", Seq: 1}}, findings: 1},
+		"a parked row":               {parked: []string{"public.outbox:1"}, findings: 1},
+	} {
+		want := cp.ForeignUpTo
+		if c.findings > 0 {
+			want = map[string]uint64{"A": 50, "B": 60}
+		}
+		p := Rebase("app", cp, promoted(t), streams, c.events, c.parked, accepted)
+		if len(p.Findings) != c.findings || !maps.Equal(p.Next.ForeignUpTo, want) {
+			t.Errorf("%s: found %v; foreign up to %v", name, p.Findings, p.Next.ForeignUpTo)
+		}
 	}
 }

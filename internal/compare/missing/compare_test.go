@@ -1,7 +1,6 @@
 package missing_test
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"runtime"
@@ -31,6 +30,9 @@ type setup struct {
 	url  string
 	js   jetstream.JetStream
 	conn *publish.Conn
+	// read holds tx, the snapshot of the last comparison. now sees the present.
+	read, now *pgx.Conn
+	tx        pgx.Tx
 }
 
 const createdAtSQL = "timestamptz '2026-01-01 00:00:00Z' + n * interval '1 minute'"
@@ -50,7 +52,14 @@ func newSetup(t *testing.T, rows int, cfg jetstream.StreamConfig) *setup {
 		t.Fatal(err)
 	}
 	t.Cleanup(conn.Close)
-	return &setup{t, url, server.JetStream(t), conn}
+	return &setup{t: t, url: url, js: server.JetStream(t), conn: conn, read: testkit.Connect(t, url), now: testkit.Connect(t, url)}
+}
+
+func (s *setup) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 func createdAt(n int) time.Time { return time.Date(2026, 1, 1, 0, n, 0, 0, time.UTC) }
@@ -109,17 +118,20 @@ func (s *setup) compare(change func(*missing.Comparison)) (missing.Counts, []str
 func (s *setup) tryCompare(change func(*missing.Comparison)) (found *missing.Found, findings []string, err error) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	tx, err := outboxsql.BeginRead(ctx, testkit.Connect(s.t, s.url))
+	if s.tx != nil {
+		_ = s.tx.Rollback(ctx)
+	}
+	tx, err := outboxsql.BeginRead(ctx, s.read)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	s.tx = tx
 	st, err := s.conn.OpenStream(ctx, "OUT", []string{"out.>"})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	c := missing.Comparison{
-		Source: "app", Tx: tx, Now: testkit.Connect(s.t, s.url), Upto: 1 << 40, Dir: s.t.TempDir(),
+		Source: "app", Tx: tx, Now: s.now, Upto: 1 << 40, Dir: s.t.TempDir(),
 		Sides: []missing.TableAndStream{{Table: outboxsql.Spec{Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}}, Stream: st}},
 		Each:  func(f *missing.Finding) { findings = append(findings, fmt.Sprintf("%s %s", f.Kind, f.ID)) },
 	}
@@ -329,7 +341,7 @@ func TestCompareWorksWithoutAnOrderingColumn(t *testing.T) {
 }
 
 func TestMissingRowsAreReadInOrderFromTheSnapshot(t *testing.T) {
-	s := newSetup(t, 500, jetstream.StreamConfig{})
+	s := newSetup(t, 2500, jetstream.StreamConfig{})
 	s.putRows(100, 400)
 	var tx pgx.Tx
 	found, _, err := s.tryCompare(func(c *missing.Comparison) { tx = c.Tx })
@@ -340,7 +352,7 @@ func TestMissingRowsAreReadInOrderFromTheSnapshot(t *testing.T) {
 	testkit.Exec(t, s.url, "DELETE FROM outbox WHERE id < 50") // the snapshot still sees them
 	ids, err := s.readMissing(found, tx)
 	var want []string
-	for n := 1; n <= 500; n++ {
+	for n := 1; n <= 2500; n++ {
 		if n < 100 || n > 400 {
 			want = append(want, fmt.Sprint(n))
 		}

@@ -115,7 +115,20 @@ func TestSelection(t *testing.T) {
 		olderThan2   = func(f *facts) { f.stream.FirstAt = hour(0) }
 		accepted     = func(f *facts) { f.Accepted = hour(3.5) }
 		justAccepted = func(f *facts) { f.Accepted = hour(12) }
-		unsent2      = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
+		moved        = func(f *facts) { f.As.Moved = hour(5.5) }
+		redated      = func(f *facts) { f.As.Redated = hour(7) }
+		holed        = func(f *facts) { f.stream.Deleted = 1 }
+		toID         = func(f *facts) { f.request.window.ToID = "12" }
+		ended        = func(f *facts) { f.request.gap.Ceiling, f.request.gap.Until = o.xid[12], hour(11.5) }
+		restored     = func(f *facts) { f.request.gap.Floor = f.snapshot.nextXID }
+		lossIn       = func(stream string, whole bool) func(*facts) {
+			return func(f *facts) {
+				f.request.gap = &Gap{Losses: map[string]Loss{stream: {Since: hour(6.5), Whole: whole}}}
+			}
+		}
+		since   = func(f *facts) { f.request.window.Since, f.filter.rows = hour(6), "t.id >= 6" }
+		lateCut = func(f *facts) { f.Cut.XID = o.xid[9] }
+		unsent2 = func(f *facts) { f.Boundary.AddedOutbox.IDs = []string{"2"} }
 	)
 
 	// The states are grouped as in the picture: row 1, rows 2 and 3, rows 4 to 7, row 8, rows 9 to 12.
@@ -159,6 +172,20 @@ func TestSelection(t *testing.T) {
 
 		{"- -d ---- e edxe", "the short way expects only rows that are provably new", given{onlyGap, gap}},
 		{"- dd ---- e edxe", "it has to find unsent rows too", given{onlyGap, replay, gap, unsent2}},
+		{"- -d --dd e edxe", "and all rows of a window with a start", given{onlyGap, gap, since}},
+		{"- -d ---- d edxe", "a transaction from before the cut is not provably new", given{onlyGap, gap, lateCut}},
+
+		{"t dd ddde e e.xe", "the rows after a stream's loss are expected, and those of the day before doubtful", given{recovery, expired, lossIn("OUT", false)}},
+		{"t dd ddde e edxe", "a whole loss concerns rows of any age", given{recovery, expired, lossIn("OUT", true)}},
+		{"t .. .... . ..x.", "the loss of another stream concerns none", given{recovery, expired, lossIn("OTHER", true)}},
+		{"t .d .... . edx.", "a gap ends before the transaction at its ceiling", given{recovery, gap, ended, expired}},
+		{"t .. .... . d.xd", "its dates count too, because a restore uses transaction ids again", given{recovery, gap, restored, expired}},
+		{"t .. .... . ..x.", "a window with an end ignores the gap, and unsent rows", given{gap, expired, unsent2, toID}},
+		{"t .. ..ee e e.xe", "the rows from before a move are in another stream", given{untrimmed, quiet, moved}},
+		{"t .. ..ee e e.xe", "also if the new stream has removed messages", given{quiet, moved}},
+		{"t .. .... e e.xe", "a date that was added later shows no age", given{untrimmed, quiet, dismissed, redated}},
+		{"t .. .eee e eexe", "there is no edge after a message was deleted", given{holed}},
+		{"t .. .... . ..x.", "a work queue may have delivered any row", given{recovery, untrimmed, workQueue}},
 	} {
 		f := o.facts()
 		for _, change := range c.given {

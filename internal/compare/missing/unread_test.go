@@ -82,8 +82,6 @@ func (s *setup) describe(change func(*missing.Comparison)) (text string, unread 
 		s.t.Fatal(err)
 	}
 	defer found.Close()
-	defer c.Now.Close(s.t.Context())
-	defer c.Tx.Conn().Close(s.t.Context())
 	for row, err := range found.MissingOf("public.outbox") {
 		findings = append(findings, fmt.Sprint(row.Key, err))
 	}

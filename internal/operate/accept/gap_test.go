@@ -2,12 +2,17 @@ package accept
 
 import (
 	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -52,5 +57,70 @@ func TestRowsAreDoubtedOnAnotherServerWithoutTheSlot(t *testing.T) {
 	a.server.Started = time.Unix(100, 0)
 	if doubted := a.findDoubted(cp, srv); len(doubted) != 1 {
 		t.Error("no row is doubted on another server")
+	}
+}
+
+// agreeing returns a checkpoint, and a server that agrees with it.
+func agreeing() (*publish.Checkpoint, *history.Server) {
+	cp := &publish.Checkpoint{
+		Identity: publish.Identity{DatabaseOID: 5, Slot: "s"}, Position: event.Position{Timeline: 1, Commit: 40}, Confirmable: 50,
+		CommittedAt: time.Unix(50, 0), Horizon: history.Horizon{XID: 7, Timeline: 1, LSN: 10}.Encode(),
+	}
+	return cp, &history.Server{Identity: cp.Identity, Timeline: 1, Confirmed: 50, WALEnd: 100}
+}
+
+func TestARecoveryLooksForTheLossOfEveryStreamAndOfTheSlot(t *testing.T) {
+	type losses = map[string]missing.Loss
+	at := time.Unix(20, 0)
+	trimmed := publish.Fingerprint{First: 2}
+	streams := []history.Stream{
+		{Name: publish.ParkedStream, Lost: &publish.LostError{}},
+		{Name: "trimmed", Last: 9, Fingerprint: trimmed},
+		{Name: "complete", Last: 9, Fingerprint: publish.Fingerprint{First: 1}},
+		{Name: "restored", Last: 9, Fingerprint: trimmed, Lost: &publish.LostError{From: 2, After: at}},
+		{Name: "purged", Last: 9, Fingerprint: trimmed, Lost: &publish.LostError{From: 1, After: at}},
+		{Name: "deleted", Missing: true, Lost: &publish.LostError{From: 2, After: at}},
+	}
+	for snapshot, want := range map[string]losses{
+		"publish": {"complete": {Whole: true}, "restored": {Since: at}, "purged": {Since: at, Whole: true}, "deleted": {Since: at, Whole: true}},
+		"skip":    {"restored": {Since: at}, "purged": {Since: at}, "deleted": {Since: at}},
+	} {
+		a := ofOneOutbox()
+		a.source.Config.Slot.Snapshot = snapshot
+		a.State.Phase = incident.Replaying
+		a.gap = &missing.Gap{Why: missing.Altered, Since: time.Unix(30, 0), Floor: 8}
+		cp, srv := agreeing()
+
+		err := a.findWholeGap(t.Context(), cp, srv, streams)
+		if err != nil || !reflect.DeepEqual(*a.whole, missing.Gap{Why: missing.SlotLost, Since: a.gap.Since, Floor: 7, Losses: want}) {
+			t.Errorf("%s: the gap is %+v; error %v", snapshot, *a.whole, err)
+		}
+	}
+}
+
+func TestWithoutACheckpointAnEmptyStreamMayHaveLostEverything(t *testing.T) {
+	for snapshot, want := range map[string][]string{"publish": {"empty", "used"}, "skip": {"empty"}} {
+		a := ofOneOutbox()
+		a.source.Config.Slot.Snapshot = snapshot
+		err := a.findWholeGap(t.Context(), nil, &history.Server{}, []history.Stream{{Name: "used", Last: 9}, {Name: "empty"}})
+		if err != nil || a.whole == nil || !slices.Equal(slices.Sorted(maps.Keys(a.whole.Losses)), want) {
+			t.Errorf("%s: the gap is %v; error %v", snapshot, a.whole, err)
+		}
+	}
+}
+
+func TestRowsAreDoubtedIfNoHorizonCoversTheirOutbox(t *testing.T) {
+	withoutHorizon, srv := agreeing()
+	withoutHorizon.Horizon = nil
+	withoutOutbox, _ := agreeing()
+	withoutOutbox.Catalog = json.RawMessage(`{"at":"1970-01-01T00:01:40Z","lsn":"0/1","publication":{"name":"p","oid":1}}`)
+
+	for _, cp := range []*publish.Checkpoint{nil, withoutHorizon, withoutOutbox} {
+		if len(ofOneOutbox().findDoubted(cp, srv)) != 1 {
+			t.Errorf("no row is doubted after %+v", cp)
+		}
+	}
+	if gap := gapAfter(withoutOutbox, srv, true); !gap.Since.Equal(withoutOutbox.CommittedAt) {
+		t.Errorf("a check after the last published commit moves the gap to %v", gap.Since)
 	}
 }

@@ -34,3 +34,37 @@ func TestLargeTableIsSampledButItsPendingRowsAreCounted(t *testing.T) {
 		t.Errorf("with slot.snapshot: skip: %+v, %v", p, err)
 	}
 }
+
+func TestEveryRowIsCountedOnceAndEachContradictionIsNamed(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `CREATE TABLE outbox AS SELECT 1 AS id, '' AS payload, kind, status, sent_at, due, processed FROM (VALUES
+		(1, 'ours', 'NEW', now(), NULL, false), (2, 'ours', 'NEW', NULL, NULL, true), (4, 'ours', 'NEW', NULL, now() + interval '1 day', true),
+		(5, 'ours', 'SENT', now(), NULL, true), (6, 'ours', 'SENT', NULL, NULL, true), (7, 'ours', NULL, NULL, NULL, false),
+		(8, 'theirs', 'NEW', NULL, NULL, true), (9, NULL, 'FAILED', NULL, NULL, true)) v (n, kind, status, sent_at, due, processed), generate_series(1, n);
+		INSERT INTO outbox (kind, status) SELECT 'ours', generate_series(1, 12)`)
+	conn := testkit.Connect(t, url)
+	spec := outboxsql.Spec{
+		Table:     &event.Table{Name: "public.outbox", Kind: event.KindEvent, Columns: event.Columns{ID: "id", Payload: "payload"}, Sparse: true},
+		Published: outboxsql.PublishedColumn{Column: "status", Pending: []string{"NEW"}, Done: "SENT", At: "sent_at"}, Due: "due", Marks: true,
+	}
+	spec.Only = map[string][]string{"kind": {"ours"}}
+	opened, err := outboxsql.Open(t.Context(), conn, spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := firststart.Read(t.Context(), conn, opened, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	text := strings.Join(append(p.Rows(), p.Doubts()...), "\n")
+	for _, want := range []string{
+		"publishes 3 rows", "holds 4 rows", "skips 11 rows that status shows as done", "skips 17 rows that the key",
+		"skips 5 rows whose status is", "status is NULL in 7 rows", "sent_at disagree on 1 row that will be published",
+		"processed disagree on 2 rows that will be published", "sent_at disagree on 6 rows that will be skipped",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("want %q in:\n%s", want, text)
+		}
+	}
+}

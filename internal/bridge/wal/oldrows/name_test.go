@@ -25,3 +25,18 @@ func TestRowsWithoutAnIDGetNamesOfTheirOwnInEveryRead(t *testing.T) {
 		t.Errorf("rows share a name: %v", names)
 	}
 }
+
+// A copy that begins again may read the rows in another order.
+func TestTheNameOfARowDependsOnItsTableAndOnEachValue(t *testing.T) {
+	text := func(s string) decoder.Value { return decoder.Value{Kind: decoder.ValueText, Data: []byte(s)} }
+	taken := map[string]bool{}
+	for _, table := range []string{"a", "b"} {
+		for _, row := range []decoder.Tuple{{text("t"), text("")}, {text(""), text("t")}, {text("t"), {Kind: decoder.ValueNull}}} {
+			name := new(copier).nameOf(&source.Outbox{Table: &event.Table{Name: table}}, row)
+			if taken[name] {
+				t.Errorf("row %v of table %s has the name of another", row, table)
+			}
+			taken[name] = true
+		}
+	}
+}
