@@ -145,6 +145,8 @@ func TestPolledGapIsWrittenOnlyIfItWidensTheOpenOne(t *testing.T) {
 		{losses{"OUTBOX": {Whole: true}}, true},
 		{losses{"OUTBOX": {Whole: true}}, false},
 		{losses{"OTHER": {Since: hour(1)}}, true},
+		{losses{"OUTBOX": {Whole: true}, "OTHER": {Whole: true}}, true},
+		{losses{"OUTBOX": {Whole: true}, "OTHER": {Whole: true}, "THIRD": {Whole: true}}, true},
 	} {
 		before := s.stored(gapKey)
 		s.must(s.OpenPolledGap(t.Context(), &missing.Gap{Why: missing.EventsWithoutRecords, Losses: c.losses}))
@@ -169,5 +171,27 @@ func TestGapBeginsAtTheLastCommitOfItsCheckpoint(t *testing.T) {
 func TestHintOfAGapIsAsReleasesServeIt(t *testing.T) {
 	if want := "tidegate recover counts them, and with --yes publishes them and closes the gap"; records.GapHint != want {
 		t.Errorf("the hint is %q, want %q", records.GapHint, want)
+	}
+}
+
+func TestAGapCountsAsReplayedOnlyAfterAWholeReplay(t *testing.T) {
+	for name, c := range map[string]struct {
+		why  missing.Cause
+		cp   *publish.Checkpoint
+		want bool
+	}{
+		"the replay has ended":          {missing.NotCompared, &publish.Checkpoint{AcceptedAt: hour(2)}, true},
+		"it is unfinished":              {missing.NotCompared, &publish.Checkpoint{Phase: "replay"}, false},
+		"an accept has ended it":        {missing.NotCompared, &publish.Checkpoint{AcceptedAt: hour(4)}, false},
+		"the checkpoint is lost":        {missing.NotCompared, nil, false},
+		"another incident has followed": {missing.SlotLost, &publish.Checkpoint{}, false},
+	} {
+		gap := records.OpenGap{Gap: missing.Gap{Why: c.why, Since: hour(1), Until: hour(3)}}
+		if got := gap.IsReplayed(c.cp); got != c.want {
+			t.Errorf("%s: replayed: %t", name, got)
+		}
+	}
+	if lost := (records.OpenGap{Gap: missing.Gap{Why: missing.NATSLost}}); lost.OnlyOwesComparison() {
+		t.Error("the loss of a stream owes only a comparison")
 	}
 }

@@ -52,6 +52,7 @@ func TestTakeoverIsReplacedOnlyDuringAFirstStart(t *testing.T) {
 
 func TestDamagedTakeoverIsRenewedWithAllRowsThatAreDone(t *testing.T) {
 	s := newSceneWithTables(t, withPolling)
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.NATSLost, Losses: losses{"OTHER": {Whole: true}}}))
 	s.insertDone()
 	s.put(takeoverKey, "garbage")
 	s.must(s.RecordNoTakeover(t.Context(), s.outbox))
@@ -63,4 +64,22 @@ func TestDamagedTakeoverIsRenewedWithAllRowsThatAreDone(t *testing.T) {
 	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.NATSLost, Losses: losses{"OUTBOX": {Whole: true}}}))
 	s.must(s.RenewTakeover(t.Context(), s.outbox))
 	s.wantTakenOver("the stream has lost messages", 0)
+
+	s.put(takeoverKey, "garbage")
+	s.must(s.CloseGap(t.Context(), s.gap()))
+	testkit.Exec(t, s.url, "ALTER TABLE outbox SET (autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 20000)")
+	s.must(s.RenewTakeover(t.Context(), s.outbox))
+	s.wantTakenOver("tidegate migrate has made the table", 0)
+}
+
+func TestRowsThatWereDoneDuringAnyAbsenceAreAnotherRelays(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	s.must(s.RecordNoTakeover(t.Context(), s.outbox))
+	const insert = "INSERT INTO outbox (created_at, sent_at) VALUES ($1, $1)"
+	testkit.Exec(t, s.url, insert, hour(1))
+	for i, left := range []int{100, 200} {
+		testkit.Exec(t, s.url, insert, hour(left+50))
+		s.must(s.RecordReturn(t.Context(), s.outbox, outboxsql.Moment{At: hour(left)}))
+		s.wantTakenOver("after a return", i+1)
+	}
 }

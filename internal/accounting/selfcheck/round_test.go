@@ -166,9 +166,19 @@ func TestEveryPassOfARoundIsCompared(t *testing.T) {
 	t.Parallel()
 	c := start(t, "ALTER TABLE outbox DROP seq") // the rows of one transaction then tie
 	c.round.LimitRows(2)
-	for _, sql := range []string{loseSQL(3), insertSQL("order", "a", 2), loseSQL(2)} {
+	for _, sql := range []string{loseSQL(3), insertSQL("order", "a", 2), loseSQL(2), insertSQL("order", "a", 1)} {
 		c.exec(sql)
 	}
+	record := c.verify()
+	c.wantMissing(record, c.lost())
+	if record.Found != 0 || !record.UpTo.IsZero() {
+		t.Errorf("the record is %+v, want no evidence from the last pass", record)
+	}
+
+	// A row that is dated ahead must not hide the later ones.
+	c.exec("INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at) VALUES ('other', 'a', 'Made', now() + interval '10 hours')")
+	c.verify()
+	c.exec(loseSQL(1))
 	c.wantMissing(c.verify(), c.lost())
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -70,12 +71,21 @@ func TestTheBridgeSaysHowManyRowsItHasNotCompared(t *testing.T) {
 	}
 }
 
-func TestTheLogSaysOnceWhyVerificationHasStopped(t *testing.T) {
+func TestTheRecordAndTheLogSayWhatIsNotVerified(t *testing.T) {
 	t.Parallel()
 	c := start(t, "")
 	var log strings.Builder
 	c.round.Source.Log = slog.New(slog.NewTextHandler(&log, nil))
-	c.verify()
+
+	// No round sees these rows, as if they were deleted at once.
+	for seq := range uint64(2) {
+		c.round.Tally.Stored("public.outbox", &event.Event{XID: 1 << 20}, seq+1)
+		c.verify()
+	}
+	if got := c.verify().Uncompared.Rows; got != 2 || strings.Count(log.String(), "were not compared") != 1 {
+		t.Errorf("%d rows of 2 count as not compared; the log is:\n%s", got, &log)
+	}
+
 	c.exec("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
 	c.verify()
 	c.verify()

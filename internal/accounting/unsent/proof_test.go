@@ -99,6 +99,9 @@ func TestANewSlotIsNoProofOfAFirstStart(t *testing.T) {
 		"nothing is left":  {[]string{"KV_tidegate", "KV_tidegate_parked", env.Stream}, "ok", "5 rows of public.outbox, left out", []string{"--all"}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "records are left" {
+				testkit.Long(t) // package earlier tests that these open a gap too
+			}
 			t.Parallel()
 			s := env.New(t, env.Options{Config: env.Config + "slot: {snapshot: skip}"})
 			bridge := s.Start(t)

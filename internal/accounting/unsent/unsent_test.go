@@ -28,6 +28,12 @@ func takenOver(id string, rows int) string {
 		FROM generate_series(1, %d) n; ANALYZE outbox`, id, rows)
 }
 
+// large is takenOver for a table of more than 16 MiB. Each of its rows fills a page, and later rows are small.
+func large(id string) string {
+	const pad = "ALTER TABLE outbox ADD padding char(8030) DEFAULT '', ALTER padding SET STORAGE PLAIN;"
+	return strings.Replace(takenOver(id, 2200), "INSERT", pad+"INSERT", 1) + "; ALTER TABLE outbox ALTER padding DROP DEFAULT"
+}
+
 var mapped = strings.Replace(env.Config, "stream: OUTBOX}]", "stream: OUTBOX, order_by: created_at, published: {column: status, pending: NEW, done: SENT}}]", 1)
 
 // counted returns the level of tidegate status, and its unsent rows as "reason rows".
@@ -38,6 +44,19 @@ func counted(t *testing.T, s *env.System, bridge *testkit.Process) string {
 		args[3] = strings.TrimPrefix(bridge.URL(""), "http://")
 	}
 	_, out := s.Program.Run(t, timeout, testkit.Call{Args: args, Config: s.Config})
+	return summary(t, out)
+}
+
+// served is counted without the level, as the bridge serves it. It starts no process, so it can be asked often.
+func served(t *testing.T, bridge *testkit.Process) string {
+	t.Helper()
+	_, out := bridge.Get(t, "/status")
+	_, rows, _ := strings.Cut(summary(t, out), " ")
+	return rows
+}
+
+func summary(t *testing.T, out string) string {
+	t.Helper()
 	var st struct {
 		Level  string
 		Unsent []slotmonitor.Unsent
@@ -53,7 +72,8 @@ func counted(t *testing.T, s *env.System, bridge *testkit.Process) string {
 
 func awaitCounted(t *testing.T, s *env.System, bridge *testkit.Process, want string) {
 	t.Helper()
-	testkit.Eventually(t, timeout, func() bool { return counted(t, s, bridge) == want }, "the status is %q", want)
+	_, rows, _ := strings.Cut(want, " ")
+	testkit.Eventually(t, timeout, func() bool { return served(t, bridge) == rows && counted(t, s, bridge) == want }, "the status is %q", want)
 }
 
 func run(t *testing.T, s *env.System, args ...string) string {
@@ -96,10 +116,9 @@ func TestRequeuedRowsAreCountedUntilTheyArePublished(t *testing.T) {
 
 func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
 	t.Parallel()
-	// The padding makes the table larger than 16 MiB.
-	plain := strings.Replace(takenOver("serial", 20_000), "status text,", "status text, padding char(1000) DEFAULT '',", 1)
+	plain := large("serial")
 	partitioned := strings.Replace(plain, "now());", `now()) PARTITION BY RANGE (id);
-		CREATE TABLE "Old part" PARTITION OF outbox FOR VALUES FROM (0) TO (9000); CREATE TABLE rest PARTITION OF outbox DEFAULT;`, 1)
+		CREATE TABLE "Old part" PARTITION OF outbox FOR VALUES FROM (0) TO (1000); CREATE TABLE rest PARTITION OF outbox DEFAULT;`, 1)
 	for name, setup := range map[string]string{"plain": plain, "partitioned": partitioned} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -109,7 +128,7 @@ func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
 				return out
 			}
 			env.Stop(t, s.Start(t))
-			testkit.Exec(t, s.URL, "INSERT INTO outbox (status) SELECT 'NEW' FROM generate_series(1, 11000); UPDATE outbox SET status = 'NEW' WHERE id = 5000; ANALYZE outbox")
+			testkit.Exec(t, s.URL, "INSERT INTO outbox (status) SELECT 'NEW' FROM generate_series(1, 11000); UPDATE outbox SET status = 'NEW' WHERE id = 500; ANALYZE outbox")
 			if out := output("status", "--json", "--bridge", "127.0.0.1:1"); !strings.Contains(out, "doctor prints an index") {
 				t.Errorf("status does not say that the count is unknown:\n%s", out)
 			}
@@ -125,9 +144,8 @@ func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
 
 func TestPollingCountsNewRowsWithAnUnknownStatus(t *testing.T) {
 	t.Parallel()
-	const rows = 200_000 // more than 16 MiB
 	for name, setup := range map[string]string{
-		"with an index": takenOver("serial", rows), "without": takenOver("uuid DEFAULT gen_random_uuid()", rows),
+		"with an index": large("serial"), "without": large("uuid DEFAULT gen_random_uuid()"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -171,6 +189,9 @@ func TestRowsFromBeforeTheBoundaryNeedARecordOrAMessage(t *testing.T) {
 		"one of two":                        {"CREATE TABLE other (); ALTER PUBLICATION tidegate ADD TABLE other", "deleted 3 rows\n  kept  3 rows: no record shows"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.setup == "" {
+				testkit.Long(t) // see TestWhatTheRecordsOfAReleaseWithoutBoundariesProve
+			}
 			t.Parallel()
 			s := env.New(t, env.Options{})
 			testkit.Exec(t, s.URL, c.setup)
@@ -265,7 +286,7 @@ func TestFailedRowOfAnAttachedPartitionIsCountedWhenItIsRequeued(t *testing.T) {
 		"; ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING DEFAULTS) PARTITION BY RANGE (created_at)"})
 	bridge := s.Start(t)
 	testkit.Exec(t, s.URL, "ALTER TABLE outbox ATTACH PARTITION old DEFAULT")
-	testkit.Eventually(t, timeout, func() bool { return strings.Contains(counted(t, s, bridge), " 2") }, "the failed rows are counted")
+	testkit.Eventually(t, timeout, func() bool { return strings.Contains(served(t, bridge), " 2") }, "the failed rows are counted")
 	testkit.Eventually(t, timeout, func() bool {
 		run(t, s, "recover", "--yes", "--dismiss")
 		return counted(t, s, bridge) == "ok"
