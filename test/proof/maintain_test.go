@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -50,7 +51,8 @@ func TestMaintainDeletesNothingWithoutProof(t *testing.T) {
 	s.runBridge()
 	for doubt, edit := range map[string]func(*publish.Checkpoint){
 		"a replay is unfinished":            func(cp *publish.Checkpoint) { cp.Phase = pipeline.PhaseReplay },
-		"a loss was just accepted":          func(cp *publish.Checkpoint) { cp.AcceptedAt = time.Now() },
+		"a loss was just accepted":          func(cp *publish.Checkpoint) { cp.AcceptedAt = time.Now().Add(-30 * time.Minute) },
+		"a first copy is unfinished":        func(cp *publish.Checkpoint) { cp.Phase = pipeline.PhaseInitial },
 		"the checkpoint is of another slot": func(cp *publish.Checkpoint) { cp.Identity.Slot = "other" },
 		"the database is another":           func(cp *publish.Checkpoint) { cp.Identity.DatabaseOID++ },
 		"the bridge publishes no table":     func(cp *publish.Checkpoint) { cp.Catalog = json.RawMessage("{}") },
@@ -194,6 +196,21 @@ func TestMaintainKeepsTheRowsOfAnAttachedPartition(t *testing.T) {
 	s.exec("CREATE TABLE part (LIKE outbox INCLUDING ALL); INSERT INTO part (id, created_at) VALUES ('attached', '2020-01-01 12:00Z')")
 	s.exec("ALTER TABLE outbox ATTACH PARTITION part FOR VALUES FROM ('2020-01-01Z') TO ('2021-01-01Z')")
 	s.wantRefused(s.maintainer(), "a partition was attached with rows", "attached")
+
+	oid := testkit.Value[uint32](t, s.url, "SELECT 'part'::regclass::oid")
+	token := testkit.Value[string](t, s.url, "SELECT format('tidegate: published (%s)', xmin) FROM pg_inherits WHERE inhrelid = $1", oid)
+	list := func(part outboxsql.Attached) *maintain.Maintainer {
+		m := s.maintainer()
+		s.must(s.records().ChangeBoundary(t.Context(), m.Source.Outboxes[0], func(b outboxsql.Boundary) outboxsql.Boundary {
+			b.Parts = map[uint32]outboxsql.Attached{oid: part}
+			return b
+		}))
+		return m
+	}
+	s.wantRefused(list(outboxsql.Attached{Token: token, Early: true}), "it was not examined", "attached")
+	s.wantRefused(list(outboxsql.Attached{Token: token, StaleUntil: 1}), "the walsender may ignore it", "attached")
+	list(outboxsql.Attached{Token: token})
+	s.wantMaintained("")
 }
 
 func TestMaintainDeletesOnlyOldRowsThatPollingHasMarked(t *testing.T) {
@@ -277,4 +294,71 @@ func TestADerivedBoundaryProvesNoMoreThanTheOldRecords(t *testing.T) {
 	if !slices.Contains(b.Withheld.IDs, "failed") {
 		t.Errorf("a row had failed at the takeover, and only the rows %+v were withheld", b.Withheld)
 	}
+}
+
+func TestMaintainKeepsRowsThatAreTooManyToLookFor(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+"DROP INDEX outbox_seq_idx; ALTER TABLE outbox SET (autovacuum_enabled = off)")
+	s.runBridge()
+	wantKept := func(rows int64) {
+		t.Helper()
+		m := s.maintainer()
+		m.Source.Config.Retention.Batch = 2 * missing.MostKeys
+		results, err := m.Run(t.Context())
+		s.must(err)
+		if r := results[0]; r.Deleted != 0 || len(r.KeptRows) != 1 || r.KeptRows[0].Rows != rows {
+			t.Fatalf("deleted %d rows and kept %+v, want %d kept", r.Deleted, r.KeptRows, rows)
+		}
+	}
+	const insert = "INSERT INTO outbox (id, created_at) SELECT %s, " + old + " FROM generate_series(1, %d) AS n;"
+
+	// The rows that are read share an id, so that it is not their list that is too long.
+	s.exec(fmt.Sprintf(insert, "'read'", missing.MostKeys) + insertSQL("unread", old))
+	wantKept(missing.MostKeys + 1)
+	s.outboxes = strings.Replace(s.outboxes, "[order]", "[order, cart]", 1) // no boundary applies any more
+	wantKept(missing.MostKeys + 1)
+
+	const tooManyToList = 10_001
+	s.exec("TRUNCATE outbox;" + fmt.Sprintf(insert, "n", tooManyToList))
+	wantKept(tooManyToList)
+}
+
+func TestMaintainJudgesEachOutboxAndPartitionByItself(t *testing.T) {
+	t.Parallel()
+	setup := partitionedTable + "CREATE TABLE other " + columns + "; CREATE TABLE recent PARTITION OF outbox FOR VALUES FROM ('2024-01-01Z') TO ('2200-01-01Z');"
+	for year := 2019; year <= 2022; year++ {
+		setup += fmt.Sprintf("CREATE TABLE of_%d PARTITION OF outbox FOR VALUES FROM ('%[1]d-01-01Z') TO ('%d-01-01Z');", year, year+1)
+	}
+	s := newScene(t, withSlot, setup)
+	s.outboxes = fmt.Sprintf(outboxOf, "other") + ", " + s.outboxes
+	s.runBridge()
+	s.exec("INSERT INTO outbox (id, created_at) VALUES ('a/b', '2019-06-01'), ('twin', '2020-06-01'), ('waiting', '2021-06-01')")
+	s.exec("INSERT INTO other (id, created_at) VALUES ('unproven', " + old + ")")
+	s.putParked(parking.Row{ID: "encoded", Key: string(event.AppendKey(nil, []byte("a/b"), 1)), State: parking.Parked})
+	s.putParked(parking.Row{ID: "waiting", State: parking.Waiting})
+	s.putParked(parking.Row{ID: "twin", Table: "public.other", State: parking.Parked})
+	_, err := s.js.Publish(t.Context(), "$KV."+publish.ParkedBucket+"."+parking.BoundaryKey("app", "public.other"), []byte("garbage"))
+	s.must(err)
+
+	// This row is written and parked after the first proof.
+	parkLate := sync.OnceFunc(func() {
+		s.exec(insertSQL("late", "'2022-06-01'"))
+		s.putParked(parking.Row{ID: "late", State: parking.Parked})
+	})
+	m := s.maintainer()
+	m.Source.Config.Slot.VerifyInterval = 0
+	m.Progress = func(task string, _ int64) {
+		if strings.HasPrefix(task, "dropping") {
+			parkLate()
+		}
+		s.passOver()
+	}
+	if results, err := m.Run(t.Context()); err == nil || results[0].Deleted > 0 {
+		t.Fatalf("with a damaged boundary: %+v, %v", results[0], err)
+	}
+	s.wantRows("a/b waiting late")
+
+	s.exec("DELETE FROM outbox WHERE id = 'late';" + insertSQL("long", "'2022-06-01'"))
+	s.putEntry(parking.Row{Source: "app", Table: "public.outbox", Name: "long", ID: "lo", State: parking.Parked})
+	s.wantRefused(m, "the id of a parked row is too long to be recorded", "a/b waiting long")
 }

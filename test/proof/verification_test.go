@@ -1,7 +1,9 @@
 package proof_test
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -140,7 +142,12 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 	s.wantMissing(s.verify(), "lost")
 
 	s.insert("forgotten", young)
-	s.must(s.records().RecordForgotten(t.Context(), "public.outbox", testkit.Value[time.Time](t, s.url, "SELECT now()")))
+	_, err := s.round(func() error { // while a round has the row
+		s.must(s.records().RecordForgotten(t.Context(), "public.outbox", testkit.Value[time.Time](t, s.url, "SELECT now()")))
+		s.passOver()
+		return nil
+	})
+	s.must(err)
 	s.wantMissing(s.verify(), "lost")
 
 	s.verify()
@@ -158,7 +165,15 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 // putParked writes the entry of a parked row, without a bridge.
 func (s *scene) putParked(row parking.Row) {
 	s.Helper()
-	row.Source, row.Table, row.Key, row.Name = "app", "public.outbox", row.ID, row.ID
+	row.Source, row.Name = "app", row.ID
+	row.Table = cmp.Or(row.Table, "public.outbox")
+	row.Key = cmp.Or(row.Key, row.ID)
+	s.putEntry(row)
+}
+
+// putEntry is putParked without defaults.
+func (s *scene) putEntry(row parking.Row) {
+	s.Helper()
 	var m event.Message
 	row.Fill(&m, func(key string) string { return "$KV." + publish.ParkedBucket + "." + key }, 1<<20)
 	entry := &nats.Msg{Subject: m.Subject, Header: nats.Header{}, Data: m.Body}
@@ -171,12 +186,22 @@ func (s *scene) putParked(row parking.Row) {
 
 func TestOnlyAnEntryThatHoldsARowBackExcusesIt(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, withSlot, plainTable)
+	s := newScene(t, withSlot, plainTable+"CREATE TABLE other "+columns)
+	s.outboxes = fmt.Sprintf(outboxOf, "other") + ", " + s.outboxes
 	s.runBridge()
-	s.insert("parked released", young)
+	s.insert("parked released twin stored dated discarded", young)
+	s.exec("INSERT INTO other (id) VALUES ('parked'), ('twin'), ('stored'), ('first')")
+	s.store("app/public.other/first")
+	s.store("app/public.outbox/stored")
+	s.putParked(parking.Row{ID: "twin", Table: "public.other", State: parking.Parked})
+	s.putParked(parking.Row{ID: "dated", Key: "dated@1", State: parking.Waiting})
+	s.putParked(parking.Row{ID: "discarded", State: parking.Discarded})
 	s.putParked(parking.Row{ID: "parked", State: parking.Parked})
 	s.putParked(parking.Row{ID: "released", State: parking.Released})
-	s.wantMissing(s.verify(), "released")
+	s.wantMissing(s.verify(), "released twin")
+	other, err := s.records().ReadVerified(t.Context(), "public.other")
+	s.must(err)
+	s.wantMissing(other, "parked stored")
 
 	s.putParked(parking.Row{ID: "redelivered", State: parking.Parked, Run: "monday"})
 	isParked, err := s.records().ParkedRows(t.Context())

@@ -21,6 +21,8 @@ func TestWhichRulesTheRecordsYield(t *testing.T) {
 		return Records{Boundary: boundary{Parts: map[uint32]outboxsql.Attached{1: part}}}
 	}
 	rewritten := boundary{Withheld: outboxsql.RowSet{XID: 5, Column: "id", UpTo: "7"}, RewrittenBefore: 9}
+	lost := boundary{Missing: outboxsql.MissingRows{Ranges: []outboxsql.Range{{}}}}
+	mixed := boundary{Parts: map[uint32]outboxsql.Attached{1: {}, 2: {Unsent: true}, 3: {Unsent: true}}}
 	several := Records{Parked: "parked", InGap: "certain", Doubtful: "near", Boundary: boundary{AddedOutbox: some, Unproven: some}}
 	columns := []event.Column{{Name: "id", TypeOID: pgtype.Int8OID}, {Name: "published_at", TypeOID: pgtype.TimestamptzOID}}
 	for _, c := range []struct {
@@ -39,6 +41,9 @@ func TestWhichRulesTheRecordsYield(t *testing.T) {
 		{"the old rows of an added outbox were not sent", false, Records{Boundary: boundary{AddedOutbox: some}}, []rule{{NotSent, Added}}},
 		{"a row that verification has not found was not sent", false, Records{Boundary: boundary{Missing: outboxsql.MissingRows{IDs: some.IDs}}}, []rule{{NotSent, Missing}}},
 		{"a row that no record covers is unproven", false, Records{Boundary: boundary{Unproven: some}}, []rule{{Unknown, Unproven}}},
+		{"a row near a gap is only doubtful", false, Records{Doubtful: "near"}, []rule{{Unknown, Doubtful}}},
+		{"a missing row is not in doubt", false, Records{Doubtful: "near", Boundary: lost}, []rule{{NotSent, Missing}, {Unknown, Doubtful}}},
+		{"a sent partition hides no other", false, Records{Boundary: mixed}, []rule{{NotSent, Attached}, {NotSent, Attached}}},
 		{"knowledge comes before doubt", false, several, []rule{{NeedsDecision, Parked}, {NotSent, Added}, {NotSent, InGap}, {Unknown, Doubtful}, {Unknown, Unproven}}},
 	} {
 		spec := outboxsql.Spec{Table: &event.Table{Name: "public.outbox"}, Marks: c.polls}

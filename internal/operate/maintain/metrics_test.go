@@ -34,6 +34,9 @@ func TestOnlyMeasuredOutboxesHaveGauges(t *testing.T) {
 				if s.GetGauge() != nil && len(s.GetLabel()) > 0 {
 					series++
 				}
+				if f.GetName() == "tidegate_maintain_last_success_timestamp_seconds" && s.GetGauge().GetValue() != 0 {
+					t.Errorf("run %d has failed, and counts as a success", i)
+				}
 			}
 		}
 		if series != run.series {

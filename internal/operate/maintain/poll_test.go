@@ -29,8 +29,15 @@ func TestOnlyRowsMarkedAsPublishedAreDeletedWhenPolling(t *testing.T) {
 			SELECT 'a', g, 'made', now() - '3 days'::interval, CASE WHEN g % 2 = 0 THEN now() END FROM generate_series(1, 100) g;
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at, published_at) VALUES ('a', '1', 'made', '2020-01-01 12:00', NULL), ('a', '1', 'made', '2019-01-01 12:00', now())`)
 	m := newMaintainer(t, pollingConfig, url)
-	if r := run(t, m); r.Deleted != 50 || strings.Join(r.Dropped, " ") != "public.outbox_older" {
-		t.Errorf("deleted %d rows of 50, and dropped %v", r.Deleted, r.Dropped)
+	for _, dry := range []bool{true, false} {
+		m.DryRun = dry
+		r := run(t, m)
+		if r.Deleted != 50 || strings.Join(r.Dropped, " ") != "public.outbox_older" {
+			t.Errorf("dry run %t: deleted %d rows of 50, and dropped %v", dry, r.Deleted, r.Dropped)
+		}
+		if len(r.KeptRows) != 1 || r.KeptRows[0].Rows != 51 {
+			t.Errorf("dry run %t: kept %+v, want 51 rows", dry, r.KeptRows)
+		}
 	}
 	if n := testkit.Value[int](t, url, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL"); n != 51 {
 		t.Errorf("%d unpublished rows are left of 51", n)
@@ -126,5 +133,30 @@ func TestRetentionCountsFromTheDueTime(t *testing.T) {
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at, due, published_at) VALUES ('a', '1', 'made', '2020-01-01 12:00', now(), now())`)
 	if r := run(t, newMaintainer(t, pollingConfig+"outboxes: [{table: public.outbox, due: due}]\n", url)); r.Deleted != 10 || len(r.Dropped) > 0 {
 		t.Errorf("deleted %d rows of 10, and dropped %v", r.Deleted, r.Dropped)
+	}
+}
+
+func TestNoYoungRowGoesWithAnOldOne(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `CREATE TABLE parent (id serial, aggregate_type text, aggregate_id text, event_type text, payload jsonb,
+			created_at timestamptz NOT NULL, published_at timestamptz DEFAULT now(), day timestamptz DEFAULT '2020-06-01');
+		CREATE TABLE child () INHERITS (parent);
+		CREATE TABLE by_day (LIKE parent INCLUDING DEFAULTS) PARTITION BY RANGE (day);
+		CREATE TABLE days PARTITION OF by_day FOR VALUES FROM ('2020-01-01') TO ('2021-01-01');
+		CREATE TABLE nested (LIKE parent INCLUDING DEFAULTS) PARTITION BY RANGE (created_at);
+		CREATE TABLE rest PARTITION OF nested DEFAULT PARTITION BY RANGE (day);
+		CREATE TABLE leaf PARTITION OF rest FOR VALUES FROM ('2020-01-01') TO ('2021-01-01');
+		INSERT INTO parent (created_at) SELECT '2020-06-01' FROM generate_series(1, 25); -- more than a page holds
+		INSERT INTO child (created_at) VALUES (now());
+		INSERT INTO by_day TABLE parent; INSERT INTO nested TABLE parent`)
+
+	const outboxes = "outboxes: [{table: public.absent}, {table: public.parent}, {table: public.by_day}, {table: public.nested}]\n"
+	if _, err := newMaintainer(t, pollingConfig+outboxes, url).Run(t.Context()); exitcode.Code(err) != exitcode.Usage {
+		t.Errorf("with a missing table: %v", err)
+	}
+	for _, table := range []string{"parent", "by_day", "nested"} {
+		if left := testkit.Column[int](t, url, "SELECT id FROM "+table); len(left) != 1 || left[0] != 26 {
+			t.Errorf("%s has the rows %v, want the young one", table, left)
+		}
 	}
 }
