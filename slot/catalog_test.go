@@ -96,6 +96,7 @@ func TestHarmlessSchemaChangesAreNotDrift(t *testing.T) {
 
 func TestChangesThatMayHaveHiddenRowsAreDriftEvenIfReverted(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
+	c, conn := newCatalogConfig(t, pg)
 	version15 := testkit.Value[int](t, pg.URL("postgres"), `SELECT current_setting('server_version_num')::int`) >= 150000
 	for _, tc := range []struct{ want, sql string }{
 		{"publication tidegate: it was altered", `ALTER PUBLICATION tidegate SET (publish = 'update'); ALTER PUBLICATION tidegate SET (publish = 'insert')`},
@@ -114,7 +115,6 @@ func TestChangesThatMayHaveHiddenRowsAreDriftEvenIfReverted(t *testing.T) {
 		if newer && !version15 {
 			continue
 		}
-		c, conn := newCatalogConfig(t, pg)
 		base := reloaded(t, currentCatalog(t, c, conn))
 		testkit.Exec(t, c.URL, sql)
 		now := currentCatalog(t, c, conn)
@@ -255,5 +255,43 @@ func TestPublishedTableCannotBecomeUnlogged(t *testing.T) {
 	c, conn := newCatalogConfig(t, testkit.SharedPostgres(t))
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE outbox SET UNLOGGED`); err == nil || !strings.Contains(err.Error(), "publication") {
 		t.Fatalf("publication %s: got %v", c.Publication, err)
+	}
+}
+
+func TestEveryFactOfASavedCatalogCounts(t *testing.T) {
+	const saved = `{"at":"2026-11-30T00:00:00Z","lsn":"0/1","publication":{"name":"p","oid":11,"xmin":"12"},"tables":{
+"public.a":{"oid":21,"persistence":"22","children":"23","covers":[]},
+"public.b":{"oid":31,"persistence":"32","children":"33","covers":[{"oid":34,"xmin":"35"}]}}}`
+	read := func(text string) *Catalog {
+		var c Catalog
+		err := json.Unmarshal([]byte(text), &c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return reloaded(t, &c)
+	}
+
+	before := read(saved)
+	for _, fact := range []string{`"name":"p`, ":11", `"12`, ":21", `"22`, `"23`, ":31", `"32`, `"33`, ":34", `"35`, "public.b"} {
+		now := read(strings.Replace(saved, fact, fact+"0", 1))
+		if before.Equal(now) || before.Compare(now) == nil {
+			t.Errorf("a change of %s is no drift", fact)
+		}
+	}
+
+	marked := before.Marked(read(strings.ReplaceAll(saved, `"persistence":"`, `"persistence":"u`)))
+	for _, table := range before.Names() {
+		if marked.Only([]string{"public.new", table}).Compare(before) == nil {
+			t.Errorf("%s was unlogged, and is not marked", table)
+		}
+	}
+}
+
+func TestACommitThatTheSnapshotMayLackLeavesTheCatalogOpen(t *testing.T) {
+	now := &Catalog{ended: []string{"locked", "altered"}}
+	for before, want := range map[*Catalog]bool{nil: true, {ended: []string{"locked"}}: true, {ended: []string{"locked", "other"}}: true, now: false} {
+		if got := now.Open(before); got != want {
+			t.Errorf("after %+v: got %v", before, got)
+		}
 	}
 }

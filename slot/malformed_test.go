@@ -43,6 +43,12 @@ func TestNoticeOfASkippedPublicationIsDrift(t *testing.T) {
 	if !errors.As(err, &drift) || drift.Object != "publication p" {
 		t.Fatalf("%v", err)
 	}
+
+	s.cfg.Changes = "tables"
+	err = s.replay(bytes.NewReader(notice("55000", `skipped loading publication "tables"`)), &counter{})
+	if !errors.Is(err, ErrChangesAbsent) {
+		t.Errorf("without the publication of the tables: %v", err)
+	}
 }
 
 // TestKeepaliveInsideATransactionIsNotIdle sends a keepalive within a transaction, as PostgreSQL does during a long one.

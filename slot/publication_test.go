@@ -45,11 +45,13 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 		"not publish inserts": `ALTER PUBLICATION tidegate SET (publish = 'update')`,
 	}
 	if serverVersion(t, pg) >= 15 { // earlier versions have no row filters
-		changes["publishes only the row"] = `ALTER PUBLICATION tidegate SET TABLE outbox WHERE (id > 7)`
+		changes["publishes only the row"] = `ALTER PUBLICATION tidegate SET TABLE other, outbox WHERE (id > 7)`
 	}
+	c := newConfig(t, pg)
+	c.Tables = []string{"public.other", "public.outbox"}
+	testkit.Exec(t, c.URL, `CREATE TABLE other (id int); ALTER PUBLICATION tidegate ADD TABLE other`)
 	for name, change := range changes {
-		c := newConfig(t, pg)
-		testkit.Exec(t, c.URL, `CREATE TABLE other (id int); `+change)
+		testkit.Exec(t, c.URL, change)
 		_, err := ensure(t, c, false)
 		var drift *DriftError
 		if !errors.As(err, &drift) || !strings.Contains(err.Error(), name) {
@@ -107,12 +109,18 @@ func TestPublicationOfPartitionsWithoutTheirRootIsDrift(t *testing.T) {
 func TestTablesThatCannotBePublishedAreRefused(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	c := newConfig(t, pg)
-	testkit.Exec(t, c.URL, `CREATE UNLOGGED TABLE fast (id int); CREATE VIEW seen AS SELECT 1; CREATE SCHEMA "odd.one"`)
-	for table, text := range map[string]string{"public.absent": "does not exist", "public.fast": "unlogged", "public.seen": "no table", "nodot": "does not exist"} {
+	testkit.Exec(t, c.URL, `CREATE UNLOGGED TABLE fast (id int); CREATE VIEW seen AS SELECT 1; CREATE SCHEMA "odd.one";
+		CREATE TABLE parent (); CREATE TABLE child () INHERITS (parent);
+		CREATE TABLE parted (id int) PARTITION BY LIST (id); CREATE TABLE middle PARTITION OF parted DEFAULT PARTITION BY LIST (id);
+		CREATE UNLOGGED TABLE leaf PARTITION OF middle DEFAULT`)
+	for table, text := range map[string]string{
+		"public.absent": "does not exist", "public.fast": "unlogged", "public.seen": "no table", "nodot": "does not exist",
+		"public.parent": "inherit", "public.parted": "unlogged",
+	} {
 		c.Tables = []string{"public.outbox", table}
 		_, err := ensure(t, c, true)
 		wantRefused(t, err, text, "")
-		if errkind.Table(err) != table || errkind.FixIsSQL.Is(err) != (table == "public.fast") {
+		if errkind.Table(err) != table || errkind.FixIsSQL.Is(err) != (text == "unlogged") {
 			t.Errorf("%s: marked with table %q, as SQL: %t", table, errkind.Table(err), errkind.FixIsSQL.Is(err))
 		}
 	}

@@ -74,3 +74,18 @@ func TestWhichValuesTheSieveKeeps(t *testing.T) {
 		})
 	}
 }
+
+func TestTheOldAndTheNewRowEachHaveRoomForMaxRow(t *testing.T) {
+	const value = "t\x00\x00\x00\x06abcdef"
+	for rows, incomplete := range map[string]bool{
+		"O\x00\x02" + value + "nN\x00\x02n" + value: false,
+		"O\x00\x02" + value + value + "N\x00\x02nn": true,
+		"N\x00\x03" + value + value + value:         true,
+	} {
+		v := sieve{row: &TooLargeError{Max: 10}, wanted: []int{0, 1}}
+		v.write([]byte(rows))
+		if v.incomplete != incomplete {
+			t.Errorf("%q: incomplete is %v", rows, v.incomplete)
+		}
+	}
+}
