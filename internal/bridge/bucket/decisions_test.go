@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -35,5 +38,37 @@ func TestNoReleasedRowIsPassedDuringACopy(t *testing.T) {
 		if got := IsPassed(&parking.Row{}, &publish.Checkpoint{Phase: phase}); got != want {
 			t.Errorf("in phase %q, a copied row is passed: %v", phase, got)
 		}
+	}
+}
+
+func TestNoRowIsForgottenThatTheSlotMaySendAgain(t *testing.T) {
+	saved := &publish.Checkpoint{Position: event.Position{Timeline: 1, Commit: 100, Index: 1}, Parked: publish.Parked{Upto: 9}}
+	for index, mayGo := range []bool{true, true, false} {
+		r := &parking.Row{State: parking.Discarded, Position: event.Position{Timeline: 1, Commit: 100, Index: uint32(index)}}
+		if why := whyNeeded(r, r.Ref(), saved, false); (why == "") != mayGo {
+			t.Errorf("row %d of the checkpoint's transaction: got %q", index, why)
+		}
+	}
+}
+
+func TestDifferentRowsHaveDifferentNames(t *testing.T) {
+	names := map[string]int{}
+	for i, alter := range []func(*inflight.Row){
+		func(*inflight.Row) {},
+		func(r *inflight.Row) { r.Outbox.Table.Name = "u" },
+		func(r *inflight.Row) { r.Event.Key = []byte("12") },
+		func(r *inflight.Row) { r.Event.Run = "2" },
+		func(r *inflight.Row) { r.Event.Key, r.Unnamed = nil, "a" },
+		func(r *inflight.Row) { r.Event.Key, r.Unnamed = nil, "b" },
+		func(r *inflight.Row) { r.Pub.Position = event.Position{Timeline: 1, Commit: 1} },
+		func(r *inflight.Row) { r.Pub.Position = event.Position{Timeline: 2, Commit: 1} },
+	} {
+		r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{Name: "t"}}}
+		r.Event.Key = []byte("1")
+		alter(r)
+		if earlier, taken := names[NameOf(r)]; taken {
+			t.Errorf("row %d would overwrite row %d", i, earlier)
+		}
+		names[NameOf(r)] = i
 	}
 }

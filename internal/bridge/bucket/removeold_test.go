@@ -3,6 +3,7 @@ package bucket
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -111,4 +112,22 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 			t.Errorf("after %s:\n%s, want\n%s", tc.after, got, tc.want)
 		}
 	}
+
+	// A part is stored before its row, and a row that cannot be read may still need its parts.
+	put(&event.Message{Subject: conn.PutSubject("part.app.next.0")})
+	wantKept := func(wantError bool) {
+		t.Helper()
+		before := keys()
+		err := RemoveOld(t.Context(), b, &saved, time.Now())
+		if after := keys(); (err != nil) != wantError || after != before {
+			t.Errorf("got\n%s, want\n%s; error %v", after, before, err)
+		}
+	}
+	wantKept(false)
+
+	saved.Parked.Upto = math.MaxUint64
+	row("next", at(4), "of a newer format", 0)
+	wantKept(true)
+	put(&event.Message{Subject: conn.PutSubject("row.app.next"), Body: []byte("damaged")})
+	wantKept(true)
 }

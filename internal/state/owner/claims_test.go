@@ -47,4 +47,19 @@ func TestLastClaimIsTheNewestOfItsSource(t *testing.T) {
 	poller := Guard{Source: "app", Polls: true}
 	must(poller.Renew(ctx, conn, new(startedAt(9))))
 	expect("with polling", startedAt(9))
+
+	rival := Guard{Source: "app", Polls: true}
+	owns, err := rival.Renew(ctx, conn, new(startedAt(10)))
+	must(owns, err)
+	must(nil, rival.Release(ctx, conn))
+	claimant, _, err := PolledFrom(ctx, conn, "app")
+	if owns || claimant.Stopped || err != nil {
+		t.Errorf("a rival owns the source: %v, and has ended the claim: %v; error %v", owns, claimant.Stopped, err)
+	}
+	expect("after the attempt of a rival", startedAt(9))
+
+	must(bucket.PutString(ctx, "app", `{"server":`+string(new(startedAt(11)).Encode())+`}`))
+	expect("with a later checkpoint", startedAt(11))
+	must(poller.Renew(ctx, conn, new(startedAt(9))))
+	expect("with polling after a checkpoint without a slot", startedAt(9))
 }

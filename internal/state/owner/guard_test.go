@@ -96,3 +96,13 @@ func TestWhichServerIsACopy(t *testing.T) {
 		})
 	}
 }
+
+func TestACopyOfTheDatabaseOnTheSameServerIsARival(t *testing.T) {
+	original, copied := startedAt(1), startedAt(1)
+	copied.OID++
+	var g Guard
+	g.Saw(&copied)
+	if g.mayReplace(&claim{original, time.Now()}) || !copied.Differs(&publish.Checkpoint{Server: original.Encode()}) {
+		t.Error("the copy is taken for the original")
+	}
+}

@@ -53,3 +53,40 @@ func wantOnly(t *testing.T, seen []Peer, want *Poller) {
 		}
 	}
 }
+
+func TestWhichPollersTakeRowsFromEachOther(t *testing.T) {
+	for name, c := range map[string]struct {
+		a, b Polled
+		want bool
+	}{
+		"the same mark":  {Polled{Only: "x", Mark: "sent"}, Polled{Only: "x", Mark: "sent"}, true},
+		"another mark":   {Polled{Mark: "sent"}, Polled{Mark: "copied"}, false},
+		"one deletes":    {Polled{Mark: "sent"}, Polled{}, true},
+		"both delete":    {Polled{}, Polled{}, true},
+		"another filter": {Polled{Only: "x"}, Polled{Only: "y"}, false},
+	} {
+		a, b := c.a.selectionKey(), c.b.selectionKey()
+		if takeSameRows(a, b) != c.want || takeSameRows(b, a) != c.want {
+			t.Errorf("%s: want %v for both", name, c.want)
+		}
+	}
+}
+
+func TestWhichAnswerEndsTheSearchForRivals(t *testing.T) {
+	for name, c := range map[string]struct {
+		tables int
+		peer   Peer
+		want   bool
+	}{
+		"a rival":                         {2, Peer{Token: "other", SameRows: true}, true},
+		"a source of other rows":          {1, Peer{Token: "other"}, false},
+		"a source that has never polled":  {1, Peer{SameRows: true}, false},
+		"this source, for its only table": {1, Peer{Token: "own", SameRows: true}, true},
+		"this source, for one of two":     {2, Peer{Token: "own", SameRows: true}, false},
+	} {
+		p := Poller{Token: "own", Tables: make([]Polled, c.tables)}
+		if got := p.isDecisive(&c.peer); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -55,3 +55,12 @@ func TestLongValuesAreDroppedWhereverThePartsEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnknownValueIsNotStoredAsAnEmptyOne(t *testing.T) {
+	parked, got := contentOf("a", ""), Content{}
+	parked.Values[2].Kind = decoder.ValueUnchanged
+	err := got.decode(parked.encode())
+	if err != nil || got.Columns != nil {
+		t.Errorf("got %+v, want no columns, so that the row is read from its table; error %v", got, err)
+	}
+}
