@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -71,7 +72,7 @@ func TestAMessageOfAnAbandonedHistoryHidesNoNewRow(t *testing.T) {
 		first.Header.Set(event.HeaderPosition, "app/"+event.Position{Timeline: 1, Commit: endOf(100)}.String())
 		_, err = w.operator.JetStream().PublishMsg(w.t.Context(), &nats.Msg{Subject: first.Subject, Header: first.Header})
 		w.must(err)
-		w.seen.upTo = 2
+		w.seen.upTo[w.stream] = 2
 		w.editCheckpoint(func(cp *publish.Checkpoint) { cp.ForeignUpTo = map[string]uint64{"OUTBOX": 2} })
 		w.insert("a", small)
 		w.start(nil)
@@ -94,4 +95,46 @@ func TestAStartNoticesAWaitingRowThatTheDatabaseLacks(t *testing.T) {
 			w.t.Errorf("the bridge ends with %v", err)
 		}
 	})
+}
+
+// The stream has lost its end, and a row of the bridge has got that sequence.
+func TestAPassedEndThatWasReplacedHidesNoMessage(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startAndPublish()
+		w.refuseCheckpoints(true)
+		w.insert("b", small)
+		w.wantEvents("b", "2")
+		w.kill()
+		w.refuseCheckpoints(false)
+
+		w.editCheckpoint(func(cp *publish.Checkpoint) {
+			cp.Passed = []byte(`{"ends":{"OUTBOX":{"seq":2,"stored_at":"2000-01-01T00:00:00Z"}}}`)
+		})
+		time.Sleep(2 * duplicateWindow)
+		w.start(nil)
+		w.wantNothingParked()
+	})
+}
+
+func TestTablesThatWereReadInALostHistoryAreCopiedAgain(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startAndPublish()
+		w.stop()
+		ledger := w.ledger()
+		ledger.Planned = event.Position{Timeline: 1, Commit: endOf(100)}
+		w.editCheckpoint(func(cp *publish.Checkpoint) { cp.Tables = ledger.Encode() })
+
+		w.exits = make(chan error, 1) // only the relay goes on after ErrTablesChanged
+		w.start(nil)
+		w.await(func() bool { return w.ledger().Tables["public.buoys"].Wanted != "" }, func() string { return "no copy is due" })
+	})
+}
+
+// ledger returns the state of the tables in the checkpoint.
+func (w *world) ledger() changes.Ledger {
+	cp, err := w.operator.ReadCheckpoint(w.t.Context(), "app")
+	w.must(err)
+	ledger, err := changes.DecodeLedger(cp.Tables)
+	w.must(err)
+	return ledger
 }

@@ -24,7 +24,7 @@ type observer struct {
 	discardable sync.Map // the rows whose discard the operator has requested
 
 	lock     chan struct{}
-	upTo     uint64
+	upTo     map[jetstream.Stream]uint64
 	messages []message
 }
 
@@ -51,19 +51,28 @@ func (w *world) find(at event.Position, run string) *row {
 	return &row{table: outbox}
 }
 
-// stored returns all messages that the stream has stored, and fails the test if one is invented, repeated or out of order. Any goroutine
+// stored returns all messages that the streams have stored, and fails the test if one is invented, repeated or out of order. Any goroutine
 // may call it.
 func (w *world) stored() []message {
 	o := &w.seen
 	o.lock <- struct{}{}
 	defer func() { <-o.lock }()
+	w.readNewMessages(w.stream)
+	if w.second != nil {
+		w.readNewMessages(w.second)
+	}
+	return o.messages
+}
+
+func (w *world) readNewMessages(stream jetstream.Stream) {
+	o := &w.seen
 	for {
-		m, err := w.stream.GetMsg(context.Background(), o.upTo+1, jetstream.WithGetMsgSubject(">"))
+		m, err := stream.GetMsg(context.Background(), o.upTo[stream]+1, jetstream.WithGetMsgSubject(">"))
 		if err != nil {
 			if !errors.Is(err, jetstream.ErrMsgNotFound) {
 				w.t.Errorf("read the stream: %v", err)
 			}
-			return o.messages
+			return
 		}
 		id, _ := event.ParseMsgID(m.Header.Get(event.HeaderMsgID))
 		at, _ := event.ParsePosition(strings.TrimPrefix(m.Header.Get(event.HeaderPosition), "app/"))
@@ -79,7 +88,7 @@ func (w *world) stored() []message {
 				w.t.Errorf("row %v is stored out of order, after %v", r, earlier.row)
 			}
 		}
-		o.upTo, o.messages = m.Sequence, append(o.messages, message{r, m.Header.Get(event.HeaderLate)})
+		o.upTo[stream], o.messages = m.Sequence, append(o.messages, message{r, m.Header.Get(event.HeaderLate)})
 	}
 }
 

@@ -28,7 +28,12 @@ func TestRandomHistoriesKeepThePromise(t *testing.T) {
 	part := testkit.PartOf(t)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		part.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, func(w *world) { (&history{world: w, dice: rand.New(rand.NewPCG(uint64(seed), 0))}).run() })
+			simulate(t, func(w *world) {
+				if seed%2 == 0 {
+					w.addSecondStream()
+				}
+				(&history{world: w, dice: rand.New(rand.NewPCG(uint64(seed), 0))}).run()
+			})
 		})
 	}
 }
@@ -91,6 +96,9 @@ func (h *history) write() {
 				r.aggregate = ""
 			case n >= 37 && table != buoys:
 				r.size = oneOf(h, large, large, 2*large)
+			}
+			if h.second != nil && table == outbox && r.aggregate == "c" {
+				r.table, r.aggregate = notes, "a"
 			}
 			rows[i] = r
 		}

@@ -78,7 +78,7 @@ func (l *link) fromServer(data []byte) []byte {
 	return data
 }
 
-var writeOperation = regexp.MustCompile(`H?PUB ((?:outbox|table|\$KV)\.\S+)`)
+var writeOperation = regexp.MustCompile(`H?PUB ((?:outbox|note|table|\$KV)\.\S+)`)
 
 // fromClient returns the part of data that arrives.
 func (l *link) fromClient(data []byte) []byte {

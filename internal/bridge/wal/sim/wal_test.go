@@ -46,9 +46,10 @@ func columnsOf(names ...string) (columns []decoder.Column) {
 	return columns
 }
 
-// The outbox, and the two published tables.
+// The two outboxes, and the two published tables. Rows of notes need addSecondStream.
 var (
 	outbox = &decoder.Relation{OID: 1, Namespace: "public", Name: "outbox", Columns: columnsOf("id", "aggregate_type", "aggregate_id", "event_type", "payload", "created_at")}
+	notes  = &decoder.Relation{OID: 4, Namespace: "public", Name: "notes", Columns: outbox.Columns}
 	piers  = &decoder.Relation{OID: 2, Namespace: "public", Name: "piers", Columns: columnsOf("id", "body")}
 	buoys  = &decoder.Relation{OID: 3, Namespace: "public", Name: "buoys", Columns: columnsOf("id", "body")}
 )
@@ -58,7 +59,7 @@ func (r *row) body() string { return fmt.Sprintf("row-%d-%s", r.number, strings.
 
 func (r *row) values() (values decoder.Tuple) {
 	texts := []string{r.aggregate, r.body()}
-	if r.table == outbox {
+	if r.table.OID == outbox.OID || r.table == notes {
 		texts = []string{fmt.Sprint(r.number), "order", r.aggregate, "placed", r.body(), "2000-01-01 00:00:00+00"}
 	}
 	for _, text := range texts {

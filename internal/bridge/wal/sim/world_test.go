@@ -72,6 +72,7 @@ type world struct {
 	server   *server.Server
 	operator *publish.Conn
 	stream   jetstream.Stream
+	second   jetstream.Stream // nil before addSecondStream
 	bridge   *bridge
 	delay    time.Duration // of the next bridge's link
 	rows     int
@@ -133,6 +134,7 @@ func (w *world) startNATS(dir string) {
 	})
 	w.must(err)
 	w.seen.lock = make(chan struct{}, 1)
+	w.seen.upTo = map[jetstream.Stream]uint64{}
 }
 
 func (w *world) end() {
@@ -163,7 +165,9 @@ func (w *world) alter(name string, edit func(*jetstream.StreamConfig, jetstream.
 
 func (w *world) setLimit(size int32) {
 	w.note("max_msg_size is %d", size)
-	w.alter("OUTBOX", func(c *jetstream.StreamConfig, _ jetstream.StreamState) { c.MaxMsgSize = size })
+	for _, stream := range w.config.Streams {
+		w.alter(stream.Name, func(c *jetstream.StreamConfig, _ jetstream.StreamState) { c.MaxMsgSize = size })
+	}
 }
 
 // commit numbers the rows, from 1, and commits them in one transaction.
@@ -255,15 +259,22 @@ func (w *world) session(ctx context.Context, r *instance.Resources) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	stream, err := r.Conn.OpenStream(ctx, "OUTBOX", r.Source.Subjects("OUTBOX"))
-	if err != nil {
-		return errorpolicy.FromNATS(err)
+	var streams []*publish.Stream
+	for _, c := range w.config.Streams {
+		stream, err := r.Conn.OpenStream(ctx, c.Name, r.Source.Subjects(c.Name))
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		streams = append(streams, stream)
+		for _, o := range r.Source.All() {
+			if o.StreamName == c.Name {
+				o.Stream = stream
+			}
+		}
 	}
-	for _, o := range r.Source.All() {
-		o.Stream = stream
-	}
+
 	o := pipeline.Options{
-		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: []*publish.Stream{stream, r.Bucket}, Parker: parker.New,
+		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: append(streams, r.Bucket), Parker: parker.New,
 		Tables: pipeline.TablePlan{Reading: tableReading(), Ledger: changes.NewLedger(tableReading(), func(string) string { return "" })},
 		Postgres: pipeline.Postgres{
 			Connect: w.wal.connect, Drift: catalog{&w.checked}, Tables: catalog{},
