@@ -1,12 +1,16 @@
 package parker
 
 import (
+	"errors"
+	"log/slog"
+	"maps"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -84,5 +88,84 @@ func TestAWaitingRowJoinsItsAggregateWhenTheQueueOfItsTableEnds(t *testing.T) {
 	s.advanceQueue(table, time.Now())
 	if len(own.waiting) != 1 {
 		t.Error("the row does not wait behind the parked rows of its aggregate")
+	}
+}
+
+func TestARowWithoutAKeyIsRecognizedByItsPosition(t *testing.T) {
+	at := event.Position{Timeline: 1, Commit: 100}
+	for parked, sent := range map[string][]byte{"": []byte("7"), "7": nil} {
+		s := &Parker{rows: map[string]*parkedRow{at.String(): {Row: &parking.Row{Key: parked}}}, resentUpTo: at}
+		r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{}}}
+		r.Pub.Position, r.Event.Key = at, sent
+		if !s.IsParked(r) {
+			t.Errorf("the row was parked with the key %q, and is not recognized with %q", parked, sent)
+		}
+	}
+}
+
+func TestAnEntryRemembersThatItsRowMayBeOvertaken(t *testing.T) {
+	s := &Parker{res: &instance.Resources{Config: &config.Config{}}}
+	for _, c := range []struct {
+		requested  bool
+		late, want string
+	}{{false, "", event.LateParked}, {false, event.LateRepair, event.LateRepair}, {true, event.LateReplay, event.LateReplay}} {
+		r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{}}, Unpublishable: &slot.TooLargeError{}}
+		r.Pub.OutOfOrder, r.Event.Late = c.requested, c.late
+		if got := s.describe(r, &parkedQueue{}).Late; got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestOnlyTheRetryOfAChangeExtendsToTheLaterChangesOfItsRow(t *testing.T) {
+	table := &source.Outbox{Changes: &config.Table{}}
+	for name, c := range map[string]struct {
+		queue  parkedQueue
+		action parking.Action
+		want   bool
+	}{
+		"a retry":         {parkedQueue{outbox: table}, parking.Retry, true},
+		"a discard":       {parkedQueue{outbox: table}, parking.Discard, false},
+		"in an outbox":    {parkedQueue{outbox: &source.Outbox{}}, parking.Retry, false},
+		"behind a marker": {parkedQueue{outbox: table, table: true}, parking.Retry, false},
+	} {
+		earlier, last := &parkedRow{}, &parkedRow{}
+		c.queue.rows = []*parkedRow{earlier, {request: &activeRequest{Request: parking.Request{Action: c.action}}}, {}, last}
+		c.queue.extendRetry()
+		if earlier.isRequested() || last.isRequested() != c.want {
+			t.Errorf("%s: an earlier row is retried: %v, and a later one: %v", name, earlier.isRequested(), last.isRequested())
+		}
+
+		last.tooLarge = true
+		new(Parker).recordResult(last, "it has failed")
+		if last.isRequested() || last.tooLarge {
+			t.Errorf("%s: the retry outlasts its result", name)
+		}
+	}
+}
+
+func TestARequestedRowThatIsParkedIsRefusedOnce(t *testing.T) {
+	request := &activeRequest{Answer: parking.Answer{Refused: map[int]string{}}, open: 5}
+	waiting := &inflight.Row{Owner: &requestedRow{request, 7}}
+	faulty := &inflight.Row{Owner: &requestedRow{request, 8}, Unpublishable: errors.New("too large")}
+	for _, r := range []*inflight.Row{waiting, faulty, waiting} {
+		new(Parker).refuseRequested(r, time.Now())
+	}
+	if request.open != 3 || !maps.Equal(request.Refused, map[int]string{7: parking.RefusedBehindParked, 8: "too large"}) {
+		t.Errorf("%d of 5 rows are open, and these are refused: %v", request.open, request.Refused)
+	}
+}
+
+func TestARequestToPublishWaitsForTheCheckpointAndForTheRequestBefore(t *testing.T) {
+	s := newParker(&pipeline.Session{Log: slog.New(slog.DiscardHandler)})
+	request := &parking.Request{Action: parking.Publish, After: "0/1"}
+	began := s.begin(&parking.Received{Request: request, Answer: parking.Answer{Finished: 3}}, time.Now())
+	if !began || s.mayPublish(s.publishing) || s.publishing.Finished != 3 {
+		t.Errorf("want a request that waits, and then continues after 3 rows: %+v", s.publishing)
+	}
+
+	began = s.begin(&parking.Received{Request: request}, time.Now())
+	if began {
+		t.Error("a second request replaces the first")
 	}
 }

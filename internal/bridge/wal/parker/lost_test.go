@@ -44,6 +44,9 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "key purged" { // package parking tests that it reads as a deleted key does
+				testkit.Long(t)
+			}
 			t.Parallel()
 			e := inprocess.NewParking(t, testkit.SharedPostgres(t))
 			b := e.StartStreaming(t)

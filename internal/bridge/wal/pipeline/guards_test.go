@@ -9,8 +9,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -122,5 +124,70 @@ func TestTheOverlapWithAFormerDatabaseLastsUntilTheBacklogIsPublished(t *testing
 		if got := s.nextCheckpoint(time.Now()).checkpoint.Overlaps; got != want {
 			t.Errorf("with a backlog up to %v, the checkpoint overlaps: %v", end, got)
 		}
+	}
+}
+
+// slotAt is a replication connection to a slot with a confirmed LSN.
+type slotAt struct {
+	Replication
+	confirmed decoder.LSN
+	err       error
+}
+
+func (slotAt) History(context.Context) (slot.History, error) { return slot.History{}, nil }
+func (slotAt) Walsender() slot.Walsender                     { return slot.Walsender{} }
+func (slotAt) Wake()                                         {}
+func (r slotAt) Start(context.Context) (decoder.LSN, error)  { return r.confirmed, r.err }
+
+func TestASnapshotIsUsedOnlyWithTheSlotThatExportedIt(t *testing.T) {
+	for found, want := range map[slotAt]error{
+		{confirmed: 7}:                  nil,
+		{confirmed: 8}:                  errorpolicy.ErrConcurrentStart,
+		{err: &slot.MissingSlotError{}}: errorpolicy.ErrConcurrentStart,
+	} {
+		s := linkedSession()
+		s.in, s.routed = inflight.NewQueue(), inflight.NewQueue()
+		s.o.Created = &slot.Created{ConsistentPoint: 7}
+		s.o.Postgres.Connect = func(context.Context, slot.Config) (Replication, error) { return found, nil }
+		err := s.acquireSlot(t.Context())
+		if !errors.Is(err, want) {
+			t.Errorf("with the slot %+v: got %v, want %v", found, err, want)
+		}
+	}
+}
+
+func TestASessionConfirmsNothingAfterALossOrATakeover(t *testing.T) {
+	for why, want := range map[error]decoder.LSN{errorpolicy.ErrShutdown: 7, &publish.LostError{}: 0, &publish.ConflictError{}: 0} {
+		s, postgres := linkedSession(), &confirmations{}
+		s.replication = postgres
+		s.saved.Confirmable = 7
+		err := s.finalCheckpoint(why)
+		if err != nil || postgres.highest != want {
+			t.Errorf("after %T: confirmed %v, want %v; error %v", why, postgres.highest, want, err)
+		}
+	}
+}
+
+func TestACheckpointNeverGoesBackWhenTheSlotDoes(t *testing.T) {
+	s := linkedSession()
+	s.saved = publish.Checkpoint{Confirmable: 100, Position: event.Position{Timeline: 1, Commit: 99}, CommittedAt: time.Unix(1, 0)}
+	next := s.nextCheckpoint(time.Now()).checkpoint
+	if next.Confirmable != s.saved.Confirmable || next.Position != s.saved.Position || next.CommittedAt.IsZero() {
+		t.Errorf("got %+v after %+v", next, s.saved)
+	}
+}
+
+func TestADisconnectionCountsAlthoughTheLinkIsBack(t *testing.T) {
+	s := linkedSession()
+	s.link().Lost(nil)
+	s.link().Back()
+	if s.connected() {
+		t.Error("acknowledgements are still expected")
+	}
+
+	err := s.linkChanged(time.Now())
+	_, uncertain := s.Publisher.Uncertain()
+	if err != nil || !uncertain {
+		t.Errorf("outcomes are unknown: %v; error %v", uncertain, err)
 	}
 }

@@ -273,3 +273,52 @@ func TestRenamedOutboxIsNotTakenForAnotherTable(t *testing.T) {
 		})
 	}
 }
+
+func TestFilteredAndOversizedRowsKeepTheirPositions(t *testing.T) {
+	f, outbox := newTestReceiver(t), outboxRelation(1, "outbox")
+	f.outboxes["public.outbox"].Table.Only = map[string][]string{"aggregate_type": {"order"}}
+	f.storedUpTo = event.Position{Timeline: 1, Commit: 0x1100}
+	f.begin()
+	for _, large := range []slot.TooLargeError{
+		{Prefix: tuple("stored", "order")},
+		{Prefix: tuple("selected", "order")},
+		{Prefix: tuple("excluded", "cart")},
+		{Prefix: tuple("undecided")},
+		{Prefix: tuple("no event", "order"), Update: true},
+	} {
+		large.Relation = outbox
+		f.must(f.Oversize(&large))
+	}
+	f.handle(&decoder.Message{Kind: decoder.KindInsert, Relation: outbox, New: tuple("excluded", "cart", "o", "placed", "{}", someTime)})
+	f.insert(outbox, "a")
+	f.want("poison 1", "poison 3", "a 5")
+}
+
+func TestARenumberedTransactionIsNotTakenForStored(t *testing.T) {
+	f := newTestReceiver(t)
+	f.storedUpTo = event.Position{Timeline: 1, Commit: 0x1100, Index: 5}
+	f.renumbered = &changes.Range{From: 0x1100, To: 0x1200}
+	for _, want := range []uint32{renumberedIndex, 0} {
+		f.begin()
+		f.insert(outboxRelation(1, "outbox"), "a")
+		items := f.items()
+		if len(items) != 1 || items[0].Row.Pub.Position.Index != want {
+			t.Errorf("at %v: got %+v, want a row with the index %d", f.lsn, items, want)
+		}
+	}
+}
+
+// The server does not describe a partitioned table again when it gets its name back.
+func TestAnOutboxThatHasItsNameBackIsPublishedAgain(t *testing.T) {
+	f, renamed := newTestReceiver(t), outboxRelation(1, "outbox_old")
+	f.oids = map[uint32]*source.Outbox{1: f.outboxes["public.outbox"]}
+	f.namedAt = 0x1200
+	for _, want := range []string{"poison 0", "a 0"} {
+		f.begin()
+		f.insert(renamed, "a")
+		f.want(want)
+	}
+
+	f.insert(outboxRelation(1, "renamed_again"), "b")
+	f.want("poison 1")
+}

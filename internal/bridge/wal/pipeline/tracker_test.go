@@ -95,3 +95,21 @@ func TestEmptyTrackerUsesLittleMemory(t *testing.T) {
 		t.Fatalf("an empty tracker has room for %d entries", got)
 	}
 }
+
+func TestARowStaysUnconfirmedInALongQueue(t *testing.T) {
+	const inFlight = 100
+	var tr lsnTracker
+	var numbers []uint64
+	for n := range decoder.LSN(1000) {
+		numbers = append(numbers, tr.addRow(time.Time{}))
+		tr.addMilestone(n+1, n+1)
+		if n < inFlight {
+			continue
+		}
+		tr.finishRow(numbers[n-inFlight])
+		tr.advance()
+		if want := n - inFlight + 1; tr.confirmable != want {
+			t.Fatalf("confirmable %s, want %s", tr.confirmable, want)
+		}
+	}
+}
