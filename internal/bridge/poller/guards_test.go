@@ -56,3 +56,19 @@ func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
 		})
 	}
 }
+
+// After errStreamFull, the batch records leave out every row without an acknowledgement.
+func TestABatchEndsAsFullOnlyIfEveryOutcomeIsKnown(t *testing.T) {
+	t.Parallel()
+	r := newStepped(t).resources(bySequence)
+	r.Link.Lost(nil)
+	for refused, want := range map[int]error{0: errUnknownOutcome, 1: errAtomicRefused} {
+		p := &Poller{res: r, acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}, refused: refused}}
+		p.publisher = ordered.New(p.sender, "inbox", ordered.Options{})
+		p.publisher.Add(&ordered.Row{Row: publish.Row{Stream: r.Bucket}}, time.Now())
+
+		if err := p.drain(t.Context(), errStreamFull); !errors.Is(err, want) {
+			t.Errorf("with %d refused messages, the batch ends with %v", refused, err)
+		}
+	}
+}

@@ -34,11 +34,10 @@ func (e *pollEnv) messages() map[string][]int {
 }
 
 func (e *pollEnv) count() int {
-	n := 0
-	for _, all := range e.messages() {
-		n += len(all)
-	}
-	return n
+	e.t.Helper()
+	st, err := e.JS.Stream(e.t.Context(), "OUTBOX")
+	noError(e.t, err)
+	return int(st.CachedInfo().State.LastSeq)
 }
 
 // waitForDuplicateWindow waits until the stream no longer recognizes the ids of its messages.

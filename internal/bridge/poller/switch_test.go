@@ -135,9 +135,13 @@ func TestSwitchFromPollingToSlotPublishesEveryRowOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	messages, err := consumer.Messages() // consumer.Next would create a consumer for every message
+	noError(t, err)
+	defer messages.Stop()
+
 	ids := map[string]bool{}
 	for range n {
-		m, err := consumer.Next()
+		m, err := messages.Next(jetstream.NextMaxWait(testkit.Patience(30 * time.Second)))
 		if err != nil {
 			t.Fatal(err)
 		}
