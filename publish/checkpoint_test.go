@@ -60,6 +60,10 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 		t.Fatalf("a checkpoint exists before the first write: %+v", none)
 	}
 	want := testCheckpoint()
+	want.Passed, want.Tables = json.RawMessage(`"passed"`), json.RawMessage(`"tables"`)
+	want.Horizon, want.Server = json.RawMessage(`"horizon"`), json.RawMessage(`"server"`)
+	want.Overlaps = true
+	want.Fingerprints["OTHER"] = Fingerprint{First: 3, FirstAt: want.AcceptedAt, Consumed: true}
 	for range 3 {
 		want.Position.Index++
 		if err := k.Save(testContext(t), want); err != nil {
@@ -303,6 +307,59 @@ func TestInvalidCheckpointIsAnError(t *testing.T) {
 	} {
 		if cp, _, err := decodeCheckpoint([]byte(data)); err == nil {
 			t.Errorf("%q is %+v", data, cp)
+		}
+	}
+}
+
+func TestWhenACheckpointHasMovedBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Checkpoint)
+		want   bool
+	}{
+		"unchanged":              {func(*Checkpoint) {}, false},
+		"an earlier row":         {func(cp *Checkpoint) { cp.Position.Index-- }, true},
+		"an earlier LSN":         {func(cp *Checkpoint) { cp.Confirmable-- }, true},
+		"from before a recovery": {func(cp *Checkpoint) { cp.AcceptedAt = time.Time{} }, true},
+		"set back by a recovery": {func(cp *Checkpoint) { cp.AcceptedAt, cp.Confirmable = cp.WrittenAt, 0 }, false},
+	} {
+		cp := testCheckpoint()
+		c.change(cp)
+		if got := cp.Behind(testCheckpoint()); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestAMarkOrAFingerprintShowsThatAStreamHadMessages(t *testing.T) {
+	cp := &Checkpoint{Streams: map[string]Mark{"marked": {Seq: 1}, "empty": {}}, Fingerprints: map[string]Fingerprint{"checked": {Seq: 1}}}
+	for stream, want := range map[string]bool{"marked": true, "checked": true, "empty": false} {
+		if got := cp.Records(stream); got != want {
+			t.Errorf("%s: got %t", stream, got)
+		}
+	}
+}
+
+func TestTheCheckpointOfASlotIsFoundAmongOthers(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	k, _ := openCheckpoints(t, c)
+	must(k.kv.Put(ctx, "damaged", []byte("{")))
+	for i, other := range []Identity{{"2", 1, "app", "s"}, {"1", 2, "app", "s"}, {"1", 1, "app", "t"}, {"1", 1, "renamed", "s"}} {
+		cp := &Checkpoint{Source: strings.Repeat("s", i+1), Identity: other}
+		must(k.kv.Put(ctx, cp.Source, must(cp.encode("writer"))))
+	}
+
+	if cp := must(c.CheckpointOf(ctx, Identity{"1", 1, "app", "s"})); cp == nil || cp.Identity.Database != "renamed" {
+		t.Errorf("found %+v", cp)
+	}
+}
+
+func TestAnEmptyOrForeignEntryIsNoFirstStart(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	k, _ := openCheckpoints(t, c)
+	for key, data := range map[string][]byte{"empty": nil, "copied": must(testCheckpoint().encode("writer"))} {
+		must(k.kv.Put(ctx, key, data))
+		if cp, err := c.ReadCheckpoint(ctx, key); !errors.As(err, new(*CheckpointError)) {
+			t.Errorf("%s: got %+v, %v", key, cp, err)
 		}
 	}
 }

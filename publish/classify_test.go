@@ -21,6 +21,9 @@ func TestErrorsAreClassified(t *testing.T) {
 	}{
 		{ack(503, 10077), Transient, ReasonStreamFull},
 		{ack(400, 10002), Transient, ReasonStreamFull},
+		{ack(400, 10023), Transient, ReasonStreamFull},
+		{ack(408, 0), Transient, ReasonUnavailable},
+		{ack(429, 0), Transient, ReasonUnavailable},
 		{ack(409, 10158), Transient, ReasonDuplicateInProcess},
 		{ack(429, 10167), Transient, ReasonTooManyRequests},
 		{ack(503, 10008), Transient, ReasonUnavailable},
@@ -51,6 +54,8 @@ func TestErrorsAreClassified(t *testing.T) {
 		{&LimitError{}, Poison, ReasonTooLarge},
 		{&NotCoveredError{}, NotCovered, ReasonNotCovered},
 		{&LostError{}, Fatal, ReasonLost},
+		{errors.Join(errIncomplete, &LostError{}), Fatal, ReasonLost},
+		{&ForgedAckError{}, Fatal, ReasonLost},
 		{&ConflictError{}, Fatal, ReasonLost},
 		{ErrNotAck, Fatal, ReasonUnexpected},
 	} {

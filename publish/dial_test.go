@@ -63,3 +63,17 @@ func TestASlowPeerGetsALargeWriteInPieces(t *testing.T) {
 		t.Errorf("%d of %d bytes are written, and the peer has %d: %v", n, len(data), len(peer.got), err)
 	}
 }
+
+func TestTheFenceStopsALargeWriteHalfway(t *testing.T) {
+	peer := &slowPeer{}
+	fence := func() error {
+		if len(peer.got) > 0 {
+			return io.ErrClosedPipe
+		}
+		return nil
+	}
+
+	if n, err := (&guarded{Conn: peer, fence: fence}).Write(make([]byte, 2*gulpSize)); err == nil || n > gulpSize {
+		t.Errorf("%d bytes are written: %v", n, err)
+	}
+}

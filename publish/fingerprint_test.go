@@ -54,3 +54,34 @@ func TestWhichLimitsRemoveMessages(t *testing.T) {
 		}
 	}
 }
+
+// Our newest message is at sequence 9. It was stored an hour ago, and is gone.
+func TestWhenOnlyAPurgeExplainsAMissingMessage(t *testing.T) {
+	type config = jetstream.StreamConfig
+	empty, refilled := State{First: 10, Last: 9}, State{First: 10, Last: 10, Messages: 1}
+	for name, c := range map[string]struct {
+		then  Fingerprint
+		now   config
+		state State
+		want  bool
+	}{
+		"no limit":                          {Fingerprint{}, config{}, refilled, true},
+		"it was the first message":          {Fingerprint{First: 9}, config{}, empty, true},
+		"its removal was checked":           {Fingerprint{First: 10}, config{}, empty, false},
+		"older messages remain":             {Fingerprint{}, config{}, State{First: 8, Last: 9, Messages: 1}, false},
+		"too young to expire":               {Fingerprint{MaxAge: 61 * time.Minute}, config{MaxAge: 61 * time.Minute}, empty, true},
+		"expired under the former limit":    {Fingerprint{MaxAge: time.Hour}, config{}, empty, false},
+		"expired under the present limit":   {Fingerprint{}, config{MaxAge: time.Hour}, empty, false},
+		"consumed under the former policy":  {Fingerprint{Consumed: true}, config{}, empty, false},
+		"consumed under the present policy": {Fingerprint{}, config{Retention: jetstream.InterestPolicy}, empty, false},
+		"displaced under the former limit":  {Fingerprint{Limited: true}, config{}, refilled, false},
+		"displaced under the present limit": {Fingerprint{}, config{MaxMsgs: 1}, refilled, false},
+		"nothing has displaced it":          {Fingerprint{Limited: true}, config{MaxMsgs: 1}, empty, true},
+	} {
+		c.then.Seq, c.then.StoredAt = 9, time.Unix(0, 0)
+		info := &streamInfo{config: c.now, state: c.state, now: time.Unix(3600, 0)}
+		if got := c.then.isPurged(info, Mark{Seq: 9}); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

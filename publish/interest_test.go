@@ -49,3 +49,23 @@ func TestSubjectThatBeginsWithAWildcardNamesTheMissingKey(t *testing.T) {
 		}
 	}
 }
+
+func TestAStreamKeepsOnlyWhatItsConsumersAreKnownToWant(t *testing.T) {
+	c, ctx := connect(t, startServer(t, func(*server.Options) {})), testContext(t) // older servers allow only one filter
+	made := must(c.js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"x.*"}, Retention: jetstream.InterestPolicy}))
+	must(made.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "one", FilterSubject: "x.a"}))
+	must(made.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "two", FilterSubjects: []string{"x.b", "x.c"}}))
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+
+	must(s.ReadInterest(ctx))
+	for _, subject := range []string{"x.a", "x.b", "x.c", "x.none"} {
+		if got := s.Keeps(subject); got != (subject != "x.none") {
+			t.Errorf("%s is kept: %t", subject, got)
+		}
+	}
+
+	c.Close()
+	if _, err := s.ReadInterest(ctx); err == nil || s.Keeps("x.a") {
+		t.Errorf("the consumers still count after a read that has returned %v", err)
+	}
+}

@@ -104,3 +104,40 @@ func TestReadWithRetryEndsForACommandThatOnlyLooks(t *testing.T) {
 		t.Errorf("the read has ended with %v, and its context with %v", last, ctx.Err())
 	}
 }
+
+func TestEveryRangeOfAStreamWithHolesIsRead(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	for name, retention := range map[string]jetstream.RetentionPolicy{"log": jetstream.LimitsPolicy, "queue": jetstream.WorkQueuePolicy} {
+		handle := must(c.js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name + ".*"}, Retention: retention}))
+		var kept []uint64
+		for _, subject := range "-abc---acab--" {
+			seq := putForeign(t, c, name+"."+string(subject))
+			if subject != '-' {
+				kept = append(kept, seq)
+			} else if err := handle.DeleteMsg(ctx, seq); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		s := ensure(t, c, StreamConfig{Name: name}, name+".a")
+		for _, written := range [][]string{nil, {name + ".b", name + ".c"}} {
+			s.ReadOnly(written)
+			for _, span := range [][2]uint64{{0, 13}, {0, 6}, {2, 9}, {4, 7}, {10, 12}, {11, 13}} {
+				var got []uint64
+				for m, err := range s.Read(ctx, span[0], span[1]) {
+					got = append(got, must(m, err).Seq)
+				}
+				want := slices.DeleteFunc(slices.Clone(kept), func(seq uint64) bool { return seq <= span[0] || seq > span[1] })
+				if !slices.Equal(got, want) {
+					t.Errorf("%s, subjects %v, range %v: read %v, want %v", name, written, span, got, want)
+				}
+			}
+		}
+
+		for i, seq := range kept[1:] {
+			if got := must(s.LastBefore(ctx, must(s.get(ctx, seq)).At, 13)); got != kept[i] {
+				t.Errorf("%s: message %d is the last before %d, want %d", name, got, seq, kept[i])
+			}
+		}
+	}
+}

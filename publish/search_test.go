@@ -3,6 +3,7 @@ package publish
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -74,5 +75,45 @@ func TestADuplicateOfAPurgedMessageIsNotStored(t *testing.T) {
 		if _, err := s.VerifyDuplicate(ctx, seq, r); !errors.Is(err, ErrForgotten) {
 			t.Errorf("with %d messages a subject, and an accepted loss: %v", perSubject, err)
 		}
+	}
+}
+
+func TestWhenADuplicateOfAMessageThatIsGoneCountsAsStored(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	for name, tc := range map[string]struct {
+		config        jetstream.StreamConfig
+		missing, want bool
+	}{
+		"consumed": {jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy}, false, true},
+		"missing":  {jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy}, true, false},
+		"expired":  {jetstream.StreamConfig{MaxAge: time.Minute, Duplicates: time.Minute}, false, true},
+		"young":    {jetstream.StreamConfig{MaxAge: time.Hour, Duplicates: time.Minute}, false, false},
+	} {
+		tc.config.Name = name
+		handle := must(c.js.CreateStream(ctx, tc.config))
+		seq := putForeign(t, c, name)
+		if err := handle.Purge(ctx); err != nil {
+			t.Fatal(err)
+		}
+
+		same, err := must(c.OpenStream(ctx, name, nil)).VerifyDuplicate(ctx, seq, &Row{Missing: tc.missing})
+		if same != tc.want || errors.Is(err, ErrForgotten) == tc.want {
+			t.Errorf("%s: got %t, %v", name, same, err)
+		}
+	}
+}
+
+func TestTheLastEventIsTheNewestOfItsSourceWithAPosition(t *testing.T) {
+	c := connect(t, startServer(t, nil))
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	foreign, repaired := rowFor(s, "c", 3), rowFor(s, "b", 4)
+	foreign.Msg.SetID("other/t/3")
+	repaired.Msg.Headers = repaired.Msg.Headers[:3]
+	for _, r := range []*Row{rowFor(s, "a", 1), rowFor(s, "b", 2), foreign, repaired} {
+		put(t, c, r)
+	}
+
+	if last := must(c.LastEvent(testContext(t), "S", []string{"x.a", "x.b", "x.c"}, "src")); last == nil || last.Seq != 2 {
+		t.Errorf("the last event is %+v", last)
 	}
 }

@@ -141,3 +141,51 @@ func TestNarrowedOrDeletedStreamIsDetected(t *testing.T) {
 		t.Fatalf("a deleted stream: %v", err)
 	}
 }
+
+func TestEachSettingThatPublishingReliesOnIsFollowed(t *testing.T) {
+	type config = jetstream.StreamConfig
+	conn := connectWith(t, Config{URL: startServer(t, nil).URL(), Bounds: map[string][]string{"S": {"x.*"}}}, Hooks{})
+	open := func(c *config) *Stream {
+		s := &Stream{Name: "S", conn: conn}
+		s.take(c)
+		return s
+	}
+	for name, c := range map[string]struct {
+		change            func(*config)
+		outdated, batches bool
+	}{
+		"another's subject": {func(c *config) { c.Subjects = []string{"x.a", "y"} }, false, true},
+		"a subject of rows": {func(c *config) { c.Subjects = []string{"x.a", "x.b"} }, true, true},
+		"duplicate window":  {func(c *config) { c.Duplicates = time.Second }, true, true},
+		"sealed":            {func(c *config) { c.Sealed = true }, true, true},
+		"transform":         {func(c *config) { c.SubjectTransform = &jetstream.SubjectTransformConfig{} }, true, true},
+		"retention":         {func(c *config) { c.Retention = jetstream.InterestPolicy }, true, false},
+		"limit per subject": {func(c *config) { c.MaxMsgsPerSubject = 5 }, true, false},
+		"republish":         {func(c *config) { c.RePublish = &jetstream.RePublish{} }, true, false},
+		"no batches":        {func(c *config) { c.AllowAtomicPublish = false }, true, false},
+	} {
+		info := &streamInfo{config: config{Subjects: []string{"x.a"}, AllowAtomicPublish: true}}
+		before := open(&info.config)
+		c.change(&info.config)
+
+		if got := before.differsFrom(info); got != c.outdated {
+			t.Errorf("%s: outdated is %t", name, got)
+		}
+		if got := open(&info.config).AtomicBatches; got != (c.batches && before.AtomicBatches) {
+			t.Errorf("%s: batches are sent: %t", name, got)
+		}
+	}
+}
+
+func TestACheckOfAnIdleStreamNoticesEachRemovedSubject(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	verifier := ensure(t, c, StreamConfig{Name: "S"}, "x", "y").NewVerifier(Fingerprint{})
+	putForeign(t, c, "x")
+
+	for _, subjects := range [][]string{{"x", "y"}, {"x"}, {"y"}} {
+		must(c.js.UpdateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: subjects}))
+		if err := verifier.Check(ctx, Mark{}); errors.As(err, new(*NotCoveredError)) != (len(subjects) == 1) {
+			t.Errorf("with %v: %v", subjects, err)
+		}
+	}
+}

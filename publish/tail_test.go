@@ -404,3 +404,70 @@ func TestWhenAStreamMayHaveRemovedMessagesAfterAMark(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInsertIsRecognizedOnlyByItsIDPositionAndCommitTime(t *testing.T) {
+	committed := time.Unix(1e9, 0)
+	tail := NewTail(&Stream{}, "src", 0, State{})
+	for _, id := range []string{"src/t/1@77", "src/t/2" + event.LeftMark} {
+		header := headersOf(message{id: id, aggregate: "a", position: at(5)})
+		header.Del(event.HeaderID)
+		header.Set(event.HeaderCommittedAt, committed.Format(time.RFC3339Nano))
+		tail.Add(&Message{Seq: 1, Header: header})
+	}
+
+	for name, change := range map[string]func(*event.Event){
+		"the same":            func(*event.Event) {},
+		"only its departure":  func(ev *event.Event) { ev.ID = []byte("2") },
+		"another position":    func(ev *event.Event) { ev.Position = at(4) },
+		"another commit time": func(ev *event.Event) { ev.CommittedAt = committed.Add(time.Microsecond) },
+		"a change of a table": func(ev *event.Event) { ev.Table.Changes = true },
+	} {
+		ev := &event.Event{Table: &event.Table{}, ID: []byte("1"), Position: at(5), CommittedAt: committed}
+		change(ev)
+		if _, found := tail.HasInsert(ev); found != (name == "the same") {
+			t.Errorf("%s: found is %t", name, found)
+		}
+	}
+}
+
+func TestMessagesOfTheFirstFormatAreRecognized(t *testing.T) {
+	for stored, now := range map[string]string{"src/t/1": "src/t/1@77", "src/t/1;left": "src/t/1@-77;left", "src/t/a@b": "src/t/a%40b@77"} {
+		tail := tailOf(&Stream{}, message{id: stored, position: at(5)})
+		if _, found := tail.Has([]byte(now), nil, at(5)); !found {
+			t.Errorf("%s is not found as %s", now, stored)
+		}
+	}
+}
+
+func TestWhatARemovedMessageProvesDependsOnTheStreamAndItsLosses(t *testing.T) {
+	for name, c := range map[string]struct {
+		stream      Stream
+		lostUpTo    uint64
+		row, change bool
+	}{
+		"a work queue":                     {Stream{Retention: jetstream.WorkQueuePolicy}, 0, true, true},
+		"an interest stream":               {Stream{Retention: jetstream.InterestPolicy}, 0, true, true},
+		"a limit per subject":              {Stream{MaxMsgsPerSubject: 2}, 0, true, true},
+		"a work queue after a loss":        {Stream{Retention: jetstream.WorkQueuePolicy}, 1, false, false},
+		"a limit per subject after a loss": {Stream{MaxMsgsPerSubject: 2}, 1, true, false},
+	} {
+		c.stream.SetLostUpTo(c.lostUpTo)
+		tail := NewTail(&c.stream, "src", 0, State{First: 1, Last: 3})
+		marker := headersOf(message{id: "src/t/5", aggregate: "a", position: at(5)})
+		marker.Set(event.HeaderMarker, "truncated")
+		tail.Add(&Message{Seq: 1, Header: marker})
+		tail.Add(&Message{Seq: 2, Header: headersOf(message{id: "src/t2/9", aggregate: "a", position: at(9)})})
+		tail.Add(&Message{Seq: 3, Header: headersOf(message{id: "src/t/1", aggregate: "a", position: at(1)})})
+
+		aggregate := testRow("a", 0).Aggregate
+		if removed, overtaken := tail.Overtaken(aggregate, at(4)); !overtaken || removed != c.row {
+			t.Errorf("%s: an earlier row is overtaken: %t, and was removed: %t", name, overtaken, removed)
+		}
+		if got := tail.RemovedAtMarker("t", false, at(4)); got != c.change {
+			t.Errorf("%s: a change before the marker was removed: %t", name, got)
+		}
+		if _, overtaken := tail.Overtaken(aggregate, at(6)); overtaken || tail.RemovedAtMarker("t", true, at(6)) {
+			t.Errorf("%s: the message of another table counts", name)
+		}
+	}
+}

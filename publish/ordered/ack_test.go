@@ -20,6 +20,7 @@ func TestAckIsParsedInEveryServerFormat(t *testing.T) {
 		{`{"stream":"S", "seq":22}`, pubAck{[]byte("S"), 22, false, 0, nil}, true},
 		{`{"stream":"S","domain":"hub", "seq":3,"duplicate": true}`, pubAck{[]byte("S"), 3, true, 0, []byte("hub")}, true},
 		{" {\n\t\"duplicate\" : false ,\r \"seq\" : 18446744073709551615 , \"stream\" : \"a b\" } ", pubAck{[]byte("a b"), 1<<64 - 1, false, 0, nil}, true},
+		{`{"type":"x","stream":"S","seq":4,"duplicate":true}`, pubAck{[]byte("S"), 4, true, 0, nil}, false},
 		{`{"type":"x","stream":"S","seq":4}`, pubAck{[]byte("S"), 4, false, 0, nil}, false},
 		{`{"stream":"S\u0041","seq":5}`, pubAck{[]byte("SA"), 5, false, 0, nil}, false},
 		{`{"stream":"S","seq":6,"batch":"b","count":2}`, pubAck{[]byte("S"), 6, false, 2, nil}, true},

@@ -382,3 +382,21 @@ func TestRefusedBatchStopsOnlyTheAggregateOfItsBadRow(t *testing.T) {
 	}
 	wantIDs(t, kept, 21, 27, 28, 29, 30, 31, 32)
 }
+
+func TestOnlyAnAnswerForAllOfItsRowsCompletesABatch(t *testing.T) {
+	for reply, want := range map[string]int{
+		`{"stream":"S","seq":10,"count":9}`:                            9,
+		`{"stream":"S","seq":10,"count":9,"unknown":1}`:                9,
+		`{"stream":"S","seq":10,"count":8}`:                            0,
+		`{"stream":"T","seq":10,"count":9}`:                            0,
+		`{"stream":"S","seq":10,"count":9,"domain":"far"}`:             0,
+		`{"stream":"S","seq":10,"count":9,"domain":"far","unknown":1}`: 0,
+		`{"stream":"S","seq":10,"count":9,"error":{"code":503}}`:       0,
+	} {
+		b := newBatchPublisher(t, Options{})
+		sent := b.startBatch(10)
+		if rows, _ := b.Ack(answer(sent[8], reply), b.now); len(rows) != want {
+			t.Errorf("%s completes %d rows", reply, len(rows))
+		}
+	}
+}

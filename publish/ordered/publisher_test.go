@@ -707,3 +707,106 @@ func TestLateRowIsSentDespiteMaxUncovered(t *testing.T) {
 		mustAck(t, pub, stored(sent[0], seq), start)
 	}
 }
+
+func TestALateRowDoesNotMoveTheCheckpoint(t *testing.T) {
+	for _, n := range []int{1, 9} {
+		b := newBatchPublisher(t, Options{})
+		b.add("a", 5, 5)
+		late := b.row("b", n)
+		late.OutOfOrder = true
+		b.Add(late, b.now)
+
+		b.ackAll()
+
+		if p := b.Progress(); p.Position.Index != 5 || p.FinishedRows != 2 {
+			t.Errorf("after late row %d: %+v", n, p)
+		}
+	}
+}
+
+func TestAHaltedPublisherOnlyTakesAnswers(t *testing.T) {
+	b := newBatchPublisher(t, Options{})
+	b.add("a", 1, 2)
+
+	b.Halt()
+	b.ackAll()
+
+	b.wantNothingSent("the publisher is halted")
+	if p := b.Progress(); p.FinishedRows != 1 {
+		t.Errorf("progress %+v", p)
+	}
+}
+
+// The server may still store the message whose id is in process. Further refusals do not show for how long it remembers the id.
+func TestStreamIsReadBeforeARowWhoseIDWasInProcessIsSentLate(t *testing.T) {
+	b := newBatchPublisher(t, Options{})
+	b.add("a", 1, 1)
+
+	for range 2 {
+		mustAck(t, b.Publisher, answer(b.takeSent()[0], `{"error":{"code":409,"err_code":10158}}`), b.now)
+		b.now = b.now.Add(b.stream.DuplicateWindow / 3)
+		if err := b.Tick(b.now); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	b.wantNothingSent("the stream may soon forget the id")
+}
+
+func TestARefusalOfTheClientIsReportedUntilItsOwnRowIsRemoved(t *testing.T) {
+	s := &recorder{}
+	pub := New(s, "in", Options{})
+	other, refused := testRow("a", 1), testRow("b", 2)
+	pub.Add(other, start)
+	s.err = nats.ErrMaxPayload
+	pub.Add(refused, start)
+	pub.Add(testRow("c", 3), start)
+	s.err = nil
+	_, _ = pub.Ack(answer(s.takeSent()[0], `{"error":{"code":400,"err_code":10054}}`), start)
+
+	for _, r := range []*Row{other, refused} {
+		if err := pub.Tick(start); err == nil {
+			t.Fatal("the refused row is not reported")
+		}
+		pub.Remove(r)
+	}
+
+	if err := pub.Tick(start); err != nil {
+		t.Fatal(err)
+	}
+	wantIDs(t, s.takeSent(), 3)
+}
+
+func TestAMessageKeepsNothingOfTheOneBefore(t *testing.T) {
+	var o outgoing
+	dice := rand.New(rand.NewPCG(1, 0))
+	for n := range 300 {
+		m := event.Message{Body: []byte("body")[:dice.IntN(2)]}
+		want := nats.Header{}
+		for i := range 1 + dice.IntN(3) {
+			h := event.Header{Name: fmt.Sprint("h", dice.IntN(4)), Value: fmt.Sprint(n, i)}
+			m.Headers = append(m.Headers, h)
+			want.Add(h.Name, h.Value)
+		}
+
+		if got := o.fill(&m, ""); fmt.Sprint(got.Header, got.Data) != fmt.Sprint(want, m.Body) {
+			t.Fatalf("message %d has %v and %q, want %v and %q", n, got.Header, got.Data, want, m.Body)
+		}
+	}
+}
+
+func TestAReusedRowKeepsNothingOfItsLastMessage(t *testing.T) {
+	r := movedRow("a", 1)
+	r.Row = publish.Row{
+		Msg: r.Msg, First: r.First, Aggregate: r.Aggregate, Position: r.Position, Stream: r.Stream, VaryingHeaders: []event.HeaderField{{}},
+		Begun: true, OutOfOrder: true, Missing: true, Varies: true, DerivedSubject: true, Done: true, Duplicate: true, Seq: 1, Size: 1, Sent: start,
+	}
+	r.Bulk = true
+	r.SetLookedUp(start)
+
+	r.Reset()
+
+	if got := fmt.Sprintf("%+v", r); got != fmt.Sprintf("%+v", &Row{}) {
+		t.Errorf("the row is %s", got)
+	}
+}
