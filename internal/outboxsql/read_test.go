@@ -48,12 +48,18 @@ func TestRowsAreReadInTheOrderOfTheOrderingColumn(t *testing.T) {
 	// The update moves a behind b on disk.
 	testkit.Exec(t, url, "CREATE TABLE tied (id text, seq bigint, "+columns+`); INSERT INTO tied (id, seq, created_at)
 		VALUES ('null', NULL, '2020-01-01'), ('a', 1, '2020-01-02'), ('b', 1, '2020-01-03'); UPDATE tied SET payload = '1' WHERE id = 'a'`)
+	testkit.Exec(t, url, "CREATE TABLE by_two (id text, n int UNIQUE, m int, "+columns+`); INSERT INTO by_two (id, n, m, created_at)
+		VALUES ('c', NULL, 2, '2020-01-01'), ('b', NULL, 1, '2020-01-03'), ('a', NULL, NULL, '2020-01-02')`)
+	testkit.Exec(t, url, "CREATE TABLE tied_ids (id int, seq int, "+columns+"); INSERT INTO tied_ids (id, seq) VALUES (2, 1), (1, 1)")
 	for _, tc := range []struct {
 		table, orderBy string
 		want           []string
 	}{
 		{"by_seq", "", []string{"b", "a", "c"}},
 		{"tied", "", []string{"null", "a", "b"}},
+		{"by_two", "n m", []string{"a", "b", "c"}},
+		{"by_two", "n", []string{"c", "a", "b"}},
+		{"tied_ids", "", []string{"1", "2"}},
 		{"by_id", "", []string{"9", "10", "100"}},
 		{"by_other", "n", []string{"c", "b", "a"}},
 	} {

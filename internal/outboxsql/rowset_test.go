@@ -1,8 +1,11 @@
 package outboxsql_test
 
 import (
+	"context"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -30,5 +33,36 @@ func TestWhichRowsMayHaveBeenCommittedAfterAMoment(t *testing.T) {
 	set := outboxsql.RowSet{IDs: []string{"before", "ahead", "long", "updated"}, After: moment}
 	if ids := testkit.Value[string](t, url, "SELECT string_agg(id, ' ' ORDER BY id)"+table.From()+" WHERE "+table.In(set)); ids != "ahead long" {
 		t.Errorf("got %s", ids)
+	}
+}
+
+func TestASetKeepsItsRowsThroughAnUpdate(t *testing.T) {
+	with := scenes(t)
+	dated := func(s *outboxsql.Spec) {
+		s.Columns.CreatedAt = "At"
+		s.Published = outboxsql.PublishedColumn{Column: "State", Pending: []string{"NEW"}, Done: "SENT"}
+	}
+	for name, c := range map[string]struct {
+		before, update string
+		most           int
+	}{
+		"listed":            {`"N" = 1`, `"At" = now()`, 3},
+		"bounded":           {`"N" = 1`, `"N" = 2`, 2},
+		"a long id":         {`"Id" = repeat('x', 200)`, `"N" = 2`, 3},
+		"without a time":    {`"At" = NULL`, `"N" = 2`, 2},
+		"dated far ahead":   {`"At" = now() + '1 year'`, `"N" = 2`, 2},
+		"failed, and dated": {`"State" = 'FAILED'`, `"At" = now()`, 2},
+	} {
+		for _, read := range []func(scene, context.Context, pgx.Tx, string, int) (outboxsql.RowSet, error){scene.ReadRowSet, scene.ReadNarrowSet} {
+			must(t, with(dated, func(s scene) {
+				s.exec(`UPDATE "Out" SET "At" = to_timestamp(ascii("Id")); UPDATE "Out" SET ` + c.before + ` WHERE "Code" = 'y'`)
+				set, err := read(s, t.Context(), s.tx, "true", c.most)
+				must(t, err)
+
+				s.exec(`UPDATE "Out" SET ` + c.update + ` WHERE "Code" = 'y'; INSERT INTO "Out" ("Id", "Tx", "At") VALUES ('new', '1', now())`)
+				set.XID = min(set.XID, 1) // the rows of this open transaction have no xmin that can be compared
+				s.want("("+s.In(set)+") IS NOT TRUE /* "+name+" */", "new")
+			}))
+		}
 	}
 }

@@ -52,3 +52,38 @@ func TestJoinedRowsStayWhileATransactionMayCommitMoreOfThem(t *testing.T) {
 		t.Errorf("the rows are settled; error %v", err)
 	}
 }
+
+func TestASettlementKeepsWhatItDoesNotAccountFor(t *testing.T) {
+	type parts = map[uint32]outboxsql.Attached
+	unsent, stale := outboxsql.Attached{Unsent: true}, outboxsql.Attached{Unsent: true, StaleUntil: 1}
+	attachedAgain := outboxsql.Attached{Unsent: true, Token: "again"}
+	s := outboxsql.Settlement{Examined: outboxsql.Boundary{Parts: parts{1: unsent, 2: stale, 3: unsent}}, Unsent: true, Unproven: true}
+	since := outboxsql.Boundary{
+		Parts: parts{1: unsent, 2: stale, 3: attachedAgain, 4: unsent}, Unproven: outboxsql.RowSet{XID: 7}, Skipped: outboxsql.Skipped{Rows: 1},
+	}
+
+	want := since
+	want.Parts = parts{1: {}, 2: stale, 3: attachedAgain, 4: unsent}
+	if got := s.Apply(since); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+
+	s.Examined.RewrittenBefore = 5
+	if got := s.Apply(since); !reflect.DeepEqual(got, since) {
+		t.Errorf("the rows that a rewrite may hide are settled: %+v", got)
+	}
+
+	s = outboxsql.Settlement{Examined: outboxsql.Boundary{Missing: outboxsql.MissingRows{IDs: []string{"missing"}}}}
+	if !s.NoLongerMissing().IsZero() {
+		t.Error("rows are no longer missing, although they are still unsent")
+	}
+}
+
+func TestRequeuedRowsDisplaceNoListedRow(t *testing.T) {
+	b := outboxsql.Boundary{Withheld: outboxsql.RowSet{XID: 1, IDs: []string{"b", "c"}}}
+	for most, want := range map[int][]string{2: {"b", "c"}, 3: {"a", "b", "c"}} {
+		if got := b.WithRequeued([]string{"a", "b"}, most).Withheld.IDs; !reflect.DeepEqual(got, want) {
+			t.Errorf("with room for %d ids: got %v", most, got)
+		}
+	}
+}

@@ -263,3 +263,52 @@ func TestTheBacklogIsAsOldAsItsOldestPendingRow(t *testing.T) {
 		}
 	}))
 }
+
+func TestEveryColumnOfAFilterAppliesToEveryState(t *testing.T) {
+	with := scenes(t)
+	for _, c := range []struct {
+		only                         map[string][]string
+		ours, done, neither, staying string
+	}{
+		{map[string][]string{"Key": {"all", event.Null}}, "Ba", "B", "a", "Aa"},
+		{map[string][]string{"Key": {event.Null}}, "a", "", "a", "ABa"},
+		{map[string][]string{"Key": {"all", event.Null}, "N": {"0", "1"}}, "B", "B", "", "Aa"},
+	} {
+		mark := outboxsql.PublishedColumn{Column: "State", Pending: []string{"NEW"}, Done: "SENT"}
+		must(t, with(func(s *outboxsql.Spec) { s.Only, s.Published = c.only, mark }, func(s scene) {
+			s.want(s.Ours(), c.ours)
+			s.want(s.Unpublished(), "")
+			s.want(s.Done(), c.done)
+			s.want(s.Neither(), c.neither)
+			s.want(s.Stays(), c.staying)
+
+			s.Published.Done = ""
+			s.want(s.Unfinished(), c.ours)
+
+			s.Published, s.Marks = outboxsql.PublishedColumn{Column: "Flag"}, true
+			s.want(s.Stays(), c.staying)
+		}))
+	}
+}
+
+func TestABoundaryNeedsItsDatabaseItsIDAndEachOfItsBounds(t *testing.T) {
+	must(t, scenes(t)(func(*outboxsql.Spec) {}, func(s scene) {
+		for name, change := range map[string]func(*outboxsql.Boundary){
+			"nothing":        func(*outboxsql.Boundary) {},
+			"the database":   func(b *outboxsql.Boundary) { b.Of.Database++ },
+			"the id":         func(b *outboxsql.Boundary) { b.Of.ID = "Key" },
+			"an added row":   func(b *outboxsql.Boundary) { b.AddedOutbox.Column = "renamed" },
+			"a doubtful row": func(b *outboxsql.Boundary) { b.Unproven.Column = "renamed" },
+		} {
+			stored, err := s.NewBoundary(t.Context(), s.tx)
+			must(t, err)
+			stored.Missing.IDs = []string{"A"}
+			change(&stored)
+
+			got, err := s.Applicable(t.Context(), s.tx, stored)
+			if err != nil || got.Unproven.All == (name == "nothing") || got.Missing.IsZero() {
+				t.Errorf("after a change of %s: %+v, %v", name, got, err)
+			}
+		}
+	}))
+}

@@ -1,7 +1,9 @@
 package outboxsql_test
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -33,5 +35,36 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	testkit.Exec(t, url, "UPDATE outbox SET status = 'sent' WHERE id IN (2, 4)")
 	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 3 5" {
 		t.Errorf("rows %s count as done before", ids)
+	}
+}
+
+func TestOnlyRowsBeforeTheFirstEventAreAnotherRelays(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, "CREATE TABLE outbox (id serial, published_at timestamptz DEFAULT now(), "+columns+`);
+		INSERT INTO outbox (created_at) SELECT to_timestamp(n) FROM unnest('{10, 20, 30, 40, 5}'::int[]) n;
+		UPDATE outbox SET published_at = NULL WHERE id = 1`)
+	conn := testkit.Connect(t, url)
+	opened := openDelayed(t, conn, delayedSpec(""))
+	var k outboxsql.Takeover
+	must(t, outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
+		k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{IDs: []string{"4", "3"}, At: time.Now()})
+		return err
+	}))
+
+	testkit.Exec(t, url, "UPDATE outbox SET published_at = now()")
+	for _, id := range []string{"1", "2", "3", "4", "5"} {
+		if has, err := k.Has(t.Context(), conn, opened.Spec, []byte(id)); err != nil || has != (id == "2") {
+			t.Errorf("row %s was done before: %t, %v", id, has, err)
+		}
+	}
+	for _, vague := range []outboxsql.Takeover{{Rows: true}, {Rows: true, UpTo: k.UpTo, Pending: make([]string, 500)}} {
+		if has, err := vague.Has(t.Context(), conn, opened.Spec, []byte("2")); err != nil || has {
+			t.Errorf("the bounds %v and %d pending rows prove that a row was done: %v", vague.UpTo, len(vague.Pending), err)
+		}
+	}
+
+	testkit.Exec(t, url, "UPDATE outbox SET published_at = NULL")
+	if ids := testkit.Column[int](t, url, "SELECT id"+opened.From()+" WHERE "+opened.PendingSince(k)); !slices.Equal(ids, []int{2}) {
+		t.Errorf("rows %v count as requeued", ids)
 	}
 }

@@ -1,0 +1,129 @@
+package outboxsql_test
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestPollersThatReadATableDifferentlyHaveDifferentMappings(t *testing.T) {
+	type change = func(*outboxsql.Spec)
+	changes := []change{
+		func(*outboxsql.Spec) {},
+		func(s *outboxsql.Spec) { s.Columns.ID = "Key" },
+		func(s *outboxsql.Spec) { s.OrderBy = []string{"Id", "N"} },
+		func(s *outboxsql.Spec) { s.Only = map[string][]string{"Key": {"a"}} },
+		func(s *outboxsql.Spec) { s.Only = map[string][]string{"Key": {"a", "b"}} },
+		func(s *outboxsql.Spec) { s.Only = map[string][]string{"Code": {"a"}} },
+	}
+	for _, mark := range []outboxsql.PublishedColumn{{Done: "1"}, {Done: "2"}, {Pending: []string{"1"}}, {Pending: []string{"1", "2"}}} {
+		mark.Column = "N"
+		changes = append(changes, func(s *outboxsql.Spec) { s.Published = mark })
+	}
+	for _, key := range []string{"aggregate_type", "aggregate_id"} {
+		for _, f := range []event.Field{
+			{Value: "x"}, {Column: "Key"}, {Column: "Key", Path: "x"}, {Column: "Key", Before: "x"}, {Column: "Key", After: "x"}, {Column: "Key", Default: new("")},
+		} {
+			changes = append(changes, func(s *outboxsql.Spec) { s.Fields[key] = f })
+		}
+	}
+
+	with, seen := scenes(t), map[string]bool{}
+	for _, c := range changes {
+		must(t, with(c, func(s scene) {
+			sql := s.Polling(true)
+			if seen[sql.Mapping()] || !reflect.DeepEqual(outboxsql.MarkOf(sql.Mapping()), s.Published) {
+				t.Errorf("a setting is missing in %s", sql.Mapping())
+			}
+			seen[sql.Mapping()] = true
+
+			typ, id := s.Fields["aggregate_type"], s.Fields["aggregate_id"]
+			if isPart := typ.Path+typ.Before+typ.After+id.Path+id.Before+id.After != ""; sql.Paged != isPart {
+				t.Errorf("%s: the aggregate is left to the poller: %t", sql.Mapping(), sql.Paged)
+			}
+		}))
+	}
+}
+
+// twins returns a transaction on an outbox whose two partitions have rows at the same addresses, from the same transaction.
+func twins(t *testing.T) scene {
+	t.Helper()
+	tx, err := testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t)).Begin(t.Context())
+	must(t, err)
+	s := scene{t: t, tx: tx}
+	s.exec("CREATE TABLE outbox (id int, seq int, aggregate_version int, published_at timestamptz, note text, " + columns + `) PARTITION BY RANGE (id);
+		CREATE TABLE low PARTITION OF outbox FOR VALUES FROM (1) TO (3); CREATE TABLE high PARTITION OF outbox DEFAULT;
+		INSERT INTO outbox (id, seq, aggregate_type, aggregate_id) VALUES (1, 1, 'a', 'b/c'), (2, 2, 'a/b', 'c'), (3, 3, 'a', 'c'), (4, 4, 'a', 'c')`)
+	s.Table, err = outboxsql.Open(t.Context(), tx, delayedSpec(""))
+	must(t, err)
+	return s
+}
+
+// polled returns the rows of a statement of Polling, as text.
+func (s scene) polled(sql string, args ...any) (rows [][]string) {
+	s.t.Helper()
+	must(s.t, outboxsql.Rows(s.t.Context(), s.tx, sql, args, func(row decoder.Tuple) error {
+		var values []string
+		for _, v := range row {
+			values = append(values, string(v.Data))
+		}
+		rows = append(rows, values)
+		return nil
+	}))
+	return rows
+}
+
+func TestOnlyTheEventThatWasReadIsMarked(t *testing.T) {
+	s := twins(t)
+	sql := s.Polling(true)
+	row := s.polled(sql.Named(), []string{"1"})[0]
+	array := func(column int) string { return `{"` + row[column] + `"}` }
+	row = s.polled(sql.Listed(true), array(outboxsql.ColPart), array(outboxsql.ColID))[0]
+	finish := func() {
+		s.polled(sql.Finish(), array(outboxsql.ColRelation), array(outboxsql.ColCtid), array(outboxsql.ColXmin))
+		s.polled(sql.FinishListed(), array(outboxsql.ColPart), array(outboxsql.ColID), array(outboxsql.ColVersion))
+	}
+
+	s.exec("SAVEPOINT unchanged")
+	for change, want := range map[string]string{
+		"note = 'x'": "1", "seq = 9": "", "aggregate_type = 'x'": "", "event_type = 'x'": "",
+		"aggregate_version = 2": "", "payload = '2'": "", "created_at = 'epoch'": "",
+	} {
+		s.exec("UPDATE outbox SET " + change + " WHERE id = 1")
+		finish()
+		s.want(s.Done()+" /* "+change+" */", want)
+		s.exec("ROLLBACK TO unchanged")
+	}
+}
+
+func TestRowsAreToldApartByTypeAndPartition(t *testing.T) {
+	s := twins(t)
+	hash, _ := s.AggregateHash("t.id")
+	s.want(hash+" = (SELECT "+hash+s.From()+" WHERE id = 3)", "34")
+	for name, want := range map[string]string{"a/c": "34", "a/b/c": "12", "b/c": ""} {
+		condition, _ := s.OfAggregateNamed(name)
+		s.want(condition, want)
+	}
+
+	s.exec("INSERT INTO outbox (id) SELECT generate_series(5, 500)")
+	var addresses []outboxsql.Address
+	query := "SELECT " + outboxsql.AddressColumns + s.From() + " WHERE id IN (1, 3, 500) ORDER BY id DESC"
+	must(t, outboxsql.Rows(t.Context(), s.tx, query, nil, func(row decoder.Tuple) error {
+		addresses = append(addresses, outboxsql.AddressOf(row[0], row[1]))
+		return nil
+	}))
+
+	var ids []string
+	err := s.At(t.Context(), s.tx, append(addresses, outboxsql.Address{Row: 1}), func(r outboxsql.Row) error {
+		ids = append(ids, string(r.Values[0].Data))
+		return nil
+	})
+	if err == nil || !slices.Equal(ids, []string{"500", "3", "1"}) {
+		t.Errorf("three rows and a free address give %v, %v", ids, err)
+	}
+}
