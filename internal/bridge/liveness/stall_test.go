@@ -3,6 +3,7 @@ package liveness
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -60,4 +61,37 @@ func TestStalledStandbyIsReadyAtOnce(t *testing.T) {
 	if err := p.WriteFence(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestAWatchedProcessIsFencedOnlyFromAStallToTheEndOfItsSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewStallDetector()
+		go p.Watch(t.Context())
+		passTime := func() {
+			<-time.After(5 * StalledAfter)
+			synctest.Wait()
+		}
+		stall := func() { p.date.Add(-int64(2 * StalledAfter)) }
+		wantFenced := func(want bool, when string) {
+			if err := p.WriteFence(); (err != nil) != want {
+				t.Fatalf("%s: %v", when, err)
+			}
+		}
+
+		for range 2 {
+			over := p.During(func(error) {}, func() {})
+			passTime()
+			wantFenced(false, "while it runs")
+
+			stall()
+			wantFenced(true, "right after a stall")
+			passTime()
+			wantFenced(true, "while the session ends")
+
+			over()
+			stall()
+			passTime()
+			wantFenced(false, "after a stall between sessions")
+		}
+	})
 }
