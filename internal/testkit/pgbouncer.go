@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"os"
 	"os/exec"
@@ -46,7 +47,7 @@ func PgBouncer(t testing.TB, database string, settings ...string) string {
 var poolerPorts sync.Map
 
 func isPooler(port uint16) bool {
-	_, is := poolerPorts.Load(int(port))
+	_, is := poolerPorts.Load(port)
 	return is
 }
 
@@ -70,7 +71,7 @@ func withoutCancels(t testing.TB, target string, certs *Certs) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() }) // the connections end with PgBouncer
-	port := listener.Addr().(*net.TCPAddr).Port
+	port := netip.MustParseAddrPort(listener.Addr().String()).Port()
 	poolerPorts.Store(port, true)
 	t.Cleanup(func() { poolerPorts.Delete(port) })
 
