@@ -78,6 +78,13 @@ func TestChunksOfABoxInAnySRID(t *testing.T) {
 			t.Errorf("%v: got %q, want %q", box, got, want)
 		}
 	}
+
+	// A line that crosses the box, and is too large, follows rows outside of it.
+	execOn(t, conn, "UPDATE c SET g = 'SRID=4326;LINESTRING(20 20, 30 30)', v = repeat('x', 2000) WHERE k = 8")
+	c, _ := readCounted(t, url, catalog.ChunkQuery{Rows: 9, Bytes: 1 << 20, MaxRow: 1000, Box: []float64{24, 24, 25, 25}})
+	if len(c.Rows) != 1 || c.TooLarge[0] == nil {
+		t.Errorf("got %+v", c)
+	}
 }
 
 func TestASparseFilterUsesItsIndex(t *testing.T) {

@@ -40,6 +40,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{sql: `CREATE COLLATION anycase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 			CREATE TABLE @ (id int, name text COLLATE anycase NOT NULL); CREATE UNIQUE INDEX ON @ (name COLLATE "C"); ALTER TABLE @ REPLICA IDENTITY FULL`, key: "name", seen: "another collation"},
 		{sql: "CREATE SCHEMA hidden; CREATE TYPE hidden.code AS ENUM ('a', 'b'); CREATE TABLE @ (id int, name hidden.code PRIMARY KEY)", seen: "may not use schema hidden"},
+		{sql: "CREATE TABLE @ (id int, name text, PRIMARY KEY (name, id))", key: "name", seen: "(name) has no unique index"},
 		{sql: layer, seen: "has no place"},
 		{sql: parted + part + row + "ALTER TABLE @ ADD g geography, REPLICA IDENTITY FULL", seen: "part has a geometry"},
 		{sql: plain + "ALTER TABLE @ SET UNLOGGED", seen: "unlogged"},

@@ -1,6 +1,8 @@
 package changes
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestStatusNamesTheWorstStateOfATable(t *testing.T) {
 	run, waiting, cut := Run{ID: "a", Why: "asked", Rows: 5, Estimate: 9}, Run{ID: "a", Why: "asked", Problem: "parked"}, Run{ID: "b", Why: "gap", Incomplete: "discarded"}
@@ -21,5 +23,13 @@ func TestStatusNamesTheWorstStateOfATable(t *testing.T) {
 		if got := l.Status("t"); got.State != c.state || got.Copied() != c.copied {
 			t.Errorf("%+v is %s, %q; want %s, %q", c.of, got.State, got.Copied(), c.state, c.copied)
 		}
+	}
+}
+
+func TestTheCopyOfABoxDoesNotCompleteATable(t *testing.T) {
+	box := Run{ID: "a", Box: []float64{1, 2, 3, 4}}
+	l := Ledger{Tables: map[string]State{"t": {Copy: CopyState{Last: box, Lacking: "discarded"}}}}
+	if got := l.Status("t"); got.State != Incomplete || box.IsFull() {
+		t.Errorf("got %+v, and markers: %t", got, box.IsFull())
 	}
 }

@@ -221,7 +221,7 @@ func (m *model) receive() {
 			e.now.toast = 0
 		}
 		if m.without != applyChanges || m.window.chunk == nil {
-			m.window.changed(uint32(firstXID+uint64(m.streamed)), &changes.Change{Action: e.action, Key: []byte(e.key), New: tuple(e.key, e.now)})
+			show(m.window, uint32(firstXID+uint64(m.streamed)), changeOf(e.action, e.key, e.now))
 		}
 		if e.action == changes.Created && e.now.toast == 0 && m.without != copyKeys {
 			m.queued = append(m.queued, []string{e.key})
