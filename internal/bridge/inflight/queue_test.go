@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -93,5 +94,31 @@ func TestPooledRowsUseLittleMemory(t *testing.T) {
 	}
 	if size > 32<<20 {
 		t.Fatalf("%d pooled rows use %d MiB that no budget counts", len(p.free), size>>20)
+	}
+}
+
+func TestMergedMilestonesKeepTheLastCommitAndPassNoRow(t *testing.T) {
+	q, r := NewQueue(), &Row{}
+	q.Put(Item{Milestone: 2, LastCommit: 1})
+	q.Put(Item{Milestone: 4}, Item{Row: r})
+	q.Put(Item{Milestone: 8, LastCommit: 5})
+	q.Put(Item{Milestone: 7, LastCommit: 6})
+	want := []Item{{Milestone: 4, LastCommit: 1}, {Row: r}, {Milestone: 8, LastCommit: 6}}
+	if got := q.Take(nil); !slices.Equal(got, want) || len(q.Ready) != 1 {
+		t.Errorf("got %v with %d wake-ups, want %v", got, len(q.Ready), want)
+	}
+}
+
+func TestReadingResumesWheneverTheBudgetStopsBeingFull(t *testing.T) {
+	for used := range int64(6) {
+		woken := false
+		b := NewBudget(3)
+		b.Freed = func() { woken = true }
+		b.Add(used)
+		wasFull := b.Full()
+		b.Finish(1)
+		if woken != (wasFull && !b.Full()) {
+			t.Errorf("with %d bytes in use: woken %t", used, woken)
+		}
 	}
 }

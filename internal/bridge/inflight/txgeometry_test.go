@@ -108,3 +108,77 @@ func letterOf(v *features.Version) string {
 	}
 	return string(v.Geometry)
 }
+
+func (f *movingFeature) eventAt(version int) *Row {
+	return &Row{Outbox: f.outboxes[0], Event: event.Event{AggregateID: []byte(f.id), Version: fmt.Append(nil, version)}}
+}
+
+// Some events await the same version or one that never comes, some are stored already, and some belong to another outbox.
+func TestWaitingEventsKeepTheirOrderAndNeverFillTheBudget(t *testing.T) {
+	budget := NewBudget(24 * rowOverhead)
+	x := NewTxGeometry(budget)
+	for seed := range uint64(50) {
+		random, all := rand.New(rand.NewPCG(seed, 0)), movingFeatures()
+		var want []*Row
+		receive := func(out []Item) {
+			for _, item := range out {
+				r := item.Row
+				wrongPlace := r.Geometry != nil && letterOf(r.Geometry) != string(r.Event.Version)
+				if r != want[0] || r.Awaits != "" || wrongPlace {
+					t.Fatalf("seed %d: got %+v, want %+v", seed, r, want[0])
+				}
+				want = want[1:]
+				budget.Add(-r.Pub.Size)
+			}
+			if budget.Used() > budget.Limit/2 {
+				t.Fatalf("seed %d: %d bytes wait", seed, budget.Used())
+			}
+		}
+
+		for range 100 {
+			f := all[random.IntN(2)]
+			r := f.eventAt(f.version + random.IntN(3))
+			switch random.IntN(8) {
+			case 0:
+				receive(x.Change(nil, f.columns, f.moveTo(fmt.Sprint(f.version+1))))
+			case 1:
+				r.Outbox = &source.Outbox{}
+			case 2:
+				r.Pub.Done = true
+			}
+			if !r.Pub.Done {
+				want = append(want, r)
+			}
+			receive(x.Add(nil, r))
+		}
+
+		receive(x.End(nil))
+		if len(want) > 0 || budget.Used() != 0 {
+			t.Fatalf("seed %d: %d events and %d bytes are left", seed, len(want), budget.Used())
+		}
+	}
+}
+
+func TestPreviousPlaceFollowsStoredEventsAndUnreadChanges(t *testing.T) {
+	for missed, want := range map[bool]string{false: "B>C >C ", true: ">C >C "} {
+		x, f := NewTxGeometry(NewBudget(1<<30)), movingFeatures()[0]
+		stored := f.eventAt(1)
+		stored.Pub.Done = true
+		out := x.Add(nil, stored)
+		out = x.Change(out, f.columns, f.moveTo("B"))
+		if missed {
+			f.moveTo("X")
+			out = x.Missed(out)
+		}
+		out = x.Add(out, f.eventAt(f.version+1))
+		out = x.Add(out, f.eventAt(f.version+1))
+
+		got := ""
+		for _, item := range x.Change(out, f.columns, f.moveTo("C")) {
+			got += letterOf(item.Row.Previous) + ">" + letterOf(item.Row.Geometry) + " "
+		}
+		if got != want {
+			t.Errorf("missed %t: got %q, want %q", missed, got, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -200,6 +201,35 @@ func TestLostSlotIsReportedWithTheSettingThatInvalidatedIt(t *testing.T) {
 		var coded *exitcode.Error
 		if !errors.As(err, &coded) || !strings.Contains(coded.Hint, "idle_replication_slot_timeout") {
 			t.Errorf("got %#v", err)
+		}
+	}
+}
+
+func TestAnEarlierAttemptDecidesOnACopyOnlyIfNothingIsPublished(t *testing.T) {
+	for _, phase := range []string{pipeline.PhaseInitial, pipeline.PhaseCreating} {
+		for _, hasEvents := range []bool{false, true} {
+			found := idleRelay().startState(t.Context(), nil, &slot.Server{}, &publish.Checkpoint{Phase: phase})
+			found.create, found.hasEvents = true, hasEvents
+			found.rows = func() (int64, string, error) { return 7, "public.outbox: 7", nil }
+
+			mode, err := found.choose()
+			copies := err == nil && mode == pipeline.ModeCopy
+			if copies != (phase == pipeline.PhaseInitial && !hasEvents) || strings.Contains(exitcode.Hint(err), "stored twice") != hasEvents {
+				t.Errorf("phase %s, events %t: got mode %d, %v", phase, hasEvents, mode, err)
+			}
+		}
+	}
+}
+
+func TestAFailedCountIsNotTakenForAnEmptyOutbox(t *testing.T) {
+	for name, found := range map[string]startState{
+		"first start":      {create: true},
+		"adopted slot":     {slot: &slot.State{}},
+		"interrupted copy": {slot: &slot.State{}, checkpoint: &publish.Checkpoint{Phase: pipeline.PhaseInitial}, deletes: true},
+	} {
+		found.rows = func() (int64, string, error) { return 0, "", context.DeadlineExceeded }
+		if mode, err := found.choose(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%s: got mode %d, %v", name, mode, err)
 		}
 	}
 }

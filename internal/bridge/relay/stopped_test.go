@@ -8,8 +8,12 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestRequestedStopIsNotAFailure(t *testing.T) {
@@ -26,5 +30,16 @@ func TestRequestedStopIsNotAFailure(t *testing.T) {
 	}
 	if got := stopped(&exitcode.Error{Code: exitcode.SlotLost, Err: errors.New("lost")}); exitcode.Code(got) != exitcode.SlotLost {
 		t.Errorf("a failure during the stop ended with %v", got)
+	}
+}
+
+func TestNeitherAStopNorANewSessionHidesALoss(t *testing.T) {
+	for _, found := range []error{&publish.LostError{}, &slot.DriftError{}} {
+		for _, reason := range []error{context.Canceled, inflight.ErrStreamChanged, pipeline.ErrTablesChanged} {
+			err := errors.Join(reason, found)
+			if !errorpolicy.IsCoded(stopped(err)) || startsAgainAtOnce(err) {
+				t.Errorf("%v: ended with %v, and starts again: %t", err, stopped(err), startsAgainAtOnce(err))
+			}
+		}
 	}
 }
