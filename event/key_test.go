@@ -50,3 +50,26 @@ func TestReusedIDWithAnotherTimeIsAnotherEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestAPositionThatRecursAfterARestoreIsAnotherChange(t *testing.T) {
+	table := &event.Table{Kind: event.KindEvent, Changes: true, Columns: event.Columns{ID: "c", EventType: "c", AggregateID: "c", Payload: "c"}}
+	b, err := table.BindColumns([]event.Column{{Name: "c", TypeOID: text}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ev := event.Event{Position: event.Position{Commit: 7}, CommittedAt: time.UnixMicro(5)}
+	if err := b.Fill(&ev, row("7")); err != nil || string(ev.Key) != "7@5" {
+		t.Errorf("key %s, %v", ev.Key, err)
+	}
+}
+
+func TestAnUnfitTableGivesTheRightKeyOrNone(t *testing.T) {
+	for column, want := range map[string]string{"created_at": "", "aggregate_id": "7@1000000"} {
+		b, _ := (&event.Table{Kind: event.KindEvent}).BindColumns(columns(event.KindEvent, map[string]uint32{column: float8}))
+		var ev event.Event
+		b.Fill(&ev, row("7", "order", "o", "Placed", "{}", "1970-01-01 00:00:01+00"))
+		if string(ev.Key) != want {
+			t.Errorf("without %s, the key is %q", column, ev.Key)
+		}
+	}
+}

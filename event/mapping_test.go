@@ -185,6 +185,10 @@ func TestOnlyComparesByType(t *testing.T) {
 		{oidNumeric, "10.0", "10.00", "100"},
 		{oidUUID, "C1F0A6DE5B0E4C579D11000000000001", "c1f0a6de-5b0e-4c57-9d11-000000000001", "c1f0a6de-5b0e-4c57-9d11-000000000002"},
 		{oidFirstOfUsers, "NEW", "NEW", "new"},
+		{oidNumeric, "-1.50", "-1.5", "1.5"},
+		{oidInt8, "-0", "0", "10"},
+		{oidBool, "on", "t", "f"},
+		{oidVarchar, "a", "a", "a "},
 		{oidInt4, "1.5", "", ""},
 		{oidBool, "maybe", "", ""},
 		{oidTimestamp, "2026-01-01", "", ""},
@@ -271,6 +275,20 @@ func TestBindingNamesEachColumnThatItReadsOnce(t *testing.T) {
 		}
 		if b.IDColumn() != "id" || b.CreatedAtColumn() != "" || b.IdentifiesRows() != unique {
 			t.Errorf("id of type %d: columns %q and %q, unique %t", idType, b.IDColumn(), b.CreatedAtColumn(), b.IdentifiesRows())
+		}
+	}
+}
+
+func TestOnlyKeepsARowThatItCannotJudge(t *testing.T) {
+	table := minimal(nil)
+	table.Only = map[string][]string{"k": {"a"}}
+	b, err := table.BindColumns([]Column{{"id", oidInt8}, {"c", oidText}, {"k", oidText}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range []decoder.Tuple{tupleOf("1", ""), append(tupleOf("1", ""), decoder.Value{Kind: decoder.ValueUnchanged})} {
+		if !b.Selects(row) || b.Fill(new(Event), row) == nil {
+			t.Errorf("%v is not reported", row)
 		}
 	}
 }

@@ -33,6 +33,7 @@ func withPayload(p any) outbox.Event { return orderPaid(func(e *outbox.Event) { 
 func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 	t.Parallel()
 	url := database(t)
+	conn := testkit.Connect(t, url)
 	good := orderPaid(func(*outbox.Event) {})
 	for _, c := range []struct {
 		event outbox.Event
@@ -59,7 +60,7 @@ func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 		{withHeader("Schema-Version", "2"), "set SchemaVersion instead"},
 		{withHeader("a", "\x00"), "the value of header a has a zero byte"},
 	} {
-		err := pgx.BeginFunc(t.Context(), testkit.Connect(t, url), func(tx pgx.Tx) error {
+		err := pgx.BeginFunc(t.Context(), conn, func(tx pgx.Tx) error {
 			err := outbox.Write(t.Context(), tx, good, c.event)
 			if err == nil || !strings.HasPrefix(err.Error(), `write event 2 of 2 ("`) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)

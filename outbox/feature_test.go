@@ -42,7 +42,7 @@ func TestFeatureEventHasCurrentCellAndPreviousPlace(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			testkit.Exec(t, url, "TRUNCATE features, feature_outbox RESTART IDENTITY")
 			f := &outbox.Feature{Type: "created"}
-			for _, step := range []struct{ event, sql string }{
+			steps := []struct{ event, sql string }{
 				{"moved", "UPDATE features SET version = version + 1, geom = ST_SetSRID(ST_MakePoint(11.575, 48.137), 4326)"},
 				{"renamed", "UPDATE features SET version = version + 1"},
 				{"cleared", "UPDATE features SET version = version + 1, geom = NULL"},
@@ -50,17 +50,15 @@ func TestFeatureEventHasCurrentCellAndPreviousPlace(t *testing.T) {
 				{"emptied", "UPDATE features SET version = version + 1, geom = 'SRID=4326;POLYGON EMPTY'"},
 				{"placed", "UPDATE features SET version = version + 1, geom = 'SRID=4326;POINT(13.405 52.525)'"},
 				{"removed", "DELETE FROM features"},
-			} {
-				inTx(t, url, d.mode, d.sql, func(tx any) error {
-					if f.ID == nil {
-						err := outbox.WriteFeature(t.Context(), tx, f, create(t.Context(), tx, f))
-						if err != nil {
-							return err
-						}
-					}
-					return outbox.WriteFeature(t.Context(), tx, &outbox.Feature{ID: f.ID, Type: step.event}, statement(t.Context(), tx, step.sql))
-				})
 			}
+			inTx(t, url, d.mode, d.sql, func(tx any) error {
+				err := outbox.WriteFeature(t.Context(), tx, f, create(t.Context(), tx, f))
+				for _, step := range steps {
+					change := statement(t.Context(), tx, step.sql)
+					err = errors.Join(err, outbox.WriteFeature(t.Context(), tx, &outbox.Feature{ID: f.ID, Type: step.event}, change))
+				}
+				return err
+			})
 			want := []string{
 				"1 created 1 881f1d4891fffff 2",
 				"1 moved 2 " + cellAt(11.575, 48.137, 8) + " 2 {4326,13.405,52.525,13.405,52.525,13.405,52.525}",

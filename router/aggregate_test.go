@@ -15,6 +15,7 @@ func TestAggregateSubjectsNameAllThatIsKnown(t *testing.T) {
 		{"o.{aggregate_id}.{event_type}", "a.*>", "o." + string(AppendToken(nil, []byte("a.*>"))) + ".*", true},
 		{"o.{aggregate_id...}", "a.b", "o.a.b", true},
 		{"o.{partition:1}.{aggregate_type}", "7", "o.0.order", false},
+		{"o.{partition:16}", "foobar", "o.8", false},
 		{"o.{event_type}-{aggregate_id}", "7", "o.*", false},
 		{"o.{event_type...}.{aggregate_id}", "7", "o.>", false},
 	} {

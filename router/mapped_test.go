@@ -146,3 +146,36 @@ func TestOwnCloudEventsHeadersAreKeptUnlessTheFormatSetsThem(t *testing.T) {
 		t.Errorf("with the format: %v", err)
 	}
 }
+
+func TestAHeaderWithoutAValueDoesNotHideLaterOnes(t *testing.T) {
+	ev := mapped(t, nil, event.HeaderField{Name: "A", Field: event.Field{Column: "topic"}}, event.HeaderField{Name: "B", Field: event.Field{Value: "b"}})
+	ev.Headers, ev.Tracestate = []byte(`{"C":null,"D":"d"}`), []byte("s=1")
+	m := fill(t, newRoute(t, ev.Table, "e"), ev, nil)
+	if header(m, "B") != "b" || header(m, "D") != "d" || header(m, "tracestate") != "s=1" {
+		t.Errorf("headers %v", m.Headers)
+	}
+}
+
+func TestCloudEventsHaveTheRowsTimeAndAggregate(t *testing.T) {
+	r, err := New(Config{Source: "app", Table: featureOutbox, Subject: "e", Format: "cloudevents"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ev := move()
+	ev.Tracestate = []byte("s=1")
+	m := fill(t, r, ev, nil)
+	for name, want := range map[string]string{"ce-time": "2026-11-30T22:53:39.000005Z", "ce-partitionkey": "4471", "ce-type": "moved", "ce-tracestate": "s=1"} {
+		if got := header(m, name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestADepartureCannotChooseASubjectOfTheServer(t *testing.T) {
+	ev := move()
+	ev.RoutingKey, ev.PreviousKey = []byte("north"), []byte("_INBOX.a")
+	r := newRoute(t, featureOutbox, "{routing_key...}")
+	if _, err := r.Left(new(event.Message), fill(t, r, ev, nil), ev, nil); err == nil {
+		t.Error("the subject is accepted")
+	}
+}
