@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -268,4 +269,17 @@ func mustH3[T any](value T, errs ...error) T {
 		panic(err)
 	}
 	return value
+}
+
+func TestAFollowerOfATableAlsoGetsItsMarkers(t *testing.T) {
+	a, err := area.Box(13.405, 52.525, 13.405, 52.525)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for template, want := range map[string]string{"": "geo.acme.$all.*.end", "geo.{column:tenant}.{h3}.end": "geo.*.$all.*.end"} {
+		c, err := a.Cover(area.Options{Subject: "geo.acme.{h3}.end", Resolution: 1, Markers: true, MarkerSubject: template})
+		if err != nil || !slices.Contains(c.Filters, want) || !slices.Contains(c.Filters, "geo.acme.15.4.end") {
+			t.Errorf("%q: got %v, %v", template, c, err)
+		}
+	}
 }

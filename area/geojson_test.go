@@ -7,6 +7,7 @@ import (
 	"github.com/uber/h3-go/v4"
 
 	"github.com/tidegate-cdc/tidegate/area"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func TestFiltersMatchGeoJSONAreas(t *testing.T) {
@@ -68,7 +69,7 @@ func TestFiltersMatchGeoJSONAreas(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cover, err := a.Cover(area.Options{Subject: "geo.{h3}", Resolution: 8, Max: 1000})
+			cover, err := a.Cover(area.Options{Subject: "geo.{h3}", Resolution: 8, Max: testkit.Repeats(300, 1000)})
 			if err != nil {
 				t.Fatal(err)
 			}

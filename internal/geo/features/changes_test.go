@@ -42,3 +42,18 @@ func TestLargeTransactionKeepsABoundedHistory(t *testing.T) {
 		t.Fatalf("%d bytes are still used after the transaction", c.Size())
 	}
 }
+
+func TestFeaturesAreStillFollowedAfterALargeTransaction(t *testing.T) {
+	table := &Table{ID: []string{"id"}, Version: "version", Geometry: "geom"}
+	at, _ := table.Columns(&decoder.Relation{Columns: []decoder.Column{{Name: "id"}, {Name: "version"}, {Name: "geom"}}})
+	c := NewChanges(1 << 20)
+	for range keptCapacity + 1 {
+		addChange(&c, at, ">a1A")
+	}
+	c.Reset()
+
+	addChange(&c, at, "b1B")
+	if v, _ := c.Find(table, []byte("b"), []byte("1")); placeOf(v) != "B" {
+		t.Errorf("got %s", placeOf(v))
+	}
+}

@@ -42,6 +42,15 @@ func newFixtureOn(t testing.TB, pg *testkit.PG, columns string) *fixture {
 	return f
 }
 
+// withTable replaces the table for a subtest, and keeps the database and the connections.
+func (f *fixture) withTable(t testing.TB, columns string) *fixture {
+	t.Helper()
+	next := *f
+	next.t = t
+	next.exec("DROP TABLE features; CREATE TABLE features (" + columns + ")")
+	return &next
+}
+
 func open(t testing.TB, url string) *lookup.Lookup {
 	t.Helper()
 	l, err := lookup.New(url, "", nil, slog.New(slog.DiscardHandler))

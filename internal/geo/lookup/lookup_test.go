@@ -205,9 +205,10 @@ func TestKeysOfAnyTypeFindTheirFeature(t *testing.T) {
 		{"uuid", "0b0fd3a4-9e5c-4d0b-8a34-0b1de2b5a3f1", "0b0fd3a4"},
 		{"numeric", "12.50", "x"},
 	}
+	shared := newFixture(t, "")
 	for _, tt := range tests {
 		t.Run(tt.kind, func(t *testing.T) {
-			f := newFixture(t, "id "+tt.kind+" PRIMARY KEY, version int, geom geometry(Point, 4326)")
+			f := shared.withTable(t, "id "+tt.kind+" PRIMARY KEY, version int, geom geometry(Point, 4326)")
 			f.exec("INSERT INTO features VALUES ($1::text::"+tt.kind+", 1, 'SRID=4326;POINT(2.35 48.85)')", tt.key)
 			rows := []*lookup.Row{f.row(tt.key, "1"), f.row(tt.bad, "1"), f.row("a\x00b", "1"), f.row("\xff", "1"), f.row(tt.key, "1")}
 			f.batch(rows...)
@@ -254,9 +255,10 @@ func TestStatusShowsWhetherTheFeatureIsNewerOrStale(t *testing.T) {
 		{"timestamptz", "2026-11-30 22:53:39.123456+00", "2026-11-30 22:53:39.1+00", geometry.StatusNewer},
 		{"timestamptz", "2026-11-30 22:53:39.123456+00", "2026-11-30 22:53:39.123456+00", geometry.StatusOK},
 	}
+	shared := newFixture(t, "")
 	for _, tt := range tests {
 		t.Run(tt.kind+" "+tt.row+" for "+tt.event, func(t *testing.T) {
-			f := newFixture(t, "id int PRIMARY KEY, version "+tt.kind+", geom geometry")
+			f := shared.withTable(t, "id int PRIMARY KEY, version "+tt.kind+", geom geometry")
 			f.exec("INSERT INTO features VALUES (1, $1::text::"+tt.kind+", 'SRID=4326;POINT(2.35 48.85)'), (2, NULL, NULL)", tt.row)
 			r, null := f.row("1", tt.event), f.row("2", tt.event)
 			f.batch(r, null)

@@ -126,8 +126,10 @@ func TestPrimaryAnswersWhatTheStandbyLacks(t *testing.T) {
 func (p *replicaFixture) testStandbyWaitsForTheCommit(t *testing.T) {
 	p.lookup.SetReplica(patience, 0)
 	row := p.commitBeforeReplay("2")
+	older := p.row("1", "1")
+	older.Commit = 1
 	done := make(chan error, 1)
-	go func() { done <- p.lookup.Batch(t.Context(), []*lookup.Row{row}) }()
+	go func() { done <- p.lookup.Batch(t.Context(), []*lookup.Row{older, row, older}) }()
 	testkit.Eventually(t, patience, func() bool {
 		return testkit.Value[bool](t, p.standby, `SELECT EXISTS (SELECT FROM pg_stat_activity
 			WHERE application_name = 'tidegate lookup' AND query LIKE '%pg_last_wal_replay_lsn%')`)
@@ -166,9 +168,10 @@ func (p *replicaFixture) testPrimaryAnswersForASlowStandby(t *testing.T) {
 	read := p.row("1", "3") // a row from the outbox table has no commit LSN
 	p.wantBatch(read, 1)
 	gone := p.row("7", "1")
-	gone.Commit = row.Commit
-	p.batch(row, gone)
-	if gone.Feature.Status != geometry.StatusMissing || p.lookup.ByPrimary() != 1 {
+	stale := p.row("1", "9")
+	gone.Commit, stale.Commit = row.Commit, row.Commit
+	p.batch(row, gone, stale)
+	if gone.Feature.Status != geometry.StatusMissing || p.lookup.ByPrimary() != 2 {
 		t.Errorf("missing feature: status %s, the primary answered %d rows", gone.Feature.Status, p.lookup.ByPrimary())
 	}
 }

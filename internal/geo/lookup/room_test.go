@@ -33,7 +33,7 @@ func TestNextStaysWithinItsRoomInAnyOrderOfSizes(t *testing.T) {
 	for seed, l := range []*lookup.Lookup{f.lookup, open(t, testkit.PgBouncer(t, f.url)), f.lookup} {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
 		var rows []*lookup.Row
-		for len(rows) < 300 {
+		for len(rows) < testkit.Repeats(120, 300) {
 			id, kind := 1+r.IntN(len(texts)), r.IntN(12)
 			if r.IntN(2) == 0 {
 				id = 20 + r.IntN(4)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
 // everyType has a shape of each type of PostGIS. The # stands for its dimensions.
@@ -38,26 +39,26 @@ const compareWithPostGIS = `SELECT ST_HausdorffDistance(theirs, ours), (ST_Zmfla
 func TestEveryTypeIsPublishedInEveryDimension(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, "id text PRIMARY KEY, version int, geom geometry")
+	narrow := f.table
+	narrow.MaxBytes = 1
 	for _, shape := range everyType {
 		for dimensions, more := range map[string]string{"": "", " Z": " 7", " M": " 9", " ZM": " 7 9"} {
 			for srid, position := range map[int]string{4326: "$1 5$2", 25832: "35${1}000 564${2}000"} {
 				text := regexp.MustCompile(`(\d) (\d)`).ReplaceAllString(shape, position+more)
-				f.wantAsPostGIS(fmt.Sprintf("SRID=%d;%s", srid, strings.ReplaceAll(text, "#", dimensions)))
+				f.wantAsPostGIS(&narrow, fmt.Sprintf("SRID=%d;%s", srid, strings.ReplaceAll(text, "#", dimensions)))
 			}
 		}
 	}
 }
 
-func (f *fixture) wantAsPostGIS(ewkt string) {
+func (f *fixture) wantAsPostGIS(narrow *lookup.Table, ewkt string) {
 	f.t.Helper()
 	const rounding = 1e-7
 	f.exec("INSERT INTO features VALUES ($1::text, 1, $1::text::geometry)", ewkt)
 
-	narrow := f.table
-	narrow.MaxBytes = 1
 	stored, given, large := f.row(ewkt, "1"), f.row(ewkt, "1"), f.row(ewkt, "1")
 	given.Given, given.Geometry = true, []byte(ewkt)
-	large.Table = &narrow
+	large.Table = narrow
 	f.batch(stored, given, large)
 
 	g := stored.Feature

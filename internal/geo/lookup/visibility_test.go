@@ -52,6 +52,7 @@ func TestLookupWaitsForASynchronousCommit(t *testing.T) {
 	f := newFixtureOn(t, testkit.Postgres(t), "id int PRIMARY KEY, version int, geom geometry")
 	f.exec("INSERT INTO features VALUES (1, 1, 'SRID=4326;POINT(13.405 52.525)'), (2, 1, 'SRID=4326;POINT(3 3)')")
 	release := blockCommits(t, f)
+	defer release() // after a failure, the clean-up would wait for the standby too
 	xid, committed := commitInBackground(t, f,
 		"UPDATE features SET geom = 'SRID=4326;POINT(2.35 48.85)', version = 2 WHERE id = 1",
 		"INSERT INTO features VALUES (77, 1, 'SRID=4326;POINT(1 1)')")
@@ -63,8 +64,11 @@ func TestLookupWaitsForASynchronousCommit(t *testing.T) {
 	point := f.row("77", "1")
 	point.XID, point.Given, point.Geometry = xid, true, []byte("0101000020E6100000000000000000F03F000000000000F03F")
 	done := make(chan error, 1)
-	go func() { done <- f.lookup.Batch(t.Context(), rows) }()
+	go func() { done <- f.lookup.Batch(t.Context(), []*lookup.Row{rows[2], rows[0], rows[1]}) }()
 	given, alone := make(chan error, 1), open(t, f.url)
+	if err := alone.Batch(t.Context(), []*lookup.Row{f.row("2", "1")}); err != nil { // it has a snapshot too
+		t.Fatal(err)
+	}
 	null := f.row("78", "1")
 	null.XID, null.Given = xid, true
 	go func() { given <- alone.Batch(t.Context(), []*lookup.Row{point, null}) }()
