@@ -160,7 +160,7 @@ var private = map[string][]string{
 	"internal/pg/privilege": {"internal/pg/pgquote"},
 	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
 	"internal/incident":     {"internal/text/units"},
-	"internal/pg/pgsession": {"internal/pg/pgquote", "internal/retry"},
+	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 
 	"internal/process/natspull": {"internal/process/natsreply", "internal/retry"},
