@@ -50,7 +50,7 @@ type orderModel struct {
 	published, discarded []string
 }
 
-// draw returns new events, of which some fail, and a repeat.
+// draw returns random new events and one duplicate. Some of the new events fail.
 func (m *orderModel) draw(dice *rand.Rand) (names []string) {
 	for i := range 7 {
 		name := fmt.Sprintf("%c%c%d", "tu"[dice.IntN(2)], "aaaabbc!"[dice.IntN(8)], len(m.published)+i)
