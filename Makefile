@@ -15,8 +15,10 @@ export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: servers $(PROMTOOL) ## install what go test ./... needs and is missing: a C compiler, PostgreSQL, PostGIS, PgBouncer, promtool, Node.js (Debian, Ubuntu)
-	@scripts/setup.sh tests
+# It fails only without what `make test` needs.
+setup: servers ## install what go test ./... needs and is missing: a C compiler, PostgreSQL, PostGIS, PgBouncer, promtool, Node.js (Debian, Ubuntu)
+	@scripts/promtool.sh || echo 'setup: without Prometheus, make test works, but the tests of the alert rules fail' >&2
+	@scripts/setup.sh tests || echo 'setup: without Node.js and psycopg, make test works, but the tests of the examples and recipes fail' >&2
 
 servers:
 	@scripts/setup.sh

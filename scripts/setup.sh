@@ -59,6 +59,10 @@ install_packages() {
 
 explain_missing() {
 	say "missing: ${missing[*]}" >&2
+	if [[ ! ${missing[*]} =~ compiler|Post ]]; then
+		say "install that with your package manager, and run this again. Python's packages must be visible to /usr/bin/python3" >&2
+		exit 1
+	fi
 	case "$(uname -s)" in
 	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis${pooler:+ pgbouncer nginx}" >&2 ;;
 	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+, PgBouncer, nginx and Python 3} with your package manager" >&2 ;;
