@@ -88,7 +88,7 @@ func TestKilledInitialCopyResumesWithoutDuplicates(t *testing.T) {
 			t.Fatalf("all %d rows were published before the kill: the test proved nothing", n)
 		}
 		s.insert(t, 2)
-		pause(2500 * time.Millisecond)
+		testkit.AwaitForgottenIDs(t, s.js, "OUTBOX")
 	}
 	p := s.startWith(t, publishOlder)
 	s.insert(t, 2)

@@ -66,7 +66,7 @@ func TestDroppedSlotIsReportedAsAGap(t *testing.T) {
 	want := refusal{exitcode.SlotLost, []string{"slot " + s.slot(t), "does not exist any more", "after " + confirmed.String(), ": 3 rows created since"}, "tidegate recover"}
 	s.wantRefusal(t, nil, want)
 	s.wantRefusal(t, publishOlder, want) // not even if older rows may be published
-	pause(2500 * time.Millisecond)       // until then the duplicate window contains the published ids
+	testkit.AwaitForgottenIDs(t, s.js, "OUTBOX")
 	s.startAfresh(t)
 }
 

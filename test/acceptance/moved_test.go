@@ -38,7 +38,7 @@ func TestMoveReachesSubscribersOfBothAreasOnceDespiteAKill(t *testing.T) {
 		INSERT INTO feature_outbox (feature_id, feature_version, event_type, previous_routing_key) VALUES ('1', 2, 'moved', '`+berlinCell+`'); COMMIT`)
 	s.awaitMessages(t, 2)
 	p.Kill(t)
-	pause(2500 * time.Millisecond) // longer than the duplicate window
+	testkit.AwaitForgottenIDs(t, s.js, "GEO")
 	s.limitMessages(t, -1)
 	p = s.start(t)
 	cell := s.awaitMove(t)
@@ -92,7 +92,7 @@ func TestRetriedMoveIsPublishedOnceDespiteAKill(t *testing.T) {
 	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.awaitMessages(t, 1)
 	p.Kill(t)
-	pause(2500 * time.Millisecond)
+	testkit.AwaitForgottenIDs(t, s.js, "GEO")
 	s.limitMessages(t, -1)
 	p = s.start(t)
 	report := testkit.AllStored(t, 30*time.Second, s.url, s.nats, "GEO", audit.FeatureOutbox("app"))
@@ -119,7 +119,7 @@ func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
 	}
 	retry(4000)
 	s.awaitMessages(t, 1)
-	pause(2500 * time.Millisecond) // longer than the duplicate window
+	testkit.AwaitForgottenIDs(t, s.js, "GEO")
 	retry(-1)
 	testkit.AllStored(t, time.Minute, s.url, s.nats, "GEO", audit.FeatureOutbox("app"))
 	s.awaitMessages(t, 2)

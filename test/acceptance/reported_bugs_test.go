@@ -95,7 +95,6 @@ func commitNotYetVisible(t *testing.T, c *reportedBug) {
 		INSERT INTO features (id, geom) VALUES ('77', 'SRID=4326;POINT(1 1)');
 		INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES ('77', 1, 'created')`)
 	s.awaitReportedWait(t, p)
-	pause(time.Second)
 	s.awaitMessages(t, 1)
 	testkit.SynchronousStandby(t, s.url, "")
 	if err := <-committed; err != nil {

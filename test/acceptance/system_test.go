@@ -47,9 +47,6 @@ const outboxTable = `CREATE TABLE outbox (
 	aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb,
 	created_at timestamptz NOT NULL DEFAULT now())`
 
-// pause waits for a fixed time. All other waits in these tests end on a condition.
-func pause(d time.Duration) { <-time.After(d) }
-
 func contains(text, part string) bool { return strings.Contains(text, part) }
 
 // newSystem starts its own cluster and NATS server, and creates the outbox. The duplicate window is 2 s: longer outages test how

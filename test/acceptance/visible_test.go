@@ -47,7 +47,7 @@ func publishedWhenVisible(t *testing.T, geometry string) {
 	testkit.SynchronousStandby(t, s.url, "nosuch")
 	committed := s.moveFeatures(t, 2)
 	s.awaitReportedWait(t, p)
-	pause(hold)
+	<-time.After(hold) // no timeout of the bridge may end its wait
 	if n := len(s.readStream(t, "GEO")); n != movedFeatures {
 		t.Errorf("%d events were published before their commits were visible", n-movedFeatures)
 	}
