@@ -1,11 +1,9 @@
 package acceptance_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
@@ -27,8 +25,7 @@ func (m message) header(name string) string {
 // readStream returns every message of a small stream, in order.
 func (s *system) readStream(t *testing.T, stream string) []message {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := t.Context() // the client bounds each request
 	st, err := s.js.Stream(ctx, stream)
 	if err != nil {
 		t.Fatal(err)
