@@ -15,10 +15,14 @@ programs test test-all test-nocgo test-chart test-console test-upgrade examples:
 # With this, glibc keeps freed memory. Otherwise PostgreSQL returns it after each large query, and pays for the page faults again.
 test test-all: export GLIBC_TUNABLES ?= glibc.malloc.top_pad=16777216
 
+# Many tests run at once, so each program of `make test` gets one processor, and its scheduler does not spin. An empty value means all.
+PROCESSORS := 1
+
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in the folder of -o.
 # With -o, it would add debugging information, which slows each link.
 test: programs ## run the short tests of the packages that decide about rows or alerts (FLAGS='-run Name -v')
-	$(GOTEST) -short -parallel 4 -ldflags=-s -o bin/test/packages/ $(FLAGS) $(LONGEST) $(call unless,race,$(CONCURRENT)) $(filter-out $(LONGEST),$(QUICK))
+	$(GOTEST) -short -parallel 4 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
+		$(FLAGS) $(LONGEST) $(call unless,race,$(CONCURRENT)) $(filter-out $(LONGEST),$(QUICK))
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
 test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt

@@ -21,7 +21,7 @@ for ((seed = first; seed < first + rounds; seed++)); do
 	log=bin/repeat/$target-$seed.log
 
 	SECONDS=0
-	if make "$target" FLAGS="$order $flags" >"$log" 2>&1; then
+	if make "$target" PROCESSORS= FLAGS="$order $flags" >"$log" 2>&1; then
 		echo "SEED=$seed passed in $SECONDS s"
 	else
 		grep -v '^ok ' "$log"

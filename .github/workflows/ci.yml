@@ -19,7 +19,7 @@ jobs:
         step: # those of .ci/run, and one that needs Docker
           - make lint
           - make site
-          - make test EXCEPT=race FLAGS=-short=false
+          - make test EXCEPT=race PROCESSORS= FLAGS=-short=false
           - make test-all EXCEPT=quick
           - make test-console FLAGS=-short
           - make --jobs 3 --output-sync test-upgrade examples test-chart FLAGS=-short ONLY=last TESTS=Format2Or3
