@@ -331,8 +331,10 @@ func (s *source) restartInTurn() {
 		s.recordMoment()
 		s.start(name)
 		s.recordMoment()
+
+		// A bridge that loses the race for the slot has a problem for a second or two. A replay stretches each moment to a minute.
+		s.until("a bridge is active, and none has a problem", func() bool { return s.sum("tidegate_active") > 0 && s.sum("tidegate_problem") == 0 })
 	}
-	s.until("a bridge is active", func() bool { return s.sum("tidegate_active") > 0 })
 	s.record()
 }
 
