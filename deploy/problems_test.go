@@ -25,14 +25,17 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 	t.Parallel()
 	// These restrictions come with another metric, which has an alert of its own.
 	own := map[string]struct{ series, alert string }{
-		"parked": {`tidegate_parked_rows{job="tidegate"}`, `alertname="TidegateRowsParked",severity="warning"`},
-		"tables": {`tidegate_table_state{job="tidegate",table="t",state="suspended"}`, `alertname="TidegateTableStalled",severity="warning"`},
+		"parked": {`tidegate_parked_rows{job=%q}`, `alertname="TidegateRowsParked",severity="warning"`},
+		"tables": {`tidegate_table_state{job=%q,table="t",state="suspended"}`, `alertname="TidegateTableStalled",severity="warning"`},
 	}
-	var tests []object
+
+	// Each state is a source of its own, so one evaluation of the rules serves all.
+	var input, questions []object
 	runbook := read(t, runbooks) + read(t, "docs/incidents/bridge-stuck.md")
-	for _, s := range healthStates(t) {
+	for i, s := range healthStates(t) {
 		metric, name := s.exported(t)
-		input := []object{{"series": fmt.Sprintf(`%s{job="tidegate",name=%q}`, metric, name), "values": "1x60"}}
+		job := fmt.Sprintf("%s-%s-%d", metric, name, i)
+		input = append(input, object{"series": fmt.Sprintf(`%s{job=%q,name=%q}`, metric, job, name), "values": "1x60"})
 		alert := `alertname="TidegateRestricted",severity="warning"`
 		switch o, has := own[name]; {
 		case s.method == "Report":
@@ -40,17 +43,17 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 		case name == "restore":
 			alert = `alertname="TidegateRowsSkipped",severity="critical"`
 		case has:
-			input, alert = append(input, object{"series": o.series, "values": "1x60"}), o.alert
+			input, alert = append(input, object{"series": fmt.Sprintf(o.series, job), "values": "1x60"}), o.alert
 		}
-		tests = append(tests, object{"name": metric + " " + name, "interval": "1m", "input_series": input, "promql_expr_test": []object{{
-			"expr": `count by (alertname, severity) (ALERTS{alertstate="firing",job="tidegate"})`, "eval_time": "60m",
+		questions = append(questions, object{
+			"expr": fmt.Sprintf(`count by (alertname, severity) (ALERTS{alertstate="firing",job=%q})`, job), "eval_time": "60m",
 			"exp_samples": []object{{"labels": "{" + alert + "}", "value": 1}},
-		}}})
+		})
 		if !strings.Contains(runbook, "`"+name+"`") {
 			t.Errorf("no runbook explains %s with the name %s", metric, name)
 		}
 	}
-	testRules(t, tests)
+	testRules(t, []object{{"interval": "1m", "input_series": input, "promql_expr_test": questions}})
 }
 
 type object = map[string]any
