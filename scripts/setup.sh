@@ -59,7 +59,7 @@ install_packages() {
 
 explain_missing() {
 	say "missing: ${missing[*]}" >&2
-	if [[ ! ${missing[*]} =~ compiler|Post ]]; then
+	if [[ ! ${missing[*]} =~ compiler|Post|PgBouncer|nginx ]]; then
 		say "install that with your package manager, and run this again. Python's packages must be visible to /usr/bin/python3" >&2
 		exit 1
 	fi
