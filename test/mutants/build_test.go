@@ -88,7 +88,7 @@ func (b *build) run(c test, bugName string, flags ...string) (passed bool, outpu
 	flags = append([]string{"-test.short", "-test.failfast", "-test.timeout=5m", "-test.parallel=3", "-test.run=^" + c.name + "$"}, flags...)
 	cmd := exec.Command(b.pathOf(c.pkg+".test"), flags...)
 	cmd.Dir = filepath.Join(root, c.pkg)
-	cmd.Env = append(os.Environ(), "TEST_LONG=", "TEST_PROGRAMS="+b.dir, bugEnv+"="+bugName)
+	cmd.Env = append(os.Environ(), "TEST_PROGRAMS="+b.dir, bugEnv+"="+bugName)
 	out, err := cmd.CombinedOutput()
 	return err == nil, fmt.Sprint(string(out), err)
 }

@@ -19,6 +19,9 @@ func TestRowsThatAreTruncatedBeforeTheirCopyAreReported(t *testing.T) {
 		"partition dropped": "DROP TABLE part",
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "emptied" { // a table that is filled again is harder to notice
+				testkit.Long(t)
+			}
 			t.Parallel()
 			config := strings.Replace(env.Config, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.second, kind: event, stream: OUTBOX}]", 1)
 			s := env.New(t, env.Options{

@@ -117,7 +117,7 @@ func writers(t *testing.T, url string) (stop func() (events int, slowest time.Du
 		conn := testkit.Connect(t, url)
 		go func() {
 			var o outcome
-			tick := time.NewTicker(5 * time.Millisecond)
+			tick := time.NewTicker(time.Second / time.Duration(testkit.Repeats(40, 200)))
 			defer tick.Stop()
 			for {
 				select {

@@ -57,7 +57,7 @@ func TestFilteredTablesShowOnlyTheirRows(t *testing.T) {
 	t.Parallel()
 	for seed := range 4 * len(filterKinds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			if seed >= 4 {
+			if seed != 2 && seed != 3 { // these have both kinds of identity, with and without a geometry
 				testkit.Long(t)
 			}
 			t.Parallel()
