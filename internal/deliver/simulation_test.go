@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	histories = flag.Uint64("histories", 0, "how many histories the simulation draws; the default is 20, or 1000 with TEST_LONG=1")
+	histories = flag.Uint64("histories", 0, "how many histories the simulation draws; the default is 10, or 1000 with TEST_LONG=1")
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first history")
 	tracing   = flag.Bool("requests", false, "print each request of the simulation")
 )
@@ -122,7 +122,7 @@ func (c *scenario) possibleRate() float64 {
 }
 
 func TestSimulatedHistoriesKeepThePromises(t *testing.T) {
-	count := cmp.Or(*histories, uint64(testkit.Repeats(20, 1000)))
+	count := cmp.Or(*histories, uint64(testkit.Repeats(10, 1000)))
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

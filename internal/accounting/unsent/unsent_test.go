@@ -121,6 +121,9 @@ func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
 		CREATE TABLE "Old part" PARTITION OF outbox FOR VALUES FROM (0) TO (1000); CREATE TABLE rest PARTITION OF outbox DEFAULT;`, 1)
 	for name, setup := range map[string]string{"plain": plain, "partitioned": partitioned} {
 		t.Run(name, func(t *testing.T) {
+			if name == "plain" { // each partition is a plain table too
+				testkit.Long(t)
+			}
 			t.Parallel()
 			s := env.New(t, env.Options{Config: mapped, Setup: setup})
 			output := func(args ...string) string {

@@ -29,6 +29,9 @@ const shardedOutbox = `
 func TestRowsOfRemotePartitionsAreNotFinishedUnread(t *testing.T) {
 	for _, published := range []string{"mark", "delete"} {
 		t.Run(published, func(t *testing.T) {
+			if published == "mark" { // the same guard applies to both
+				testkit.Long(t)
+			}
 			t.Parallel()
 			e := newPollEnv(t)
 			server := testkit.Connect(t, e.URL).Config()

@@ -67,6 +67,9 @@ func TestAcknowledgedRowsOfAnInterruptedBatchAreMarked(t *testing.T) {
 		"timeout":         func(*bridge, *testkit.Proxy) {},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "timeout" {
+				testkit.RealClock(t, "the timeout of an acknowledgement")
+			}
 			t.Parallel()
 			e := newPollEnv(t)
 			worker := e.workQueue(-1)

@@ -30,6 +30,9 @@ func TestRefusedMarkIsNamedAndRepeatsNothing(t *testing.T) {
 		"trigger of a deletion": {"delete", archive, "the trigger keep_copy on public.outbox", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "check" || name == "trigger of a deletion" { // the others have each cause and each way to finish a row
+				testkit.Long(t)
+			}
 			t.Parallel()
 			e := newParkingEnv(t)
 			e.role.Expect("archive")

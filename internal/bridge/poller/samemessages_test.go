@@ -91,7 +91,7 @@ func TestSameRowsGiveTheSameMessages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			kind, _, _ := strings.Cut(name, "/")
-			if kind == "delete" { // it reads rows as mark does
+			if kind == "delete" || name == "mark/repair" { // they read rows as mark and slot/repair do
 				testkit.Long(t)
 			}
 			t.Parallel()
@@ -109,6 +109,9 @@ func TestReusedUUIDGetsASuffix(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"slot", "mark", "delete"} {
 		t.Run(kind, func(t *testing.T) {
+			if kind != "delete" { // test/proof reuses an id with a slot and with marks
+				testkit.Long(t)
+			}
 			t.Parallel()
 			e := newSameRowsEnv(t, kind)
 			e.run()

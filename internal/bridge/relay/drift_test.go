@@ -287,6 +287,7 @@ func idsUntil(t *testing.T, js jetstream.JetStream, until string) map[string]boo
 }
 
 func TestHarmlessSchemaChangesDoNotStopTheBridge(t *testing.T) {
+	testkit.RealClock(t, "five checkpoints")
 	t.Parallel()
 	d := newDriftEnv(t, inprocess.OutboxTable)
 	for i, sql := range []string{

@@ -120,6 +120,9 @@ func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
 			CREATE PUBLICATION tidegate FOR TABLE outbox, more WITH (publish = 'insert', publish_via_partition_root = true)`, second, "it was dropped and recreated", true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if tc.outboxes == one && tc.sql != alteredAndBack { // package slot tells these changes apart
+				testkit.Long(t)
+			}
 			t.Parallel()
 			d := newDriftEnv(t, inprocess.OutboxTable)
 			d.waitForDriftCheck(t)

@@ -149,6 +149,7 @@ func TestStatusReportsThatNATSIsDown(t *testing.T) {
 }
 
 func TestStatusNamesTheSlowStage(t *testing.T) {
+	testkit.RealClock(t, "a backlog behind a slow link")
 	cfg, url, nats := monitoredSource(t, "monitor: {interval: 1s}")
 	proxy, through := testkit.ProxyURL(t, nats.BridgeURL())
 	cfg.NATS.URL = through

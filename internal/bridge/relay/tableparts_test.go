@@ -29,6 +29,7 @@ func (s *tableLife) awaitCompared() {
 }
 
 func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
+	testkit.RealClock(t, "a reading of the catalog after each change")
 	t.Parallel()
 	const like, attach = "CREATE TABLE p3 (LIKE piers INCLUDING ALL);", "ALTER TABLE piers ATTACH PARTITION p3 FOR VALUES IN (3);"
 	const born, row = "CREATE TABLE p3 PARTITION OF piers FOR VALUES IN (3);", "INSERT INTO p3 VALUES (3, 'c');"

@@ -43,6 +43,7 @@ func TestHalfOpenConnectionIsReplaced(t *testing.T) {
 }
 
 func TestSilentServerIsReportedAndRetried(t *testing.T) {
+	testkit.RealClock(t, "the timeout of a silent server")
 	f, proxy := newProxied(t)
 	proxy.Swallow() // also for the connection that checks the server
 	done := make(chan error, 1)

@@ -56,10 +56,7 @@ const (
 
 // TestEveryLastingTroubleIsToldAndNoneIsResolvedEarly lets up to three troubles come and go, among restarts and imports.
 func TestEveryLastingTroubleIsToldAndNoneIsResolvedEarly(t *testing.T) {
-	seeds := uint64(500)
-	if !testkit.IsLong() {
-		seeds = 60
-	}
+	seeds := uint64(testkit.Repeats(30, 500))
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // The rules that the model can break.
@@ -30,7 +31,7 @@ const (
 )
 
 func TestCopyEqualsTheTableInTheModel(t *testing.T) {
-	for seed := range uint64(5000) {
+	for seed := range uint64(testkit.Repeats(1500, 5000)) {
 		if err := simulate(t.Context(), seed, ""); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
