@@ -21,8 +21,8 @@ PROCESSORS := 1
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in the folder of -o.
 # With -o, it would add debugging information, which slows each link.
 test: programs ## run the short tests of the packages that decide about rows or alerts (FLAGS='-run Name -v')
-	$(GOTEST) -short -parallel 4 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
-		$(FLAGS) $(LONGEST) $(call unless,race,$(CONCURRENT)) $(filter-out $(LONGEST),$(QUICK))
+	$(GOTEST) -short -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
+		$(FLAGS) $(LONGEST) $(call unless,race,$(filter-out $(EMBEDDED),$(CONCURRENT))) $(filter-out $(LONGEST),$(QUICK))
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
 test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt
@@ -66,7 +66,8 @@ PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
 LONGEST := ./internal/bridge/poller ./internal/bridge/relay ./test/proof ./internal/accounting/unsent ./publish/ordered
 
-# `make test` leaves these out. They test the built program as a whole, how it is installed, upgraded and removed, or the repository and its tools.
+# `make test` leaves these out. They test the built program as a whole, how it is installed, upgraded and removed, commands that only
+# explain, or the repository and its tools.
 SLOW := \
 	./test/acceptance \
 	./cmd/tidegate \
@@ -106,11 +107,15 @@ SLOW := \
 	./internal/testkit \
 	./internal/testkit/leastprivilege \
 	./internal/testkit/state \
-	./test/mutants
+	./test/mutants \
+	./internal/operate/explain
+
+# `make test` leaves this out too. It only starts and stops the bridge inside an application.
+EMBEDDED := ./bridge
 
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := \
-	./bridge \
+	$(EMBEDDED) \
 	./inbox \
 	./slot \
 	./publish \

@@ -125,8 +125,8 @@ func TestOnlyInsertsInsideOnlyArePublished(t *testing.T) {
 	if p := e.want("3a")[0].Header.Get(event.HeaderPosition); !strings.HasSuffix(p, "-00000002") {
 		t.Errorf("position %s does not count the excluded rows", p)
 	}
-	wantState(t, e.Config, "urn:1", explain.StateExcluded, "only")
-	wantStored(t, e.Parking, wantState(t, e.Config, "urn:3", explain.StatePublished, "sequence 1"))
+	inprocess.WantExplained(t, e.Config, "urn:1", explain.StateExcluded, "only")
+	inprocess.WantAsStored(t, e.Parking, inprocess.WantExplained(t, e.Config, "urn:3", explain.StatePublished, "sequence 1"))
 
 	// A row that is inserted again with another value in a mapped header is a duplicate.
 	e.exec("UPDATE sent SET kind = 'v1', retries = 1; INSERT INTO sent SELECT * FROM sent WHERE name = '3'; DELETE FROM sent")
@@ -184,7 +184,7 @@ func TestRetryAfterTheKeyOrTheFilterChanged(t *testing.T) {
 	e.exec("UPDATE sent SET content = '{}' WHERE name = '3'")
 	e.limit(-1, -1)
 	e.run(strings.Replace(byPath, "id: key", "id: key, created_at: added", 1) + ", only: {name: [1, 3]}")
-	wantState(t, e.Config, "urn:1", "parked", "limit")
+	inprocess.WantExplained(t, e.Config, "urn:1", "parked", "limit")
 	e.retry("1", "")
 	e.retry("2", "discarded")
 	e.retry("3", "no longer in table") // it cannot be told from another row with its id
@@ -216,11 +216,11 @@ func TestExplainFindsARowThatChoseItsSubject(t *testing.T) {
 	e.exec(sent(1, "outbox.order.placed", ofOrder("a", 1)) + sent(2, "other.order", ofOrder("b", 1)))
 	e.want("1a")
 	e.WantStates("parked 2")
-	if x := wantState(t, e.Config, "urn:2", "parked", "other.order"); x.Refused == "" {
+	if x := inprocess.WantExplained(t, e.Config, "urn:2", "parked", "other.order"); x.Refused == "" {
 		t.Errorf("not refused: %+v", x)
 	}
 	e.exec("DELETE FROM sent")
-	wantState(t, e.Config, "urn:1", explain.StatePublished, "sequence 1")
+	inprocess.WantExplained(t, e.Config, "urn:1", explain.StatePublished, "sequence 1")
 }
 
 func TestRetryReadsAColumnThatIsNowFoundByItsDefaultName(t *testing.T) {
@@ -267,14 +267,14 @@ func TestExplainFindsTheOutboxOfAnID(t *testing.T) {
 	e.exec(sent(1, "v1", ofOrder("a", 1)) + sent(2, "v1", ofOrder("a", 2)) + sent(3, "v2", "") + `UPDATE sent SET key = '7' WHERE name = '3';
 		UPDATE sent SET status = 'sent' WHERE name = '1'; CREATE TABLE other (id int, payload text); INSERT INTO other VALUES (7, ''), (8, '')`)
 	e.configure(byPath + onlyV1 + ", published: {column: status, pending: new, done: sent}, stream: OUTBOX}, {table: public.other, columns: {id: id, payload: payload}")
-	wantState(t, e.Config, "urn:1", explain.StateExcluded, "not pending")
-	wantState(t, e.Config, "9", explain.StateNowhere, "")
+	inprocess.WantExplained(t, e.Config, "urn:1", explain.StateExcluded, "not pending")
+	inprocess.WantExplained(t, e.Config, "9", explain.StateNowhere, "")
 	for ref, table := range map[string]string{"urn:2": "public.sent", "8": "public.other", "public.other:7": "public.other"} {
-		if x := wantState(t, e.Config, ref, explain.StateWaiting, "the slot does not exist"); x.Table != table {
+		if x := inprocess.WantExplained(t, e.Config, ref, explain.StateWaiting, "the slot does not exist"); x.Table != table {
 			t.Errorf("%s is in %s", ref, x.Table)
 		}
 	}
-	if _, err := explainRow(t, e.Config, "7"); !strings.Contains(exitcode.Hint(err), "public.sent, public.other") {
+	if _, err := inprocess.Explain(t, e.Config, "7"); !strings.Contains(exitcode.Hint(err), "public.sent, public.other") {
 		t.Errorf("an id of both tables: %v", err)
 	}
 

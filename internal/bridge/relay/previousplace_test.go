@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // placeTables has features in metres, and three outboxes with the previous place of a feature. Geometry comes from the features' table,
@@ -87,7 +88,7 @@ func TestRowWithAPreviousPlaceIsAlsoPublishedThere(t *testing.T) {
 		}
 	}
 	id := testkit.Value[string](t, s.url, "SELECT id::text FROM bare WHERE feature_id = 1 AND event_type = 'moved'")
-	if x := wantState(t, s.cfg, "public.bare:"+id, explain.StatePublished, "OUTBOX"); x.Left != "outbox.bare."+berlin {
+	if x := inprocess.WantExplained(t, s.cfg, "public.bare:"+id, explain.StatePublished, "OUTBOX"); x.Left != "outbox.bare."+berlin {
 		t.Errorf("explain: the message to the previous place has subject %q", x.Left)
 	}
 	for _, m := range all["2"] {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 func TestFilterHoldsInExplainAndFollowsItsEnum(t *testing.T) {
@@ -24,7 +25,7 @@ func TestFilterHoldsInExplainAndFollowsItsEnum(t *testing.T) {
 	}
 	stop := s.run(config)
 	s.await("piers", "snapshot_begin, existing 2, snapshot_end")
-	if x, err := explainRow(t, s.config(config), "public.piers:1"); err != nil || x.InTable || !strings.Contains(strings.Join(x.Notes, " "), "tables[].only") {
+	if x, err := inprocess.Explain(t, s.config(config), "public.piers:1"); err != nil || x.InTable || !strings.Contains(strings.Join(x.Notes, " "), "tables[].only") {
 		t.Errorf("a row outside the filter is explained as %+v: %v", x, err)
 	}
 	stop()

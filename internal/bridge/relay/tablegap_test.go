@@ -52,7 +52,7 @@ slot: {snapshot: publish}
 		t.Fatal(err)
 	}
 	for ref, valid := range map[string]bool{"": false, "1": false, "public.piers:": false, "public.piers:1": true} {
-		if _, err := explainRow(t, cfg, ref); valid != (err == nil) {
+		if _, err := inprocess.Explain(t, cfg, ref); valid != (err == nil) {
 			t.Errorf("explain %q without an outbox: %v", ref, err)
 		}
 	}

@@ -1,7 +1,6 @@
-package relay_test
+package explain_test
 
 import (
-	"log/slog"
 	"net/url"
 	"strings"
 	"testing"
@@ -9,36 +8,13 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
-func explainRow(t *testing.T, cfg *config.Config, ref string) (*explain.Explanation, error) {
-	t.Helper()
-	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return explain.Row(t.Context(), src, ref)
-}
-
-// wantState explains a row and checks the state and the detail.
-func wantState(t *testing.T, cfg *config.Config, ref, state, detail string) *explain.Explanation {
-	t.Helper()
-	x, err := explainRow(t, cfg, ref)
-	if err != nil {
-		t.Fatalf("%s: %v", ref, err)
-	}
-	if x.State != state || !strings.Contains(x.Detail, detail) {
-		t.Errorf("%s: %s, %s; want %s, %s", ref, x.State, x.Detail, state, detail)
-	}
-	return x
-}
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // rowID returns the outbox id of row n, which Insert has written.
 func rowID(t *testing.T, e *inprocess.Parking, n string) string {
@@ -51,7 +27,7 @@ func TestExplainFindsARowInEveryState(t *testing.T) {
 	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
 	e.Insert("a", 1, 10)
 	e.Config.Slot.Snapshot = "publish"
-	x := wantState(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
+	x := inprocess.WantExplained(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
 	if _, err := e.JS.KeyValue(t.Context(), "tidegate"); err == nil {
 		t.Error("explain created the checkpoint bucket")
 	}
@@ -64,33 +40,33 @@ func TestExplainFindsARowInEveryState(t *testing.T) {
 	e.Insert("b", 4, 10)
 	e.WantStates("parked 2, waiting 3")
 	e.WantEvents("b", "4")
-	wantStored(t, e, wantState(t, e.Config, "public.outbox:"+rowID(t, e, "1"), explain.StatePublished, "stream OUTBOX has it at sequence 1, stored at "))
-	wantStored(t, e, wantState(t, e.Config, rowID(t, e, "4"), explain.StatePublished, "stream OUTBOX has it at sequence 2, stored at "))
-	if x := wantState(t, e.Config, rowID(t, e, "2"), "parked", "the limit is 1000"); x.Parked == nil || !strings.Contains(x.Refused, "the limit is 1000") {
+	inprocess.WantAsStored(t, e, inprocess.WantExplained(t, e.Config, "public.outbox:"+rowID(t, e, "1"), explain.StatePublished, "stream OUTBOX has it at sequence 1, stored at "))
+	inprocess.WantAsStored(t, e, inprocess.WantExplained(t, e.Config, rowID(t, e, "4"), explain.StatePublished, "stream OUTBOX has it at sequence 2, stored at "))
+	if x := inprocess.WantExplained(t, e.Config, rowID(t, e, "2"), "parked", "the limit is 1000"); x.Parked == nil || !strings.Contains(x.Refused, "the limit is 1000") {
 		t.Errorf("%+v", x)
 	}
-	wantState(t, e.Config, rowID(t, e, "3"), explain.StateWaiting, "waits behind a parked row")
+	inprocess.WantExplained(t, e.Config, rowID(t, e, "3"), explain.StateWaiting, "waits behind a parked row")
 
 	id := rowID(t, e, "4")
 	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE event_type = '4'")
-	if x := wantState(t, e.Config, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
+	if x := inprocess.WantExplained(t, e.Config, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
 		t.Errorf("%+v", x)
 	}
-	wantState(t, e.Config, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "is neither in public.outbox, nor in stream OUTBOX")
+	inprocess.WantExplained(t, e.Config, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "is neither in public.outbox, nor in stream OUTBOX")
 
 	_, err := e.JS.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000, MaxMsgs: 1, Duplicates: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 30*time.Second, func() bool {
-		x, err := explainRow(t, e.Config, rowID(t, e, "1"))
+		x, err := inprocess.Explain(t, e.Config, rowID(t, e, "1"))
 		return err == nil && x.State == explain.StateGone && strings.Contains(x.Detail, "or it was skipped") && strings.Contains(x.Detail, "begins at sequence 2")
 	}, "the row is explained as gone")
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	e.Insert("b", 5, 10)
-	wantState(t, e.Config, rowID(t, e, "5"), explain.StateWaiting, "no bridge is running")
+	inprocess.WantExplained(t, e.Config, rowID(t, e, "5"), explain.StateWaiting, "no bridge is running")
 }
 
 func TestExplainSearchesOnlyTheEndOfTheStreamForAParkedRow(t *testing.T) {
@@ -107,39 +83,12 @@ func TestExplainSearchesOnlyTheEndOfTheStreamForAParkedRow(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantState(t, e.Config, rowID(t, e, "1"), explain.StatePublished, "sequence 1")
+	inprocess.WantExplained(t, e.Config, rowID(t, e, "1"), explain.StatePublished, "sequence 1")
 	for n, state := range map[string]string{"2": "parked", "3": explain.StateWaiting} {
-		x := wantState(t, e.Config, rowID(t, e, n), state, "")
+		x := inprocess.WantExplained(t, e.Config, rowID(t, e, n), state, "")
 		if got := strings.Join(x.Notes, "; "); got != "stream OUTBOX was searched only from sequence 102 on" {
 			t.Errorf("row %s has the notes %q", n, got)
 		}
-	}
-}
-
-// wantStored compares the explained message with the stored one, except for headers that only the replication stream provides.
-func wantStored(t *testing.T, e *inprocess.Parking, x *explain.Explanation) {
-	t.Helper()
-	if len(x.Copies) != 1 || x.Message == nil {
-		t.Fatalf("%+v", x)
-	}
-	stream, err := e.JS.Stream(t.Context(), x.Copies[0].Stream)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, err := stream.GetMsg(t.Context(), x.Copies[0].Seq)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, h := range []string{event.HeaderPosition, event.HeaderCommittedAt, event.HeaderLate} {
-		m.Header.Del(h)
-	}
-	for _, h := range x.Message.Headers {
-		if m.Header.Get(h.Name) != h.Value {
-			t.Errorf("header %s: %q, stored is %q", h.Name, h.Value, m.Header.Get(h.Name))
-		}
-	}
-	if len(m.Header) != len(x.Message.Headers) || m.Subject != x.Message.Subject || string(m.Data) != string(x.Message.Body) {
-		t.Errorf("%+v, stored is %s %v %s", x.Message, m.Subject, m.Header, m.Data)
 	}
 }
 
@@ -152,20 +101,20 @@ func TestExplainFindsAnEventAfterItsFeatureMoved(t *testing.T) {
 	testkit.Exec(t, e.URL, `INSERT INTO features (id, geom) VALUES (7, 'SRID=4326;POINT(13.405 52.525)');
 		INSERT INTO feature_outbox (id, feature_id, feature_version, event_type) VALUES ('`+id+`', 7, 1, 'moved')`)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, e.JS, "GEO") == 1 }, "the row arrives")
-	x := wantState(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
-	wantStored(t, e, x)
+	x := inprocess.WantExplained(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	inprocess.WantAsStored(t, e, x)
 	if body := string(x.Message.Body); !strings.Contains(body, `"coordinates":[13.405,52.525]`) || !strings.Contains(body, `"tiles":[[14,8802,5372]]`) {
 		t.Errorf("body %s", x.Message.Body)
 	}
 	testkit.Exec(t, e.URL, "UPDATE features SET geom = 'SRID=4326;POINT(2.35 48.85)', version = 2")
-	moved := wantState(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	moved := inprocess.WantExplained(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
 	if moved.Message.Subject == x.Message.Subject || moved.Copies[0].Subject != x.Message.Subject {
 		t.Errorf("subject %s, stored under %s", moved.Message.Subject, moved.Copies[0].Subject)
 	}
-	if _, err := explainRow(t, e.Config, "1"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "public.outbox, public.feature_outbox") {
+	if _, err := inprocess.Explain(t, e.Config, "1"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "public.outbox, public.feature_outbox") {
 		t.Errorf("id without a table: %v, hint %s", err, exitcode.Hint(err))
 	}
-	if _, err := explainRow(t, e.Config, "public.outbox:no uuid"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), "not a valid id for public.outbox") {
+	if _, err := inprocess.Explain(t, e.Config, "public.outbox:no uuid"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), "not a valid id for public.outbox") {
 		t.Errorf("no uuid: %v", err)
 	}
 	if err := b.End(t); err != nil {
@@ -183,13 +132,13 @@ func TestExplainNeedsOnlySelectOnTheOutbox(t *testing.T) {
 	}
 	u.User = url.User("explainer")
 	e.Config.Postgres.URL = u.String()
-	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "GRANT SELECT ON public.outbox TO ") {
+	if _, err := inprocess.Explain(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "GRANT SELECT ON public.outbox TO ") {
 		t.Errorf("without a privilege: %v, hint %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, e.URL, "GRANT SELECT ON outbox TO explainer")
-	wantState(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
+	inprocess.WantExplained(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
 	testkit.Exec(t, e.URL, "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
-	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "row security") {
+	if _, err := inprocess.Explain(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "row security") {
 		t.Errorf("with row security: %v, hint %s", err, exitcode.Hint(err))
 	}
 }

@@ -1,4 +1,4 @@
-package relay_test
+package explain_test
 
 import (
 	"fmt"
@@ -75,12 +75,12 @@ func TestExplainListsTheEventsOfAnAggregate(t *testing.T) {
 				if len(event.Consumers) != 1 || event.Consumers[0].State != "waiting" {
 					t.Errorf("the consumers of event %s are %+v", event.Type, event.Consumers)
 				}
-				if x := wantState(t, cfg, event.MsgID, explain.StatePublished, ""); x.ID != event.ID || x.InTable != event.InTable {
+				if x := inprocess.WantExplained(t, cfg, event.MsgID, explain.StatePublished, ""); x.ID != event.ID || x.InTable != event.InTable {
 					t.Errorf("%s is explained as %+v", event.MsgID, x)
 				}
 			}
-			wantState(t, cfg, h.Events[0].MsgID+"@1", explain.StatePublished, "sequence 1") // the key from before created_at was left out
-			if _, err := explainRow(t, cfg, "order/a"); !strings.HasSuffix(exitcode.Hint(err), "tidegate explain --aggregate order/a") {
+			inprocess.WantExplained(t, cfg, h.Events[0].MsgID+"@1", explain.StatePublished, "sequence 1") // the key from before created_at was left out
+			if _, err := inprocess.Explain(t, cfg, "order/a"); !strings.HasSuffix(exitcode.Hint(err), "tidegate explain --aggregate order/a") {
 				t.Errorf("without the flag: %v, hint %s", err, exitcode.Hint(err))
 			}
 			wantHistory(t, cfg, explain.Bounds{Events: 2}, "6 parked, 7 waiting", "earlier rows of table public.outbox")
@@ -126,10 +126,10 @@ func TestExplainTellsReusedIDsApartAndFindsAnAggregateInJSON(t *testing.T) {
 	cfg := inprocess.Load(t, text, map[string]string{"PG": url, "NATS": server.URL()})
 	h := wantHistory(t, cfg, explain.DefaultBounds(), "old published*, new waiting", "")
 	wantHistory(t, cfg, explain.Bounds{Rows: 1}, "old published*", "earlier rows")
-	if x := wantState(t, cfg, former, explain.StatePublished, "sequence 1"); x.InTable {
+	if x := inprocess.WantExplained(t, cfg, former, explain.StatePublished, "sequence 1"); x.InTable {
 		t.Errorf("the message is taken for that of the new row: %+v", x)
 	}
-	wantState(t, cfg, h.Events[len(h.Events)-1].MsgID, explain.StateWaiting, "")
+	inprocess.WantExplained(t, cfg, h.Events[len(h.Events)-1].MsgID, explain.StateWaiting, "")
 }
 
 func TestExplainFindsATypeWithASlashAndNamesTheRightType(t *testing.T) {
