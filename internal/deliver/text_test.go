@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 var passesNginx = regexp.MustCompile(`^[A-Za-z0-9-]*$`)
@@ -16,7 +17,7 @@ var passesNginx = regexp.MustCompile(`^[A-Za-z0-9-]*$`)
 func TestHeaderNamesStayDifferentAndPassNginx(t *testing.T) {
 	const alphabet = "a5F-_. "
 	seen := map[string]string{}
-	for names := []string{""}; len(names[0]) <= 6; {
+	for names := []string{""}; len(names[0]) <= testkit.Repeats(5, 6); {
 		var longer []string
 		for _, name := range names {
 			field := strings.ToLower(encodeName(name))

@@ -76,7 +76,7 @@ func eachUnevenTable(t *testing.T, test func(t *testing.T, table unevenTable, ke
 	for n, name := range slices.Sorted(maps.Keys(unevenTables)) {
 		for turn, kept := range []string{"l3 h4", "h3 l4"} {
 			t.Run(name+"/"+kept, func(t *testing.T) {
-				if turn != n%2 || name == "ranges of ids" { // package missing has a quick test of assigned ids
+				if turn != n%2 || strings.HasPrefix(name, "ranges") { // package missing has a quick test of assigned ids
 					testkit.Long(t)
 				}
 				t.Parallel()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
@@ -43,6 +44,9 @@ func TestAChangeOfTheOrderColumnHidesNoLossAndInventsNone(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "a large table gets its first index" || name == "a column is added with values" { // other cases add columns too
+				testkit.Long(t)
+			}
 			t.Parallel()
 			c := start(t, "ALTER TABLE outbox DROP seq")
 			c.exec(oldRows + insertSQL("order", "a", 1))

@@ -151,6 +151,9 @@ func TestPollingCountsNewRowsWithAnUnknownStatus(t *testing.T) {
 		"with an index": large("serial"), "without": large("uuid DEFAULT gen_random_uuid()"),
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "with an index" { // the rows are harder to find without one
+				testkit.Long(t)
+			}
 			t.Parallel()
 			s := env.New(t, env.Options{Config: mapped, Setup: setup, Mode: env.Mark})
 			bridge := s.Start(t)

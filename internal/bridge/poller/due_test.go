@@ -82,6 +82,7 @@ func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
 
 // New rows with NULL come before those of the last batch, as do rows whose marks were lost.
 func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
+	testkit.RealClock(t, "five duplicate windows")
 	t.Parallel()
 	e, config := newParkingEnv(t), mappedConfig("due: due, columns: {aggregate_id: key, created_at: at}, "+byState, "batch: 2")
 	testkit.Exec(t, e.URL, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")

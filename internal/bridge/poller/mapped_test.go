@@ -120,6 +120,7 @@ func TestMappedParkedRowBlocksOnlyItsAggregate(t *testing.T) {
 }
 
 func TestMappedInterruptedBatchIsStoredOnce(t *testing.T) {
+	testkit.Long(t) // TestDrawnInterruptionsRepeatNoRow interrupts batches of mapped tables too
 	t.Parallel()
 	eachMapping(t, func(t *testing.T, e *pollEnv, config func(string) string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 40, 1))

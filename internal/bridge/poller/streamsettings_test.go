@@ -60,6 +60,7 @@ func TestRowsWaitForAConsumerOfAnInterestStream(t *testing.T) {
 }
 
 func TestChangedStreamSettingsAreNoticed(t *testing.T) {
+	testkit.RealClock(t, "the next check of the stream")
 	withOwnStream(t, jetstream.StreamConfig{}, func(e *pollEnv, s jetstream.Stream, start func() *bridge) {
 		t, b := e.t, start()
 		testkit.Exec(t, e.URL, insertOne)

@@ -181,6 +181,9 @@ func TestRowsOnAnotherServerStopTheBridge(t *testing.T) {
 		"Citus keeps its rows":          {testkit.CitusCatalog + distribute, "DELETE FROM pg_dist_partition"},
 	} {
 		t.Run(seen, func(t *testing.T) {
+			if strings.HasPrefix(seen, "Citus") { // the bridge treats both alike
+				testkit.Long(t)
+			}
 			t.Parallel()
 			d := newDriftEnv(t, partitionedTable)
 			before := d.execInTx(t, tc.do)

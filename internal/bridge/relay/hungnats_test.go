@@ -33,6 +33,7 @@ func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*inprocess.Bridge, *testk
 
 // It bounds elapsed time, so it does not run beside other tests of the package.
 func TestHungNATSDoesNotDelayAPostgreSQLShutdown(t *testing.T) {
+	testkit.RealClock(t, "timeouts of NATS")
 	pg := testkit.Postgres(t)
 	b, nats := bridgeWithHungNATS(t, pg)
 	if took := pg.Stop(t, testkit.Fast); took > 4*time.Second {
@@ -45,6 +46,7 @@ func TestHungNATSDoesNotDelayAPostgreSQLShutdown(t *testing.T) {
 }
 
 func TestBridgeStopsWhileNATSHangs(t *testing.T) {
+	testkit.RealClock(t, "timeouts of NATS")
 	b, _ := bridgeWithHungNATS(t, testkit.SharedPostgres(t))
 	if err := b.End(t); err != nil { // it waits for 20 s, because supervisors often kill a process after 30 s
 		t.Fatal(err)

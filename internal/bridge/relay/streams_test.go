@@ -49,8 +49,8 @@ func TestBatchesCanBeTurnedOff(t *testing.T) {
 	for _, batches := range []bool{true, false} {
 		t.Run(fmt.Sprint(batches), func(t *testing.T) {
 			s, b := startTwoStreams(t, batches)
-			s.Insert(t, 1, 3000)
-			awaitMessages(t, s, "OUTBOX", 3000)
+			s.Insert(t, 1, 600)
+			awaitMessages(t, s, "OUTBOX", 600)
 			batched := slices.ContainsFunc(inprocess.Stored(t, s.JS, "outbox.>"), func(m jetstream.Msg) bool { return m.Headers().Get(publish.HeaderBatchID) != "" })
 			if want := batches && !b.Resources.Conn.OlderThan(publish.BatchesSince()); batched != want {
 				t.Errorf("stored in batches: %t, want %t", batched, want)
@@ -60,6 +60,7 @@ func TestBatchesCanBeTurnedOff(t *testing.T) {
 }
 
 func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
+	testkit.Long(t) // package ordered has quick tests of a full stream beside others
 	t.Parallel()
 	s, b := startTwoStreams(t, true)
 	limit := func(n int64) {

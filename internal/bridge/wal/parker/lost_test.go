@@ -44,7 +44,7 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "key purged" { // package parking tests that it reads as a deleted key does
+			if strings.HasSuffix(name, "purged") { // package parking tests that a purged row is lost as a deleted one is
 				testkit.Long(t)
 			}
 			t.Parallel()

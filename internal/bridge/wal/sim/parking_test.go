@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -149,7 +150,7 @@ func TestDiscardReleasesWaitingRowsWhileEventsKeepComing(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.delay = 5 * time.Millisecond
 		w.start(nil)
-		for range 3 {
+		for range testkit.Repeats(2, 3) {
 			w.insert("a", large)
 			poison := w.rows
 			w.request(parking.Discard, poison)
