@@ -31,6 +31,9 @@ func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipelin
 	if gap == nil {
 		return false, err
 	}
+	if err := b.checkNoNewSlot(ctx, sql, o.Found); err != nil {
+		return false, err
+	}
 	return true, b.records().RecordGap(ctx, gap)
 }
 

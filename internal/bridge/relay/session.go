@@ -178,7 +178,7 @@ func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, erro
 // name. A slot that another instance has created since is not dropped.
 func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pgx.Conn, srv *slot.Server) (*slot.Created, error) {
 	if next != pipeline.ModeCreate && srv.Slot != nil {
-		if err := slot.DropSlot(ctx, sql, b.slotName()); err != nil && !errorpolicy.IsMissingSlot(err) {
+		if err := b.dropInspectedSlot(ctx, sql, srv.Slot); err != nil {
 			return nil, err
 		}
 	}
@@ -200,6 +200,21 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 	}
 	b.log.Info("created the slot", "slot", b.slotName(), "publication", b.source.Slot.Publication, "lsn", created.ConsistentPoint.String())
 	return created, nil
+}
+
+// dropInspectedSlot drops the slot, unless another instance has replaced or moved it since it was inspected. One statement checks and
+// drops, because this process may be delayed between two.
+func (b *Relay) dropInspectedSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
+	const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+		WHERE slot_name = $1 AND coalesce(confirmed_flush_lsn, '0/0') = $2::text::pg_lsn`
+	_, err := sql.Exec(ctx, drop, b.slotName(), inspected.Confirmed.String())
+	if pgerr.Is(err, pgerr.ObjectInUse, pgerr.UndefinedObject) {
+		err = errorpolicy.ErrConcurrentStart
+	}
+	if err != nil {
+		return fmt.Errorf("drop slot %s: %w", b.slotName(), err)
+	}
+	return nil
 }
 
 // createWithRetries creates the slot. While PostgreSQL finds its snapshot too large, it tries again for slot.DefaultCreateTimeout.

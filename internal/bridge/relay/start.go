@@ -63,6 +63,9 @@ func (b *Relay) start(ctx context.Context) error {
 	if err != nil {
 		return b.moreSerious(err, found.lost)
 	}
+	if err := b.checkNoNewSlot(ctx, sql, srv.Slot); err != nil {
+		return err
+	}
 	found.checkpoint = history.UnlessRefused(found.stored, srv.Slot != nil)
 
 	// 4. Check that configuration and slot belong to what was published before. Step 5 takes a missing checkpoint for a first start, so
@@ -117,6 +120,23 @@ func (b *Relay) moreSerious(loadErr, lost error) error {
 		return errorpolicy.Fatal(lost)
 	}
 	return loadErr
+}
+
+// checkNoNewSlot returns ErrConcurrentStart if the slot was missing or lost when this start inspected it, and has been created since.
+// What NATS has shown in between may then be the work of another instance, and proves no loss. So call it after reading NATS.
+func (b *Relay) checkNoNewSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
+	isUsable := func(s *slot.State) bool { return s != nil && !s.Lost() }
+	if isUsable(inspected) {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	now, err := slot.Inspect(ctx, sql, b.source.Slot)
+	if err == nil && isUsable(now.Slot) {
+		return errorpolicy.ErrConcurrentStart
+	}
+	return err
 }
 
 // checkSameSource refuses a configuration that changes message ids or source.kind, or that drops the outbox by accident. It also describes
