@@ -49,24 +49,27 @@ func startHeld(t *testing.T, cfg *config.Config, text string) (b *inprocess.Brid
 func TestAnOvertakenStartTakesNothingOfTheOtherInstanceForALoss(t *testing.T) {
 	t.Parallel()
 	const firstRequest = "PUB $JS.API."
+	const skips, replays = "snapshot: skip", "on_lost: replay"
 	for name, c := range map[string]struct {
-		heldAt     string
-		slotIsLost bool
+		heldAt, slot string
 	}{
-		"its checkpoint": {heldAt: firstRequest},
-		"its boundary":   {heldAt: ".boundary."},
-		"its replay":     {heldAt: firstRequest, slotIsLost: true},
-		"its new slot":   {heldAt: "pg_drop_replication_slot", slotIsLost: true},
+		"its checkpoint": {firstRequest, skips},
+		"its boundary":   {".boundary.", skips},
+		"its rows":       {`SELECT count(*) FROM "public"."outbox"`, ""},
+		"its replay":     {firstRequest, replays},
+		"its new slot":   {"pg_drop_replication_slot", replays},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := env.New(t, env.Options{
 				Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "32MB")},
 				Setup:    "DROP TABLE outbox; CREATE TABLE outbox " + numberedColumns,
-				Config:   inprocess.Config + "slot: {snapshot: skip, on_lost: replay}\n",
+				Config:   inprocess.Config + "slot: {" + c.slot + "}\n",
 			})
-			if c.slotIsLost {
-				env.Stop(t, s.Start(t))
+			if c.slot == replays {
+				first := s.Start(t)
+				first.WaitLog(t, time.Minute, "initial copy complete")
+				env.Stop(t, first)
 				s.LoseSlot(t)
 			}
 
@@ -86,7 +89,7 @@ func TestAnOvertakenStartTakesNothingOfTheOtherInstanceForALoss(t *testing.T) {
 			if got := stored(); !slices.Equal(got, []string{"1", "2", "3"}) {
 				t.Errorf("the rows %v are stored, want 1 to 3", got)
 			}
-			if !c.slotIsLost {
+			if c.slot != replays {
 				wantNoGap(t, s)
 			}
 		})

@@ -123,7 +123,7 @@ func (b *Relay) moreSerious(loadErr, lost error) error {
 }
 
 // checkNoNewSlot returns ErrConcurrentStart if the slot was missing or lost when this start inspected it, and has been created since.
-// What NATS has shown in between may then be the work of another instance, and proves no loss. So call it after reading NATS.
+// What was read in between may then be the work of another instance, and proves no loss. So call it after such a read.
 func (b *Relay) checkNoNewSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
 	isUsable := func(s *slot.State) bool { return s != nil && !s.Lost() }
 	if isUsable(inspected) {
@@ -189,7 +189,14 @@ func (b *Relay) decideMode(ctx context.Context, found *findings) (pipeline.Start
 	}
 	state.lost = found.lost
 	state.hasEvents = hasEvents
-	return state.decide()
+
+	mode, refusal := state.decide()
+	if refusal != nil { // the rows that were counted may be newer than the slot of another instance
+		if err := b.checkNoNewSlot(ctx, found.sql, found.server.Slot); errors.Is(err, errorpolicy.ErrConcurrentStart) {
+			return 0, err
+		}
+	}
+	return mode, refusal
 }
 
 // yieldToReplay leaves the source to an unfinished replay: a command fails, and a bridge stands by.
