@@ -13,7 +13,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/area"
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // region is a followed bounding box: west, south, east, north.
@@ -175,7 +174,7 @@ func TestFiltersMatchTheAreaAndNothingBeyondTheMargin(t *testing.T) {
 func TestFiltersMatchRandomAreas(t *testing.T) {
 	dice := rand.New(rand.NewPCG(3, 4))
 	inside, around, outside := 0, 0, 0
-	for range testkit.Repeats(25, 60) {
+	for range 60 {
 		at, size := randomPosition(dice), math.Pow(10, dice.Float64()*6-5) // degrees: a metre to a thousand kilometres
 		r := region{at.Lng, at.Lat, math.Mod(at.Lng+size*4*dice.Float64()+540, 360) - 180, min(90, at.Lat+size*dice.Float64())}
 		resolution, most := 3+dice.IntN(10), 12<<dice.IntN(6)
