@@ -4,8 +4,10 @@ package inprocess
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,7 +34,9 @@ func Start(t *testing.T, cfg *config.Config) *Bridge {
 // StartWithLogHook starts a bridge that calls onMessage before it writes a log message, and waits until onMessage returns.
 func StartWithLogHook(t *testing.T, cfg *config.Config, onMessage func(message string)) *Bridge {
 	t.Helper()
-	log := slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})
+	output := &testOutput{to: t.Output()}
+	t.Cleanup(output.discard)
+	log := slog.NewTextHandler(output, &slog.HandlerOptions{Level: slog.LevelDebug})
 	b, err := relay.New(cfg, slog.New(logHook{log, onMessage}))
 	if err != nil {
 		t.Fatal(err)
@@ -42,6 +46,24 @@ func StartWithLogHook(t *testing.T, cfg *config.Config, onMessage func(message s
 	go func() { r.Done <- b.Run(ctx) }()
 	t.Cleanup(cancel)
 	return r
+}
+
+// testOutput passes a log on until discard is called. A bridge may still be stopping when its test has ended, and t.Output then panics.
+type testOutput struct {
+	mu sync.Mutex
+	to io.Writer
+}
+
+func (o *testOutput) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.to.Write(p)
+}
+
+func (o *testOutput) discard() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.to = io.Discard
 }
 
 // logHook is a slog.Handler that calls onMessage before it writes a record.
