@@ -1,12 +1,17 @@
 package deploy_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 const (
@@ -29,9 +34,29 @@ func promtool(t *testing.T, args ...string) {
 
 func TestRulesAreValid(t *testing.T) { promtool(t, "check", "rules", "--lint-fatal", rulesFile) }
 
+// promtool works through a file on one processor, so the cases are divided among several runs.
 func TestAlertsFireWhenExpected(t *testing.T) {
 	t.Parallel()
-	promtool(t, "test", "rules", testsFile)
+	var file struct {
+		RuleFiles []string `yaml:"rule_files"`
+		Interval  string   `yaml:"evaluation_interval"`
+		Tests     []object
+	}
+	if err := yaml.Unmarshal([]byte(read(t, "deploy/"+testsFile)), &file); err != nil {
+		t.Fatal(err)
+	}
+	sameSettings := file.Interval == "1m" && slices.Equal(file.RuleFiles, []string{filepath.Base(rulesFile)})
+	if !sameSettings || len(file.Tests) == 0 {
+		t.Fatalf("%s has no cases, or other settings than testRules", testsFile)
+	}
+
+	const casesOfRun = 6
+	for cases := range slices.Chunk(file.Tests, casesOfRun) {
+		t.Run(fmt.Sprint("from ", cases[0]["name"]), func(t *testing.T) {
+			t.Parallel()
+			testRules(t, cases)
+		})
+	}
 }
 
 func TestScrapeConfigurationIsValid(t *testing.T) {
