@@ -23,7 +23,7 @@ func (e *pollEnv) insertRows() (stop func() int) {
 		n       int
 	)
 	writing.Go(func() {
-		for pace := time.Tick(20 * time.Millisecond); ctx.Err() == nil; n++ {
+		for pace := time.Tick(time.Second / time.Duration(testkit.Repeats(50, 500))); ctx.Err() == nil; n++ {
 			<-pace
 			if _, err := conn.Exec(context.Background(), insertOne); err != nil {
 				e.t.Error(err)

@@ -49,8 +49,9 @@ func TestBatchesCanBeTurnedOff(t *testing.T) {
 	for _, batches := range []bool{true, false} {
 		t.Run(fmt.Sprint(batches), func(t *testing.T) {
 			s, b := startTwoStreams(t, batches)
-			s.Insert(t, 1, 600)
-			awaitMessages(t, s, "OUTBOX", 600)
+			rows := testkit.Repeats(600, 3000)
+			s.Insert(t, 1, rows)
+			awaitMessages(t, s, "OUTBOX", uint64(rows))
 			batched := slices.ContainsFunc(inprocess.Stored(t, s.JS, "outbox.>"), func(m jetstream.Msg) bool { return m.Headers().Get(publish.HeaderBatchID) != "" })
 			if want := batches && !b.Resources.Conn.OlderThan(publish.BatchesSince()); batched != want {
 				t.Errorf("stored in batches: %t, want %t", batched, want)

@@ -70,7 +70,7 @@ func TestRowLargerThanAMessageIsParkedWhole(t *testing.T) {
 	e.SetMaxMsgSize(-1)
 	b := e.StartStreaming(t)
 	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
-		SELECT 'order', 'a', '1', to_jsonb(string_agg(i || '<"ü\', '')) FROM generate_series(1, 100000) i`)
+		SELECT 'order', 'a', '1', to_jsonb(string_agg(i || '<"ü\', '')) FROM generate_series(1, $1::int) i`, testkit.Repeats(100_000, 300_000))
 	e.Insert("a", 2, 10)
 	e.WantStates("parked 1, waiting 2")
 	want := testkit.Value[string](t, e.URL, "SELECT payload::text FROM outbox WHERE event_type = '1'")
