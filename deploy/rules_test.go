@@ -42,7 +42,9 @@ func TestAlertsFireWhenExpected(t *testing.T) {
 		Interval  string   `yaml:"evaluation_interval"`
 		Tests     []object
 	}
-	if err := yaml.Unmarshal([]byte(read(t, "deploy/"+testsFile)), &file); err != nil {
+	decoder := yaml.NewDecoder(strings.NewReader(read(t, "deploy/"+testsFile)))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&file); err != nil {
 		t.Fatal(err)
 	}
 	sameSettings := file.Interval == "1m" && slices.Equal(file.RuleFiles, []string{filepath.Base(rulesFile)})
