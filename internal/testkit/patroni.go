@@ -29,6 +29,7 @@ type PatroniMember struct {
 	Name       string
 	port, rest int
 	data       string
+	config     string
 }
 
 // patroniTimeout bounds each change of the cluster.
@@ -87,7 +88,8 @@ func StartPatroni(t testing.TB, settings string) *Patroni {
 	for i, role := range []string{"/primary", "/replica"} {
 		m := &PatroniMember{Name: fmt.Sprint("member", i), port: port(), rest: port()}
 		m.data, p.Members[i] = filepath.Join(dir, m.Name), m
-		m.Process = p.start(t, "patroni", m.Name, fmt.Sprintf(patroniConfig, m.Name, m.rest, m.port, dir, raft, bin, settings))
+		m.config = fmt.Sprintf(patroniConfig, m.Name, m.rest, m.port, dir, raft, bin, settings)
+		m.Process = p.start(t, "patroni", m.Name, m.config)
 		m.Await(t, role)
 	}
 	return p
@@ -158,6 +160,15 @@ func (m *PatroniMember) call(t testing.TB, method, path, body string) error {
 		return fmt.Errorf("%s: %s", response.Status, text)
 	}
 	return err
+}
+
+// SetTags replaces the member's tags, and makes Patroni reload them. They are entries of a YAML mapping in one line.
+func (m *PatroniMember) SetTags(t testing.TB, tags string) {
+	t.Helper()
+	if err := os.WriteFile(m.data+".yaml", []byte(m.config+"tags: {"+tags+"}\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	m.Signal(t, syscall.SIGHUP)
 }
 
 // Crash ends the member's PostgreSQL without a checkpoint, if it runs.

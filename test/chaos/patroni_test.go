@@ -34,7 +34,7 @@ func TestOneProcessLivesThroughPatroni(t *testing.T) {
 			for _, replication := range slices.Sorted(maps.Keys(modes)) {
 				part.Run(fmt.Sprintf("patroni-%s-%s-%d", replication, kind, seed), func(t *testing.T) {
 					t.Parallel()
-					c := &cluster{t: t, polls: kind == "poll", synchronous: replication != "async", seed: seed}
+					c := &cluster{t: t, polls: kind == "poll", synchronous: replication != "async", strict: replication == "strict", seed: seed}
 					c.start(kind, modes[replication])
 					c.suffer()
 				})
@@ -48,6 +48,7 @@ type cluster struct {
 	*env.System
 	t                  *testing.T
 	polls, synchronous bool
+	strict             bool
 	seed               uint64
 	leader, replica    *testkit.PatroniMember
 	bridge             *testkit.Process
@@ -141,14 +142,43 @@ func (c *cluster) failOver() {
 	}
 	c.leader.Crash()
 	c.leader, c.replica = c.replica, c.leader
+	if c.strict && !c.polls {
+		c.awaitSlotPassesClone()
+	}
 }
 
-// settle waits until the cluster is ready for the next event, and the bridge publishes.
-func (c *cluster) settle(after string) {
+// awaitSlotPassesClone waits until the slot needs no WAL from before the replica was cloned. If Patroni keeps restarting the replica
+// for lack of that WAL, it follows docs/high-availability.md.
+func (c *cluster) awaitSlotPassesClone() {
+	copies := func() int { return strings.Count(c.replica.Log(), "Copying logical slots") }
+	earlier := copies()
+	c.awaitStreaming("a failover")
+	cloned := testkit.Value[string](c.t, c.URL, "SELECT pg_current_wal_lsn()::text")
+	hasPassed := func() bool {
+		return c.holds(c.leader, "EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'tidegate' AND restart_lsn > '"+cloned+"')")
+	}
+
+	c.await("the slot passes the clone, or the replica keeps restarting", func() bool { return hasPassed() || copies() > earlier+3 })
+	if hasPassed() {
+		return
+	}
+
+	c.t.Log("the replica keeps restarting, and gets the tag nofailover")
+	c.replica.SetTags(c.t, "nofailover: true")
+	c.await("the slot passes the clone", hasPassed)
+	c.replica.SetTags(c.t, "")
+}
+
+func (c *cluster) awaitStreaming(after string) {
 	c.leader.Await(c.t, "/primary")
 	c.await("the replica streams after "+after, func() bool {
 		return c.holds(c.leader, "EXISTS (SELECT FROM pg_stat_replication WHERE usename = 'replicator' AND state = 'streaming' AND replay_lsn IS NOT NULL)")
 	})
+}
+
+// settle waits until the cluster is ready for the next event, and the bridge publishes.
+func (c *cluster) settle(after string) {
+	c.awaitStreaming(after)
 	if !c.polls {
 		now := testkit.Value[string](c.t, c.URL, "SELECT pg_current_wal_lsn()::text")
 		c.await("the copy of the slot advances after "+after, func() bool {
