@@ -31,7 +31,7 @@ func TestConsumersAreShownAsText(t *testing.T) {
 		INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, error)
 		SELECT '<i>billing</i>', 'a', 'app/public.outbox/' || id, 's', '{}', 'no customer <img src=x>' FROM outbox WHERE seq = 1`)
 	b := openBrowser(t, s.address)
-	b.await(time.Minute, shows("92 behind")+" && "+shows("<i>billing</i>: its handler"))
+	b.await(time.Minute, shows("92 behind")+" && "+shows("<i>billing</i>: it is not running, and has unread events, and its handler has failed"))
 	if b.eval(shows("are parked")) {
 		t.Errorf("the bridge has no parked row, but the page says:\n%s", b.text())
 	}
