@@ -59,6 +59,42 @@ func TestDrawnInterruptionsRepeatNoRow(t *testing.T) {
 	}
 }
 
+// A batch fills the memory, and is sent in parts. The poller knows that a row is too large, or learns that from the stream's refusal.
+func TestDrawnRefusalsHoldTheirAggregatesInLaterParts(t *testing.T) {
+	t.Parallel()
+	for seed := range testkit.Repeats(2, 12) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			dice := rand.New(rand.NewPCG(uint64(seed), 0))
+			s := newStepped(t)
+			p := s.open(byJSONPath) // a batch then has the rows of all partitions
+			p.budget.Limit = int64(700+dice.IntN(300)) << 10
+			if seed%2 == 0 { // as if the limit was set after the poller had read it
+				p.tables[0].Stream.MaxMsgSize = -1
+			}
+
+			want := map[string][]int{}
+			stopped := map[string]bool{}
+			for range 600 {
+				aggregate := strconv.Itoa(dice.IntN(20))
+				size := 1
+				if dice.IntN(60) == 0 {
+					size = 2000
+					stopped[aggregate] = true
+				}
+				if n := s.insert(aggregate, size); !stopped[aggregate] {
+					want[aggregate] = append(want[aggregate], n)
+				}
+			}
+
+			s.drain(p, 1000)
+			s.wantStored(want)
+			if len(p.parked.rows) != len(stopped) {
+				t.Errorf("%d rows are parked, want %d", len(p.parked.rows), len(stopped))
+			}
+		})
+	}
+}
+
 // After an interruption, whole batches of rows come before the stored ones. After a failover, the marks of several batches are gone.
 func TestStoredRowsAreFoundBeyondTheNextBatch(t *testing.T) {
 	t.Parallel()
