@@ -76,7 +76,7 @@ test_nats_server() {
 	own+='|TestDomainAndInboxPrefixAreUsed|TestTLS|TestMissingPermissionIsReported|TestWithdrawnCredentialsAreReported'
 	own+='|TestServerWithoutJetStreamIsRefusedWithAHint|TestSlowLoginIsRetried|TestLimitOfConnectionsIsRetried'
 	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
-	own+='|TestSubjectThatBeginsWithAWildcardNamesTheMissingKey'
+	own+='|TestSubjectThatBeginsWithAWildcardNamesTheMissingKey|TestAStreamKeepsOnlyWhatItsConsumersAreKnownToWant'
 	if [[ $version == 2.9.* ]]; then
 		own+='|^TestMessagesAreFoundUnderTransformedSubjects$' # subject transforms need 2.10
 		own+='|^TestLiftedLimitIsNoPurgeAndHidesNone$/^retention$' # so does a change of retention
