@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
@@ -85,7 +85,7 @@ func (r replay) run(t *testing.T, v view) (h heard) {
 
 	synctest.Test(t, func(t *testing.T) {
 		p := &player{replay: r, t: t, config: cfg, bridges: bridgesOf[v], chat: chat.New(t), began: time.Now()}
-		p.limits = relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler)).Limits
+		p.limits = bridgestatus.MonitorOptions(cfg, slog.New(slog.DiscardHandler)).Limits
 		p.started = map[string]time.Time{}
 		for _, s := range r.stretches {
 			p.play(s)

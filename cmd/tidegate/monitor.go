@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -65,7 +65,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("monitor: --json needs --once"), Hint: "without --once, /status serves JSON"}
 		}
 
-		o := relay.MonitorOptions(cfg, s.logger(cmd, cfg.Log))
+		o := bridgestatus.MonitorOptions(cfg, s.logger(cmd, cfg.Log))
 		o.All = true
 		if cfg.Polls() { // Every slot is then another's.
 			o.Slot, o.Outboxes = "", nil
@@ -91,7 +91,7 @@ func testNotify(ctx context.Context, out *screen.Screen, a *alert.Alerter) error
 }
 
 // takeForecasts replaces the forecasts of a single look by those of a bridge, which may be nil.
-func takeForecasts(reports []slotmonitor.Report, bridge *relay.Status) {
+func takeForecasts(reports []slotmonitor.Report, bridge *bridgestatus.Status) {
 	if bridge == nil || bridge.Slot == nil {
 		return
 	}
@@ -110,7 +110,7 @@ func takeForecasts(reports []slotmonitor.Report, bridge *relay.Status) {
 // monitorOnce prints the slots once. The exit code is 3 if any slot of the server is critical or lost. Those on standbys do not affect it. With
 // asJSON, out discards the text.
 func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o slotmonitor.Options, asJSON bool) error {
-	var bridge *relay.Status
+	var bridge *bridgestatus.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
 		bridge, _ = status.Ask(ctx, cfg, cfg.HTTP.Listen) // The bridge is optional.
 		if bridge == nil {

@@ -2,48 +2,15 @@ package relay
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
-
-// Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
-type Status struct {
-	Bridge slotmonitor.Bridge `json:"bridge"`
-	// Uptime is the age of the process in seconds, which shows a restart loop. It is 0 if an earlier release answers.
-	Uptime slotmonitor.Number `json:"uptime_seconds"`
-	// Slot is nil before the first report, and after a failed one.
-	Slot        *slotmonitor.Report `json:"slot"`
-	SlotUnknown string              `json:"slot_unknown,omitempty"`
-	// Server is set together with Slot.
-	Server *slotmonitor.Server `json:"server,omitempty"`
-	// Backlog is set by a polling source, which has no slot.
-	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
-	// Tables is set only while the bridge is active.
-	Tables []changes.Status `json:"tables,omitempty"`
-	// Unsent counts the rows that nothing will publish. It is set only while the bridge is active.
-	Unsent []slotmonitor.Unsent `json:"unsent,omitempty"`
-	// Skipped is the last value of unsent.Counter.Skipped.
-	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"`
-	// Uncounted has a sentence for each outbox whose part of Unsent is unknown or out of date.
-	Uncounted []string `json:"uncounted,omitempty"`
-	// Verified is set while the bridge is active with a slot.
-	Verified []records.Verification `json:"verified,omitempty"`
-	// Consumers is set while the bridge is active, once it has read them.
-	Consumers *consumers.Digest `json:"consumers,omitempty"`
-}
 
 var processStarted = time.Now()
 
@@ -68,8 +35,8 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 }
 
 // Status returns the status of the bridge. It is safe for concurrent use.
-func (b *Relay) Status() Status {
-	s := Status{Bridge: b.bridgeStatus(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
+func (b *Relay) Status() bridgestatus.Status {
+	s := bridgestatus.Status{Bridge: b.bridgeStatus(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
 	s.Uptime = slotmonitor.Number(time.Since(processStarted).Seconds())
 	s.Verified = b.metrics.Verified.Get()
 	if report := b.metrics.Consumers.Get(); report != nil {
@@ -144,7 +111,7 @@ func (b *Relay) withLostNATS(problems []health.Problem) []health.Problem {
 
 // watchSlot runs the slot monitor until ctx ends, whether or not a session is running.
 func (b *Relay) watchSlot(ctx context.Context) {
-	o := MonitorOptions(b.config, b.log)
+	o := bridgestatus.MonitorOptions(b.config, b.log)
 	o.Bridge = func(context.Context) *slotmonitor.Bridge {
 		own := b.bridgeStatus()
 		return &own
@@ -162,25 +129,4 @@ func (b *Relay) watchSlot(ctx context.Context) {
 		b.lastReport.set(reports, err)
 	}
 	slotmonitor.Watch(ctx, o)
-}
-
-// MonitorOptions returns the options for monitoring the configured slot. The bridge uses them, and so do commands that run
-// without one.
-func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
-	m := cfg.Monitor
-	at := source.SlotConfig(cfg, log)
-	o := slotmonitor.Options{
-		Log:     log,
-		Connect: func(ctx context.Context) (*pgx.Conn, error) { return source.ConnectPrimary(ctx, at, "guard") },
-		Slot:    cfg.Slot.Name, Publication: cfg.Slot.Publication, Interval: m.Interval,
-		Limits: slotmonitor.Limits{
-			Warn:     slotmonitor.Bound{Used: m.Warn.Used, ETA: m.Warn.ETA, Age: m.Warn.Age},
-			Critical: slotmonitor.Bound{Used: m.Critical.Used, ETA: m.Critical.ETA, Age: m.Critical.Age, Inactive: m.Critical.Inactive},
-			WALLimit: m.WALLimit,
-		},
-	}
-	for i := range cfg.Outboxes {
-		o.Outboxes = append(o.Outboxes, source.SpecOf(cfg, &cfg.Outboxes[i]))
-	}
-	return o
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
@@ -54,9 +55,9 @@ func monitoredSource(t *testing.T, more string) (cfg *config.Config, url string,
 }
 
 // awaitStatus waits until the status meets a condition, and returns it.
-func awaitStatus(t *testing.T, b *relay.Relay, what string, is func(relay.Status) bool) relay.Status {
+func awaitStatus(t *testing.T, b *relay.Relay, what string, is func(bridgestatus.Status) bool) bridgestatus.Status {
 	t.Helper()
-	var st relay.Status
+	var st bridgestatus.Status
 	testkit.Eventually(t, 30*time.Second, func() bool {
 		st = b.Status()
 		return is(st)
@@ -64,7 +65,7 @@ func awaitStatus(t *testing.T, b *relay.Relay, what string, is func(relay.Status
 	return st
 }
 
-func cause(st relay.Status) slotmonitor.Cause {
+func cause(st bridgestatus.Status) slotmonitor.Cause {
 	if st.Slot == nil || len(st.Slot.Causes) == 0 {
 		return slotmonitor.Cause{}
 	}
@@ -75,11 +76,11 @@ func cause(st relay.Status) slotmonitor.Cause {
 func TestHeartbeatReturnsThroughTheSlot(t *testing.T) {
 	cfg, _, _ := monitoredSource(t, "monitor: {interval: 1s}")
 	b := startMonitored(t, cfg)
-	st := awaitStatus(t, b, "a heartbeat", func(st relay.Status) bool { return st.Bridge.Heartbeat.Known() && st.Bridge.Heartbeat > 0 })
+	st := awaitStatus(t, b, "a heartbeat", func(st bridgestatus.Status) bool { return st.Bridge.Heartbeat.Known() && st.Bridge.Heartbeat > 0 })
 	if st.Bridge.Heartbeat > 5 {
 		t.Errorf("the round trip took %v s", st.Bridge.Heartbeat)
 	}
-	awaitStatus(t, b, "that nothing is left to publish", func(st relay.Status) bool {
+	awaitStatus(t, b, "that nothing is left to publish", func(st bridgestatus.Status) bool {
 		return st.Slot != nil && st.Slot.Level == slotmonitor.OK && st.Slot.Backlog != nil && st.Slot.Backlog.Rows == 0
 	})
 }
@@ -87,7 +88,7 @@ func TestHeartbeatReturnsThroughTheSlot(t *testing.T) {
 // The slot did not exist when the monitor first checked, and the next regular check is an hour away.
 func TestStatusShowsTheSlotAsActiveAtOnce(t *testing.T) {
 	cfg, _, _ := monitoredSource(t, "monitor: {interval: 1h}")
-	awaitStatus(t, startMonitored(t, cfg), "that its slot is read", func(st relay.Status) bool { return st.Slot != nil && st.Slot.Exists && st.Slot.Active })
+	awaitStatus(t, startMonitored(t, cfg), "that its slot is read", func(st bridgestatus.Status) bool { return st.Slot != nil && st.Slot.Exists && st.Slot.Active })
 }
 
 // The next regular check of the monitor is an hour away.
@@ -102,7 +103,7 @@ func TestStatusRequestCountsTheBacklog(t *testing.T) {
 	await := func(rows slotmonitor.Number) {
 		t.Helper()
 		testkit.Eventually(t, 20*time.Second, func() bool {
-			st, err := relay.Ask(t.Context(), cfg.HTTP.Listen)
+			st, err := bridgestatus.Ask(t.Context(), cfg.HTTP.Listen)
 			return err == nil && st.Slot != nil && st.Slot.Backlog != nil && st.Slot.Backlog.Rows == rows
 		}, "the backlog is %v rows", rows)
 	}
@@ -120,7 +121,7 @@ func TestStatusNamesTheTransactionThatBlocksSlotCreation(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := startMonitored(t, cfg)
-	waits := func(st relay.Status) bool {
+	waits := func(st bridgestatus.Status) bool {
 		return slices.ContainsFunc(st.Bridge.Problems, func(p health.Problem) bool {
 			return p.What == "slot" && strings.Contains(p.Why, fmt.Sprintf("pid %d (", writer.PgConn().PID()))
 		})
@@ -129,7 +130,7 @@ func TestStatusNamesTheTransactionThatBlocksSlotCreation(t *testing.T) {
 	if _, err := writer.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
-	awaitStatus(t, b, "that it no longer waits", func(st relay.Status) bool { return st.Bridge.Role == "active" && len(st.Bridge.Problems) == 0 })
+	awaitStatus(t, b, "that it no longer waits", func(st bridgestatus.Status) bool { return st.Bridge.Role == "active" && len(st.Bridge.Problems) == 0 })
 }
 
 func TestStatusReportsThatNATSIsDown(t *testing.T) {
@@ -138,14 +139,14 @@ func TestStatusReportsThatNATSIsDown(t *testing.T) {
 	awaitStatus(t, b, "that it streams", isStreaming)
 	nats.Stop(t)
 	testkit.Exec(t, url, insertRow)
-	st := awaitStatus(t, b, "that NATS is down", func(st relay.Status) bool {
+	st := awaitStatus(t, b, "that NATS is down", func(st bridgestatus.Status) bool {
 		return cause(st).Kind == slotmonitor.CauseNATSDown && st.Slot.Backlog != nil && st.Slot.Backlog.Rows > 0
 	})
 	if st.Bridge.NATSDown == "" || st.Slot.Backlog.Rows != 1 {
 		t.Errorf("%+v, %+v", st.Bridge, st.Slot.Backlog)
 	}
 	nats.Start(t)
-	awaitStatus(t, b, "no cause and no backlog", func(st relay.Status) bool { return len(st.Slot.Causes) == 0 && st.Slot.Backlog.Rows == 0 })
+	awaitStatus(t, b, "no cause and no backlog", func(st bridgestatus.Status) bool { return len(st.Slot.Causes) == 0 && st.Slot.Backlog.Rows == 0 })
 }
 
 func TestStatusNamesTheSlowStage(t *testing.T) {
@@ -154,21 +155,21 @@ func TestStatusNamesTheSlowStage(t *testing.T) {
 	proxy, through := testkit.ProxyURL(t, nats.BridgeURL())
 	cfg.NATS.URL = through
 	b := startMonitored(t, cfg)
-	awaitStatus(t, b, "that it is active", func(st relay.Status) bool { return st.Bridge.Role == "active" })
+	awaitStatus(t, b, "that it is active", func(st bridgestatus.Status) bool { return st.Bridge.Role == "active" })
 	proxy.Slow(200*time.Millisecond, 0)
 	testkit.Exec(t, url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', 'o'||(i%200), 'placed', to_jsonb(repeat('x', 1000)) FROM generate_series(1, 20000) i`)
-	st := awaitStatus(t, b, "which stage is slow", func(st relay.Status) bool { return cause(st).Kind == slotmonitor.CauseSlow })
+	st := awaitStatus(t, b, "which stage is slow", func(st bridgestatus.Status) bool { return cause(st).Kind == slotmonitor.CauseSlow })
 	if text := cause(st).Text; !strings.Contains(text, "stage publish") {
 		t.Errorf("the cause is %q", text)
 	}
 	t.Logf("%s; %+v", cause(st).Text, st.Bridge)
 	proxy.Slow(0, 0)
-	awaitStatus(t, b, "no backlog", func(st relay.Status) bool { return st.Slot.Backlog != nil && st.Slot.Backlog.Rows == 0 })
+	awaitStatus(t, b, "no backlog", func(st bridgestatus.Status) bool { return st.Slot.Backlog != nil && st.Slot.Backlog.Rows == 0 })
 }
 
 // isStreaming reports whether the bridge reads its slot, and has completed the initial copy.
-func isStreaming(st relay.Status) bool {
+func isStreaming(st bridgestatus.Status) bool {
 	reads := st.Bridge.Role == "active" && st.Slot != nil && st.Slot.Active
 	return reads && st.Slot.Backlog != nil && st.Slot.Backlog.Rows.Known()
 }
@@ -185,7 +186,7 @@ func TestStandbyOfAnInterruptedReplayCallsTheBacklogUnknown(t *testing.T) {
 	resume()
 	endCleanly(t, replay)
 	standby := startMonitored(t, inprocess.Load(t, s.Config, nil))
-	st := awaitStatus(t, standby, "a standby with a backlog", func(st relay.Status) bool {
+	st := awaitStatus(t, standby, "a standby with a backlog", func(st bridgestatus.Status) bool {
 		return st.Bridge.Role == string(health.RoleStandby) && st.Slot != nil && st.Slot.Backlog != nil
 	})
 	if !strings.Contains(st.Slot.Backlog.Why, "is not complete") {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -35,7 +36,7 @@ outboxes:
 `, testkit.Value[string](t, s.URL, "SELECT current_database()::text"), batches))
 	s.JS = s.NATS.JetStream(t)
 	b := startMonitored(t, s.Config)
-	awaitStatus(t, b, "that it is streaming", func(st relay.Status) bool { return st.Bridge.Role == string(health.RoleActive) })
+	awaitStatus(t, b, "that it is streaming", func(st bridgestatus.Status) bool { return st.Bridge.Role == string(health.RoleActive) })
 	return s, b
 }
 
@@ -80,7 +81,7 @@ func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
 	// These are more than may be sent without a checkpoint while no stream refuses.
 	testkit.Exec(t, s.URL, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 36000) i")
 	awaitMessages(t, s, "OTHER", 36000)
-	awaitStatus(t, b, "the full stream", func(st relay.Status) bool {
+	awaitStatus(t, b, "the full stream", func(st bridgestatus.Status) bool {
 		return slices.ContainsFunc(st.Bridge.Problems, func(p health.Problem) bool {
 			return strings.HasSuffix(p.Why, publish.ReasonStreamFull+" in OUTBOX")
 		})

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -32,7 +32,7 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 		"raise max_file_store, or lower the max_age of the server's streams")...)
 	all = append(all, f.reservedStorage(server)...)
 
-	running, err := relay.Ask(ctx, f.config.HTTP.Listen)
+	running, err := bridgestatus.Ask(ctx, f.config.HTTP.Listen)
 	if err != nil || running.Bridge.Source != f.config.Source.Name {
 		return all
 	}

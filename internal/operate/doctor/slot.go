@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
@@ -110,7 +110,7 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	}
 
 	all := f.retainedBySlot(v)
-	o := relay.MonitorOptions(f.config, nil)
+	o := bridgestatus.MonitorOptions(f.config, nil)
 	_, server := slotmonitor.NewSeries(o).Add(v, nil)
 	for _, other := range condition.OtherWAL(server, o.Limits) {
 		all = append(all, found(Warn, other.Reasons[0], step(Do, "%s", other.Hint)))

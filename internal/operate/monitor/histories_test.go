@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -146,7 +146,7 @@ func (o *oracle) run() {
 			v = &slotmonitor.View{At: v.At, WAL: v.WAL, Keep: v.Keep, Standby: true}
 		}
 		if o.has(wrongBridge) && !o.has(bridgeDown, natsDown) {
-			answer = &relay.Status{Bridge: slotmonitor.Bridge{Role: "standby", Ready: true}}
+			answer = &bridgestatus.Status{Bridge: slotmonitor.Bridge{Role: "standby", Ready: true}}
 		}
 		if findings, judged := monitor.judge.Findings(monitor.check(&o.world, v, answer)); judged {
 			alerter.Observe(findings)

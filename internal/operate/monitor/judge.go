@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
@@ -19,7 +19,7 @@ type Judge struct {
 	watch  condition.Watch
 
 	// active is the last answer that was not from a standby.
-	active   *relay.Status
+	active   *bridgestatus.Status
 	activeAt time.Time
 }
 
@@ -61,7 +61,7 @@ func (j *Judge) Facts(c Check) condition.Facts {
 
 // preferActive replaces the answer of a healthy standby by a recent one of the active bridge. One address may lead to both in turn.
 // It remembers each answer that is not a standby's. nil stays nil.
-func (j *Judge) preferActive(answer *relay.Status) *relay.Status {
+func (j *Judge) preferActive(answer *bridgestatus.Status) *bridgestatus.Status {
 	const recent = time.Minute
 	switch {
 	case answer == nil:

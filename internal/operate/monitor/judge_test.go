@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -47,7 +47,7 @@ func watchForAnHour(t *testing.T, change history) (room *chat.Chat) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	limits := relay.MonitorOptions(cfg, slog.Default()).Limits
+	limits := bridgestatus.MonitorOptions(cfg, slog.Default()).Limits
 
 	synctest.Test(t, func(t *testing.T) {
 		room = chat.New(t)
@@ -58,7 +58,7 @@ func watchForAnHour(t *testing.T, change history) (room *chat.Chat) {
 		for began := time.Now(); time.Since(began) < watchEnds; <-ticks {
 			c := Check{
 				Slots:  []slotmonitor.Report{slotWithoutLimit("tidegate", 4096)},
-				Answer: &relay.Status{Bridge: slotmonitor.Bridge{Role: "active", Ready: true}},
+				Answer: &bridgestatus.Status{Bridge: slotmonitor.Bridge{Role: "active", Ready: true}},
 			}
 			change(&c, time.Since(began)-troubleBegins)
 

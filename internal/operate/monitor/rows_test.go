@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -30,7 +30,7 @@ func TestOldOrParkedRowsAreCriticalOnlyIfEventsWait(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.bridge.Ready = true
-			seen := Check{Answer: &relay.Status{Bridge: c.bridge}, Backlog: &c.backlog}
+			seen := Check{Answer: &bridgestatus.Status{Bridge: c.bridge}, Backlog: &c.backlog}
 			j := NewJudge(cfg, slotmonitor.Limits{})
 			j.Findings(seen)
 			<-time.After(8 * time.Minute)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -24,7 +24,7 @@ type Check struct {
 	// Server may be nil. Its other slots are not used, because Slots has them too.
 	Server *slotmonitor.Server
 	// Answer is nil if no bridge of this source has answered.
-	Answer *relay.Status
+	Answer *bridgestatus.Status
 	// Backlog is that of polled tables, or nil. BacklogErr says why the monitor could not count it.
 	Backlog    *slotmonitor.Backlog
 	BacklogErr error
@@ -61,7 +61,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	o := w.options
 	defer o.Shared.Reset(ctx)
 
-	var answer *relay.Status
+	var answer *bridgestatus.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
 		answer = w.ask(ctx)
 		if answer == nil {
@@ -83,7 +83,7 @@ func (w *watcher) watch(ctx context.Context) error {
 }
 
 // ask returns the status of the bridge, or nil if none of this source answers.
-func (w *watcher) ask(ctx context.Context) *relay.Status {
+func (w *watcher) ask(ctx context.Context) *bridgestatus.Status {
 	answer, err := status.Ask(ctx, w.config, w.config.HTTP.Listen)
 	if err != nil && !w.asked {
 		w.options.Log.Info("no bridge answers: until one does, NATS, parked rows and consumers are not watched",

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -28,7 +28,7 @@ func TestAMonitorCountsTheBacklogOfABridgeThatHasDied(t *testing.T) {
 		return err == nil && answer.Backlog != nil
 	}, "the bridge reports its backlog")
 
-	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
+	o := bridgestatus.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Slot, o.Outboxes = "", nil
 	o.Interval = 50 * time.Millisecond
 	w, err := newWatcher(cfg, o, newLastSeen(health.NewRegistry(), o))

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
@@ -94,13 +94,13 @@ func (w *world) view() *slotmonitor.View {
 }
 
 // answer returns what the active bridge says, or nil.
-func (w *world) answer() *relay.Status {
+func (w *world) answer() *bridgestatus.Status {
 	if w.has(bridgeDown, deployment) {
 		w.bridgeBegan = time.Now()
 		return nil
 	}
 	uptime := time.Since(w.bridgeBegan)
-	a := &relay.Status{Bridge: slotmonitor.Bridge{Role: "active", Ready: true}, Uptime: slotmonitor.Number(uptime.Seconds())}
+	a := &bridgestatus.Status{Bridge: slotmonitor.Bridge{Role: "active", Ready: true}, Uptime: slotmonitor.Number(uptime.Seconds())}
 
 	b := &a.Bridge
 	if w.has(natsDown) {
@@ -135,11 +135,11 @@ type observer struct {
 }
 
 func (w *world) newObserver() observer {
-	o := relay.MonitorOptions(w.config, nil)
+	o := bridgestatus.MonitorOptions(w.config, nil)
 	return observer{slotmonitor.NewSeries(o), NewJudge(w.config, o.Limits)}
 }
 
-func (o observer) check(w *world, v *slotmonitor.View, answer *relay.Status) Check {
+func (o observer) check(w *world, v *slotmonitor.View, answer *bridgestatus.Status) Check {
 	if w.has(postgresDown) {
 		return Check{Answer: answer, Err: errors.New(chat.Secret)}
 	}

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
 func TestBridgeOfAnotherSourceIsToldFromNone(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode(relay.Status{Bridge: slotmonitor.Bridge{Source: "other"}})
+		json.NewEncoder(w).Encode(bridgestatus.Status{Bridge: slotmonitor.Bridge{Source: "other"}})
 	}))
 	defer server.Close()
 	var s Summary

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -75,7 +75,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 }
 
 // askBridge returns the answer of the configured bridge, or nil. It reads from the servers what no bridge reports.
-func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *relay.Status {
+func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *bridgestatus.Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		s.setUnanswered(err)
@@ -89,7 +89,7 @@ func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen stri
 }
 
 // recentSlot returns the report of a bridge that inspects its slot at an interval, or nil if it has no recent one.
-func recentSlot(answer *relay.Status, interval time.Duration) *slotmonitor.Report {
+func recentSlot(answer *bridgestatus.Status, interval time.Duration) *slotmonitor.Report {
 	if answer.Slot == nil || answer.SlotUnknown != "" {
 		return nil
 	}
@@ -101,7 +101,7 @@ func recentSlot(answer *relay.Status, interval time.Duration) *slotmonitor.Repor
 
 // inspectSlot reads the state of the slot from PostgreSQL.
 func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
-	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
+	o := bridgestatus.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
 	o.SeenServer = func(server *slotmonitor.Server) { st.Server = server }
 
@@ -134,8 +134,8 @@ func sessionFails(b *slotmonitor.Bridge) bool {
 }
 
 // Ask returns what the bridge at an address reports. If it is not the configured bridge, Ask returns an error.
-func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status, error) {
-	st, err := relay.Ask(ctx, listen)
+func Ask(ctx context.Context, cfg *config.Config, listen string) (*bridgestatus.Status, error) {
+	st, err := bridgestatus.Ask(ctx, listen)
 	if err != nil {
 		return nil, err
 	}
@@ -243,6 +243,6 @@ func readServer(ctx context.Context, src *source.Source) *slotmonitor.Server {
 	if err != nil {
 		return nil
 	}
-	_, server := slotmonitor.NewSeries(slotmonitor.Options{Limits: relay.MonitorOptions(src.Config, nil).Limits}).Add(v, nil)
+	_, server := slotmonitor.NewSeries(slotmonitor.Options{Limits: bridgestatus.MonitorOptions(src.Config, nil).Limits}).Add(v, nil)
 	return server
 }

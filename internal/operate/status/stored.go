@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -64,7 +64,7 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 // complete copies the answer of a bridge into the summary. A bridge knows its parked rows only while it publishes. Otherwise complete reads them
 // from NATS, and overwrites their numbers in answer. For a standby it then reads the gap and the unsent rows too. If the parked rows cannot be
 // read, it sets Facts.ParkedUnknown, and reads no more.
-func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
+func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *bridgestatus.Status) {
 	s.Facts.Unsent = answer.Unsent
 	s.Skipped = answer.Skipped
 	s.Uncounted = answer.Uncounted

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -39,7 +39,7 @@ type Summary struct {
 // summarize judges the facts.
 func (s *Summary) summarize() {
 	s.Facts.Now = time.Now()
-	s.Facts.Limits = relay.MonitorOptions(s.Facts.Config, nil).Limits
+	s.Facts.Limits = bridgestatus.MonitorOptions(s.Facts.Config, nil).Limits
 	s.Facts.Server = s.Server
 	s.Unsent = s.Facts.Unsent
 	s.ParkedUnknown = s.Facts.ParkedUnknown

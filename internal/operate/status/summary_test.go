@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -29,7 +29,7 @@ func TestOnlyARecentReportOnTheSlotIsBelieved(t *testing.T) {
 		unknown string
 		want    bool
 	}{{0, "", true}, {0, "refused", false}, {5 * time.Minute, "", false}, {-time.Hour, "", false}} {
-		answer := &relay.Status{Slot: &slotmonitor.Report{At: time.Now().Add(-c.age)}, SlotUnknown: c.unknown}
+		answer := &bridgestatus.Status{Slot: &slotmonitor.Report{At: time.Now().Add(-c.age)}, SlotUnknown: c.unknown}
 		if got := recentSlot(answer, time.Minute) != nil; got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
