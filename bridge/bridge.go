@@ -22,7 +22,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/runner"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -93,7 +93,7 @@ func (b *Bridge) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := runner.NewBridge(cfg, b.log)
+	r, err := service.New(cfg, b.log)
 	if err != nil {
 		return err
 	}

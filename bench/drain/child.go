@@ -11,7 +11,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
@@ -55,7 +55,7 @@ func profileBridge(ctx context.Context, file, profile string, log io.Writer) err
 	if err != nil {
 		return err
 	}
-	b, err := relay.New(cfg, slog.New(slog.NewTextHandler(log, nil)))
+	b, err := service.New(cfg, slog.New(slog.NewTextHandler(log, nil)))
 	if err != nil {
 		return err
 	}

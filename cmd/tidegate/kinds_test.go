@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -92,7 +92,7 @@ func TestInterruptedReplaySaysSo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
+	v, err := verify.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestInterruptedReplaySaysSo(t *testing.T) {
 	f := &replayFlags{verifyFlags: verifyFlags{settings: s}}
 	cmd := &cobra.Command{}
 	cmd.SetContext(ctx)
-	if err := f.replace(ctx, cmd, b, nil, missing.Window{}, true); err != nil {
+	if err := f.replace(ctx, cmd, v, missing.Window{}, true); err != nil {
 		t.Error(err)
 	}
 	wantAll(t, text.String(), []string{"stopped by a signal", "run this command again"})

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -21,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -61,17 +61,16 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 // withParkedOf is withParked for a configuration that is loaded already. It changes cfg.NATS.InboxPrefix.
 func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Context, *parked) error) error {
 	cfg.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
-	b, err := relay.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned errors
+	src, err := source.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned errors
 	if err != nil {
 		return err
 	}
-	defer b.Resources.Close()
-	conn, err := b.Resources.Source.DialNATS(ctx, publish.Hooks{})
+	conn, err := src.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return natsError(err)
 	}
 	defer conn.Close()
-	if err := checkFormat(ctx, b, conn); err != nil {
+	if err := checkFormat(ctx, src, conn); err != nil {
 		return err
 	}
 	p := &parked{source: cfg.Source.Name, conn: conn}
@@ -82,11 +81,11 @@ func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Conte
 }
 
 // checkFormat returns an error if the source's state is of another format, whose parked rows would be missed or misread.
-func checkFormat(ctx context.Context, b *relay.Relay, conn *publish.Conn) error {
-	if b.Resources.Source.Polls() {
-		return errorpolicy.ToExit(records.Of(b.Resources.Source, conn).CheckPolledFormat(ctx))
+func checkFormat(ctx context.Context, src *source.Source, conn *publish.Conn) error {
+	if src.Polls() {
+		return errorpolicy.ToExit(records.Of(src, conn).CheckPolledFormat(ctx))
 	}
-	cp, err := conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
+	cp, err := conn.ReadCheckpoint(ctx, src.Config.Source.Name)
 	if err != nil {
 		return natsError(err)
 	}

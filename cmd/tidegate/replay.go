@@ -8,10 +8,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -61,19 +62,22 @@ func newReplayCmd(s *settings) *cobra.Command {
 	f.json = addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return s.withBridge(cmd, func(cfg *config.Config, b *relay.Relay) error {
-			limitMemory(cfg)
-			v, err := verify.New(cfg, b.Resources.Log)
-			if err != nil {
-				return err
-			}
-			defer v.Close()
-			replay := func(ctx context.Context) error { return f.replay(ctx, cmd, b, v) }
-			if f.follow { // a bridge waits for connections
-				return replay(cmd.Context())
-			}
-			return verify.WithinConnectionLimit(cmd.Context(), cfg, replay)
-		})
+		cfg, _, err := s.load(cmd)
+		if err != nil {
+			return err
+		}
+		limitMemory(cfg)
+		v, err := verify.New(cfg, s.logger(cmd, cfg.Log))
+		if err != nil {
+			return err
+		}
+		defer v.Close()
+
+		replay := func(ctx context.Context) error { return f.replay(ctx, cmd, v) }
+		if f.follow { // a bridge waits for connections
+			return replay(cmd.Context())
+		}
+		return verify.WithinConnectionLimit(cmd.Context(), cfg, replay)
 	}
 	return cmd
 }
@@ -81,7 +85,7 @@ func newReplayCmd(s *settings) *cobra.Command {
 // replay chooses what the command does. A dry run only compares or counts. If the slot needs a replay, or an earlier one still owes the comparison
 // of the older rows, it calls replace. Otherwise it redelivers, or repairs as verify --repair does. The cases of a dry run must precede that of
 // replace, which ignores --dry-run.
-func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier) error {
+func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, v *verify.Verifier) error {
 	window, err := f.chosen(time.Now(), v.Source.Outboxes)
 	if err != nil {
 		return err
@@ -98,7 +102,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	f.checkZones(ctx, v)
 
 	end := f.settings.working("checking the slot")
-	needed, err := b.ReplayNeeded(ctx)
+	needed, err := start.ReplayNeeded(ctx, v.Source)
 	unfinished := false
 	mayFinishEarlier := !f.dryRun && !selectsRows
 	if err == nil && !needed && mayFinishEarlier {
@@ -124,7 +128,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		}
 		return err
 	case needed || unfinished:
-		return f.replace(ctx, cmd, b, v, window, needed)
+		return f.replace(ctx, cmd, v, window, needed)
 	case f.follow && v.Source.Polls():
 		return usage("replay: --follow is only for a lost slot, and this source polls its tables", "leave out --follow: the running bridge then publishes the missing rows; tidegate run starts one")
 	case f.follow:
@@ -140,14 +144,15 @@ const deletedAreLost = "Events whose rows were already deleted cannot be restore
 
 // replace creates a new slot if that is needed, and publishes the rows that the streams lack.
 // Without needed, it only finishes an earlier replay. With --follow it runs as the bridge until ctx ends, and prints no result.
-func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier, window missing.Window, needed bool) (err error) {
+func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window, needed bool) (err error) {
 	out := f.settings.out
 	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow}
-	b.SetReplay(replay)
 	if f.follow {
-		b.FinishReplay = func(ctx context.Context) error {
-			return verify.FinishInBridge(ctx, v.Source.Config, v.Source.Log, f.rate)
+		b, err := service.New(v.Source.Config, v.Source.Log)
+		if err != nil {
+			return err
 		}
+		b.SetReplay(replay)
 		printCaveats(out, f.noLeft)
 		return b.Run(ctx)
 	}
@@ -156,7 +161,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		replay.Progress = f.settings.showProgress
 		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
 		end := f.settings.working("creating the slot")
-		err = b.RunSessions(ctx)
+		err = relay.Replay(ctx, v.Source, replay)
 		end()
 		if err == nil && cmd.Context().Err() != nil { // exit code 0 also means "stopped on request"
 			f.settings.errs.Warn("stopped by a signal, so the replay may be unfinished: run this command again")

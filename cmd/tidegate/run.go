@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/runner"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
@@ -48,7 +48,7 @@ func logWarnings(w io.Writer, c config.Log, warnings []config.Problem) {
 
 // runBridge runs the configured bridge until ctx ends.
 func runBridge(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
-	b, err := runner.NewBridge(cfg, log)
+	b, err := service.New(cfg, log)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -132,18 +131,4 @@ func (s *settings) withVerifier(cmd *cobra.Command, do func(*verify.Verifier) er
 	}
 	defer v.Close()
 	return do(v)
-}
-
-// withBridge creates a bridge from the configuration, passes it to do, and closes it.
-func (s *settings) withBridge(cmd *cobra.Command, do func(*config.Config, *relay.Relay) error) error {
-	cfg, _, err := s.load(cmd)
-	if err != nil {
-		return err
-	}
-	b, err := relay.New(cfg, s.logger(cmd, cfg.Log))
-	if err != nil {
-		return err
-	}
-	defer b.Resources.Close()
-	return do(cfg, b)
 }

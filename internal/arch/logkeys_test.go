@@ -15,8 +15,11 @@ var storedLoggers = map[string][]string{
 	"inbox/inbox.go":                          {"inbox"},
 	"slot/config.go":                          {"slot"},
 	"internal/deliver/deliver.go":             {"internal/deliver"},
-	"internal/bridge/wal/pipeline/session.go": {"internal/bridge/wal", "internal/bridge/instance"},
 	"internal/bridge/wal/tablecopy/copier.go": {"internal/bridge/wal/tablecopy"},
+	"internal/bridge/wal/pipeline/session.go": { // all of wal but start, which logs without a session
+		"internal/bridge/wal/parker", "internal/bridge/wal/oldrows", "internal/bridge/wal/tablecopy", "internal/bridge/wal/pipeline",
+		"internal/bridge/wal/drift", "internal/bridge/wal/streamcheck", "internal/bridge/wal/format1", "internal/bridge/instance",
+	},
 }
 
 // TestNoLogRecordHasAKeyTwice exists because slog writes both values, and a parser keeps only one.

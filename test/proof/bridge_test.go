@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
@@ -116,7 +116,7 @@ func TestARowThatTheStreamHasJustLostIsNotMarked(t *testing.T) {
 			lose()
 		}
 	})
-	bridge, err := relay.New(s.config(), s.log())
+	bridge, err := service.New(s.config(), s.log())
 	s.must(err)
 	if err := bridge.Run(ctx); !publish.IsLoss(err) {
 		t.Errorf("the bridge ends with %v", err)
@@ -154,7 +154,7 @@ func TestAPurgeWithinABatchIsNoticedAndRemembered(t *testing.T) {
 		}
 	})
 	for _, which := range []string{"the bridge", "the next bridge"} {
-		bridge, err := relay.New(s.config(), s.log())
+		bridge, err := service.New(s.config(), s.log())
 		s.must(err)
 		if err := bridge.Run(ctx); !publish.IsLoss(err) || s.allMarked() {
 			t.Fatalf("%s ends with %v; the rows are marked: %t", which, err, s.allMarked())

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,9 +14,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+// CheckEvery is the interval at which a standby asks both servers, and at which failed checks are repeated.
+const CheckEvery = 2 * time.Second
 
 // Checker checks one configuration, again and again. Only one goroutine may use it at a time.
 type Checker struct {
@@ -100,4 +105,17 @@ func Hint(err error) string {
 		return "set outboxes[].columns to the table's columns"
 	}
 	return cmp.Or(exitcode.Hint(errorpolicy.ToExit(err)), "run tidegate doctor with this instance's configuration")
+}
+
+// Show reports the result of a check in the health report and the log, and returns whether it has passed.
+func Show(h *health.Health, log *slog.Logger, err error) bool {
+	if err == nil {
+		h.Clear(health.ProblemSetup)
+		return true
+	}
+	if !h.Reported(health.ProblemSetup) {
+		log.Warn("this instance could not publish; checking again", "error", err, "hint", Hint(err))
+	}
+	h.ReportCause(health.ProblemSetup, err.Error(), errorpolicy.Cause(err))
+	return false
 }

@@ -25,9 +25,15 @@ import (
 type Resources struct {
 	Source *source.Source
 	// Config and Log are those of Source.
-	Config      *config.Config
-	Log         *slog.Logger
-	Conn        *publish.Conn
+	Config *config.Config
+	Log    *slog.Logger
+	// ForCommand is set if the bridge works for an operator's command, and not as a service.
+	ForCommand bool
+
+	// Conn is nil before DialNATS, and after CloseRefused has closed it.
+	Conn *publish.Conn
+	// retireConn keeps Conn from updating Link any longer.
+	retireConn  func()
 	Checkpoints *publish.Checkpoints
 	// Bucket is the KV bucket of parked rows.
 	Bucket *publish.Stream
@@ -46,10 +52,14 @@ type Resources struct {
 	Tally *tally.Tally
 	// Began is called when a session begins to publish.
 	Began func()
+	// HasRun is set if a session has begun to publish, or to stand by, since the last error.
+	HasRun atomic.Bool
 
 	Guard *owner.Guard
 	// Server is the PostgreSQL server that the last start has found.
-	Server  owner.Server
+	Server owner.Server
+	// refused notes when this process last found the source published from another server.
+	refused owner.Contest
 	contest *contest
 	damage  *damage
 	layers  *layers

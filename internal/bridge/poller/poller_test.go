@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -83,7 +83,7 @@ func (e *pollEnv) load(text string) *config.Config {
 
 // bridge is a running bridge.
 type bridge struct {
-	*relay.Relay
+	*service.Service
 	t      *testing.T
 	cancel context.CancelFunc
 	done   chan error
@@ -112,7 +112,7 @@ func (l *logText) has(text string) bool {
 func (e *pollEnv) start(text string, logs ...io.Writer) *bridge {
 	e.t.Helper()
 	log := &logText{}
-	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(io.MultiWriter(append(logs, e.t.Output(), log)...), nil)))
+	r, err := service.New(e.load(text), slog.New(slog.NewTextHandler(io.MultiWriter(append(logs, e.t.Output(), log)...), nil)))
 	if err != nil {
 		e.t.Fatal(err)
 	}

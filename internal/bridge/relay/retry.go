@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -18,34 +19,35 @@ import (
 
 // retrySessions runs sessions one after another until ctx ends, an error is permanent, or a replay that is not to go on streaming has ended. It
 // then closes the connection to NATS.
-func (b *Relay) retrySessions(ctx context.Context) error {
-	defer b.Resources.Close()
+func (r *Relay) retrySessions(ctx context.Context) error {
+	res := r.Resources
+	defer res.Close()
 	backoff := retry.Backoff{First: retryMin, Max: retryMax}
 	delay := backoff.First
 	var policy errorpolicy.Policy
 	for {
 		attemptedAt := time.Now()
-		drops := b.link.State().Drops
-		err := b.start(ctx)
+		drops := res.Link.State().Drops
+		err := r.attempt(ctx)
 		if ctx.Err() != nil {
 			return stopped(err)
 		}
 
-		b.postgresFault.Store(errorpolicy.PostgresFault(err))
-		// Resources.Began and standBy set this flag. It is false if the attempt has failed before it published or stood by.
-		wasRunning := b.began.Swap(false)
-		if wasRunning && !b.isCommand() { // a command reports its errors at once
+		r.postgresFault.Store(errorpolicy.PostgresFault(err))
+		// It is false if the attempt has failed before it published or stood by.
+		wasRunning := res.HasRun.Swap(false)
+		if wasRunning && !res.ForCommand { // a command reports its errors at once
 			policy.Running()
 		}
-		if b.health.WasReady() {
+		if res.Health.WasReady() {
 			policy.Ready()
 		}
 
 		if errors.Is(err, pipeline.ErrReplayed) {
-			if b.replay.Missing == 0 {
+			if r.withSlot.Replay.Missing == 0 {
 				return nil
 			}
-			return errorpolicy.ToExit(b.replay.CountParked(ctx, b.Resources))
+			return errorpolicy.ToExit(r.withSlot.Replay.CountParked(ctx, res))
 		}
 		if startsAgainAtOnce(err) {
 			delay = backoff.First
@@ -53,33 +55,33 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 
 		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
-		refused := b.link.State().Fatal
-		// Read this before closeRefused: without a connection it is always false, and a lost one would be counted twice.
-		disconnected := b.disconnectedSince(drops)
+		refused := res.Link.State().Fatal
+		// Read this before CloseRefused: without a connection it is always false, and a lost one would be counted twice.
+		disconnected := res.DisconnectedSince(drops)
 		if refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) {
 			err = errorpolicy.Closed(refused)
-			b.closeRefused()
+			res.CloseRefused()
 		}
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
 		slotJustLost := source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
-		retryable := b.awaitsPromotion(err) || slotJustLost
+		retryable := r.withSlot.AwaitsPromotion(err) || slotJustLost
 		if fatal := policy.Fatal(err); fatal != nil && !retryable {
 			return fatal
 		}
 
 		side, reason := errorpolicy.Reason(err)
-		counted := side == string(errorpolicy.SideNATS) && disconnected // by the hook that dialNATS has set
+		counted := side == string(errorpolicy.SideNATS) && disconnected // by the hook that DialNATS has set
 		if wasRunning && !counted {
-			b.metrics.Reconnects.WithLabelValues(side, reason).Inc()
+			res.Metrics.Reconnects.WithLabelValues(side, reason).Inc()
 		}
-		if side == string(errorpolicy.SideNATS) && b.conn() == nil {
-			b.link.Unreached(err)
+		if side == string(errorpolicy.SideNATS) && res.Conn == nil {
+			res.Link.Unreached(err)
 		}
 
 		if time.Since(attemptedAt) > retryReset {
 			delay = backoff.First
 		}
-		b.reportRetry(err, delay)
+		r.reportRetry(err, delay)
 		if retry.Sleep(ctx, retry.Jitter(delay, 50, 100)) != nil {
 			return nil
 		}
@@ -89,7 +91,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 
 // startsAgainAtOnce reports whether a session has ended only to look at the servers anew, which is no failure.
 func startsAgainAtOnce(err error) bool {
-	if errors.Is(err, errStartAgain) {
+	if errors.Is(err, instance.ErrStartAgain) {
 		return true
 	}
 	setupChanged := errors.Is(err, inflight.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)
@@ -97,19 +99,20 @@ func startsAgainAtOnce(err error) bool {
 }
 
 // reportRetry shows the error of a session in the health report and in the log.
-func (b *Relay) reportRetry(err error, delay time.Duration) {
-	if link := b.link.State(); b.conn() != nil && !link.Up {
+func (r *Relay) reportRetry(err error, delay time.Duration) {
+	res := r.Resources
+	if link := res.Link.State(); res.Conn != nil && !link.Up {
 		err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 	}
 	why := errorpolicy.Describe(err)
-	if b.Resources.ReportDamage(err) { // that report has the key and the step
+	if res.ReportDamage(err) { // that report has the key and the step
 		why = kvrecord.Damage(err).Holds + " is damaged"
 	}
-	b.health.ReportCause(health.ProblemSession, why, errorpolicy.Cause(err))
+	res.Health.ReportCause(health.ProblemSession, why, errorpolicy.Cause(err))
 	if errors.Is(err, errorpolicy.ErrWiped) || pgsession.IsStandby(err) {
-		b.health.Disprove()
+		res.Health.Disprove()
 	}
-	log := b.log
+	log := res.Log
 	if hint := errorpolicy.WaitingHint(err); hint != "" {
 		log = log.With("hint", hint)
 	}

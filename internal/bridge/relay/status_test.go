@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -26,9 +26,9 @@ publish: {max_in_flight_bytes: 4MiB, max_row: 1MiB}
 `
 
 // startMonitored starts a bridge whose status the test can read.
-func startMonitored(t *testing.T, cfg *config.Config) *relay.Relay {
+func startMonitored(t *testing.T, cfg *config.Config) *service.Service {
 	t.Helper()
-	b, err := relay.New(cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	b, err := service.New(cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func monitoredSource(t *testing.T, more string) (cfg *config.Config, url string,
 }
 
 // awaitStatus waits until the status meets a condition, and returns it.
-func awaitStatus(t *testing.T, b *relay.Relay, what string, is func(bridgestatus.Status) bool) bridgestatus.Status {
+func awaitStatus(t *testing.T, b *service.Service, what string, is func(bridgestatus.Status) bool) bridgestatus.Status {
 	t.Helper()
 	var st bridgestatus.Status
 	testkit.Eventually(t, 30*time.Second, func() bool {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -18,7 +18,7 @@ import (
 )
 
 // startTwoStreams starts a bridge that publishes table outbox to stream OUTBOX, and table other to stream OTHER.
-func startTwoStreams(t *testing.T, batches bool) (*inprocess.System, *relay.Relay) {
+func startTwoStreams(t *testing.T, batches bool) (*inprocess.System, *service.Service) {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
 	s := &inprocess.System{URL: pg.PlainDatabase(t), NATS: inprocess.LeastPrivilegeNATS(t)}

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -39,7 +39,7 @@ type tableLife struct {
 	inprocess.System
 	t       *testing.T
 	natsURL string
-	relay   *relay.Relay
+	relay   *service.Service
 	replay  *oldrows.ReplayOptions
 }
 
@@ -64,14 +64,16 @@ func (s *tableLife) config(text string) *config.Config {
 // run starts a bridge, and waits until it streams. stop requires a clean end.
 func (s *tableLife) run(text string) (stop func()) {
 	s.t.Helper()
-	b, err := relay.New(s.config(text), slog.New(slog.NewTextHandler(s.t.Output(), nil)))
+	b, err := service.New(s.config(text), slog.New(slog.NewTextHandler(s.t.Output(), nil)))
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	b.SetReplay(s.replay)
+	if s.replay != nil {
+		b.SetReplay(s.replay)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	running := &inprocess.Bridge{Cancel: cancel, Done: make(chan error, 1)}
-	go func() { running.Done <- b.RunSessions(ctx) }()
+	go func() { running.Done <- b.Relay.RunSessions(ctx) }()
 	s.relay, stop = b, func() {
 		if err := running.End(s.t); err != nil {
 			s.t.Fatal(err)

@@ -28,11 +28,7 @@ func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
 	}
 
 	starting, started := context.WithTimeout(ctx, unusedAfter)
-	began := b.Resources.Began
-	b.Resources.Began = func() {
-		began()
-		started()
-	}
+	b.OnBegan(started)
 
 	// Only stop ends it. If an interrupt did, ended would report that as a failure.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -294,4 +295,13 @@ func when(t time.Time) string {
 		return "no row yet"
 	}
 	return t.UTC().Format(time.RFC3339)
+}
+
+// WithPosition adds to a *publish.LostError the outbox position up to which all rows were stored according to the checkpoint.
+func WithPosition(err error, cp *publish.Checkpoint) error {
+	if lost := (*publish.LostError)(nil); !errors.As(err, &lost) || cp.Position.IsZero() {
+		return err
+	}
+	return fmt.Errorf("%w; according to the checkpoint, every row up to position %s (%s, committed %s) was stored",
+		err, cp.Position, cp.Position.Commit, cp.CommittedAt.UTC().Format(time.RFC3339))
 }

@@ -19,7 +19,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/console"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
@@ -55,7 +55,7 @@ func load(t *testing.T, postgres, nats string) *config.Config {
 // runBridge runs a bridge until the test ends.
 func runBridge(t *testing.T, cfg *config.Config) {
 	t.Helper()
-	bridge, err := relay.New(cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	bridge, err := service.New(cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -25,7 +25,7 @@ func TestDoctorFindsNoFailureBesideARunningBridge(t *testing.T) {
 			t.Errorf("before the first start, with the permissions that init prints: %+v", f)
 		}
 	}
-	b, err := relay.New(s.load(), testLog())
+	b, err := service.New(s.load(), testLog())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 
 // checkChanges checks each table of tables[] with run's own code.
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Tables {
+	for i, o := range f.source.Tables {
 		published := f.changes(ctx, i, o).of(o.Changes.Table)
 		all = append(all, f.withRealGeometries(ctx, o, published)...)
 		if o.Shape != nil && o.Shape.LackingValue() != "" {
@@ -151,6 +151,6 @@ func (f *Facts) moveTo(from, to string) (steps []Step) {
 		}
 	}
 	add("outboxes", f.outboxes)
-	add("tables", f.bridge.Resources.Source.Tables)
+	add("tables", f.source.Tables)
 	return steps
 }

@@ -12,7 +12,7 @@ import (
 
 // checkDue warns about a column that delays rows, and that the configuration does not wait for.
 func checkDue(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil || t.outbox.Due != "" {
 			continue

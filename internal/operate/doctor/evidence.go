@@ -25,7 +25,7 @@ type mappingCheck struct {
 
 // checkEvidence applies to an existing file the checks that init applies to its guesses.
 func checkEvidence(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if !t.readable() || t.outbox == nil {
 			continue // other checks report these

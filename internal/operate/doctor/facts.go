@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -23,7 +22,7 @@ import (
 type Facts struct {
 	config   *config.Config
 	options  Options
-	bridge   *relay.Relay
+	source   *source.Source
 	outboxes []*source.Outbox // in the order of config.Outboxes; "outbox i" is an index of both
 	slot     slot.Config
 	provider string
@@ -75,12 +74,12 @@ const (
 // readFacts reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
 // running bridge does not look like a divergence. Its only error is an invalid configuration. The caller must close the result.
 func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
-	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
+	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
 
-	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Resources.Source.Outboxes, slot: b.Resources.Source.Slot, provider: o.Provider}
+	f := &Facts{config: cfg, options: o, source: src, outboxes: src.Outboxes, slot: src.Slot, provider: o.Provider}
 	f.readPostgresFacts(ctx)
 	f.awaitPatroni(ctx)
 	f.readNATSFacts(ctx)
@@ -134,7 +133,7 @@ func (f *Facts) readReplication(ctx context.Context) {
 
 	if f.server.Slot != nil && f.lacksCheckpoint() { // it may be stored under another source name
 		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
-			return earlier.In(f.bridge.Resources.Source, f.nats).CheckName(ctx, f.walsender.Identity)
+			return earlier.In(f.source, f.nats).CheckName(ctx, f.walsender.Identity)
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -77,7 +78,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 func (f *Facts) readNATSFacts(ctx context.Context) {
 	connect, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	f.nats, f.natsErr = f.bridge.Resources.Source.DialNATS(connect, publish.Hooks{Refused: f.refusals.record})
+	f.nats, f.natsErr = f.source.DialNATS(connect, publish.Hooks{Refused: f.refusals.record})
 	if f.natsErr != nil {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
@@ -87,16 +88,16 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})
-	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return records.Of(f.bridge.Resources.Source, f.nats).CheckKind(ctx) })
+	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return records.Of(f.source, f.nats).CheckKind(ctx) })
 
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
 	if f.checkpoint != nil && f.tablesErr == nil {
-		f.tablesErr = f.bridge.Resources.Source.DescribeTablesOf(ctx, f.sql, f.checkpoint)
+		f.tablesErr = f.source.DescribeTablesOf(ctx, f.sql, f.checkpoint)
 	}
 
-	for _, o := range f.bridge.Resources.Source.All() {
+	for _, o := range f.source.All() {
 		for _, filter := range o.Filters() {
 			for _, subject := range f.config.SubjectsWithin(o.StreamName, filter) {
 				f.addStream(o.StreamName, subject)
@@ -149,7 +150,7 @@ func (f *Facts) addStream(name, subject string) {
 func (f *Facts) readStream(ctx context.Context, s *stream) {
 	before := time.Now()
 	s.err = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		s.review, err = f.bridge.ReviewStream(ctx, f.nats, s.name, f.checkpoint)
+		s.review, err = start.ReviewStream(ctx, f.source, f.nats, s.name, f.checkpoint)
 		return err
 	})
 	if s.err != nil {

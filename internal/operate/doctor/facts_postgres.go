@@ -257,7 +257,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 		}
 	}
 
-	for _, o := range f.bridge.Resources.Source.Outboxes {
+	for _, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		t.outbox, t.outboxErr = outboxsql.Open(ctx, f.sql, o.Spec())
 	}
@@ -269,7 +269,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 		}
 		f.tables[c.Table] = t
 	}
-	return f.bridge.Resources.Source.DescribeTables(ctx, f.sql)
+	return f.source.DescribeTables(ctx, f.sql)
 }
 
 // readTable reads the facts of schema.table, except outbox and outboxErr. exists is true only for an ordinary or partitioned table.

@@ -15,7 +15,7 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 	if !f.isBeforeFirstStart(ctx) {
 		return nil
 	}
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		p, err := f.plan(ctx, o.Table.Name)
 		if err != nil {
 			all = append(all, couldNotSample("what the first start does with its rows", err).of(o.Table.Name))
@@ -60,7 +60,7 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 
 	var never bool
 	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		never, err = records.Of(f.bridge.Resources.Source, f.nats).NeverPolled(ctx)
+		never, err = records.Of(f.source, f.nats).NeverPolled(ctx)
 		return err
 	})
 	return never || err != nil // other checks report what NATS refuses
@@ -78,7 +78,7 @@ func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error)
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.
 func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil {
 			continue

@@ -95,7 +95,7 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 
 	var gap *records.OpenGap
 	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		gap, err = records.Of(f.bridge.Resources.Source, f.nats).ReadGap(ctx)
+		gap, err = records.Of(f.source, f.nats).ReadGap(ctx)
 		return err
 	})
 	if damaged := kvrecord.Damage(err); damaged != nil {

@@ -40,7 +40,7 @@ func checkGrowth(ctx context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the tables", f.tablesErr))
 	}
 	var all []Finding
-	for _, o := range f.bridge.Resources.Source.Kept() {
+	for _, o := range f.source.Kept() {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil { // the check "columns" reports that
 			continue

@@ -8,7 +8,7 @@ import (
 
 // checkOrder says for each outbox what its table allows, and prints the fix for what it lacks.
 func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil { // the checks of table and columns report it
 			continue

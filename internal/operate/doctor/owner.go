@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
@@ -11,9 +12,9 @@ import (
 // checkOwner reports what run would find out about another owner of the source, the slot or the polled rows, or about
 // other message ids that they had.
 func checkOwner(ctx context.Context, f *Facts) []Finding {
-	err := f.bridge.OwnerError(ctx, f.sql, f.nats, f.server)
+	err := start.OwnerError(ctx, f.source, f.sql, f.nats, f.server)
 	if err == nil {
-		err = earlier.In(f.bridge.Resources.Source, f.nats).CheckIDs(ctx, f.sql)
+		err = earlier.In(f.source, f.nats).CheckIDs(ctx, f.sql)
 	}
 	switch {
 	case errorpolicy.IsCoded(err):

@@ -18,7 +18,7 @@ import (
 // checkPreviousPlace warns about an outbox of features whose events do not say where a feature was.
 func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
 	captures, _ := capture.List(ctx, f.sql) // checkCapture reports the error
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if o.Features == nil || t == nil || t.outbox == nil {
 			continue

@@ -16,7 +16,7 @@ import (
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
 func checkPolling(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		for _, finding := range f.polling(ctx, i, o) {
 			all = append(all, finding.of(o.Table.Name))
 		}

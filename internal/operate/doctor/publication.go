@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -41,7 +42,7 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 // checkpoint. A recovery needs a correct publication, so they follow the fix of the last failed finding in tables, which is changed in place. If
 // none has failed, they get a finding of their own. A missing or lost slot is left to other checks.
 func (f *Facts) withDriftRecovery(ctx context.Context, tables []Finding) []Finding {
-	drifted := f.bridge.DriftError(ctx, f.sql, f.server, f.checkpoint)
+	drifted := start.DriftError(ctx, f.source, f.sql, f.server, f.checkpoint)
 	if drifted == nil || f.server.Slot == nil || f.lostSlot() != nil {
 		return tables
 	}

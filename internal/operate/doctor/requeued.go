@@ -10,7 +10,7 @@ import (
 // checkStatusIndex offers the index with which the bridge finds rows that were set to pending again.
 func checkStatusIndex(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
-	for _, o := range f.bridge.Resources.Source.Outboxes {
+	for _, o := range f.source.Outboxes {
 		if o.Spec().MarkColumn() != "" && o.Replayable() == nil {
 			all = append(all, f.statusIndex(ctx, o).of(o.Table.Name))
 		}
@@ -30,7 +30,7 @@ func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
 	if t == nil {
 		return couldNotCheck("its indexes", err)
 	}
-	counter := unsent.Counter{Source: f.bridge.Resources.Source, Timeout: gatherTimeout}
+	counter := unsent.Counter{Source: f.source, Timeout: gatherTimeout}
 	create, err := counter.LackingIndexes(ctx, f.sql, f.nats, o, t)
 	if err != nil {
 		return couldNotCheck("its indexes", err)

@@ -20,7 +20,7 @@ func (f *Facts) retention(ctx context.Context, o *source.Outbox, t *tableFacts) 
 	var all []Finding
 	switch {
 	case t.outbox.CreatedName() == "":
-		i := slices.Index(f.bridge.Resources.Source.Outboxes, o)
+		i := slices.Index(f.source.Outboxes, o)
 		all = one(found(Warn, "tidegate maintain refuses it, because no column is mapped as created_at", t.dateRows(i)...))
 	case t.readable(): // other checks report the opposite
 		all = f.maintainNeeds(ctx, t.outbox)

@@ -34,7 +34,7 @@ type sample struct {
 
 // checkRows makes the messages of each outbox's newest rows, with run's own code.
 func checkRows(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Resources.Source.Outboxes {
+	for i, o := range f.source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if !t.readable() || t.outbox == nil {
 			continue // other checks report these
@@ -157,7 +157,7 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 // limitsOf returns a stream as run would find or create it. Without NATS, it has only the configured subjects.
 // maxPayload is the server's limit in bytes, or 0 if the stream is not known.
 func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
-	limits = &publish.Stream{Name: name, Subjects: f.bridge.Resources.Source.Subjects(name), MaxMsgSize: -1}
+	limits = &publish.Stream{Name: name, Subjects: f.source.Subjects(name), MaxMsgSize: -1}
 	for _, s := range f.streams {
 		if s.name == name && s.info != nil {
 			limits.Subjects = s.subjects

@@ -11,7 +11,7 @@ import (
 
 // checkSecrets warns of published columns that tidegate init would leave out.
 func checkSecrets(ctx context.Context, f *Facts) (all []Finding) {
-	for _, o := range f.bridge.Resources.Source.Tables {
+	for _, o := range f.source.Tables {
 		published := slices.Clone(o.Changes.Columns)
 		if o.Shape != nil {
 			for _, i := range o.Shape.Key {

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
@@ -165,7 +166,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 		return one(notChecked("there is no slot (start)"))
 	}
 
-	err := f.bridge.HistoryError(cp, f.walsender)
+	err := start.HistoryError(cp, f.walsender)
 	if err == nil {
 		return one(ok("the checkpoint of source %s belongs to this database", cp.Source))
 	}

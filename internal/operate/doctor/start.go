@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -30,7 +31,7 @@ func (f *Facts) start(ctx context.Context) []Finding {
 		return one(notChecked("source.name may be wrong (history)"))
 	}
 
-	if err := f.bridge.StartError(ctx, f.sql, f.server, f.stored); err != nil {
+	if err := start.Refusal(ctx, f.source, f.sql, f.nats, f.server, f.stored); err != nil {
 		return f.refusedStart(err)
 	}
 
@@ -51,11 +52,13 @@ func (f *Facts) refusedStart(err error) []Finding {
 	switch {
 	case isTimeout(err):
 		return one(couldNotCheck("how tidegate run would start", err))
-	case slices.ContainsFunc(f.bridge.Resources.Source.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
+	case slices.ContainsFunc(f.source.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
 		return one(notChecked("a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:
 		return one(found(Fail, fmt.Sprintf("slot %s does not exist, and slot.create is false", f.slot.Slot),
 			makeSlot(f.slot.Slot)))
+	case errors.Is(err, start.ErrPublishedBefore):
+		return one(found(Fail, oneLine(err), step(Config, "slot.snapshot: skip"), step(Do, "%s", exitcode.Hint(err))))
 	case exitcode.Code(err) == exitcode.Usage:
 		return one(found(Fail, oneLine(err), append(f.publishOlder(), step(Do, "%s", exitcode.Hint(err)))...))
 	case exitcode.Code(err) == exitcode.SlotLost:

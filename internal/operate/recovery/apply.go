@@ -154,17 +154,12 @@ func (r *Recovery) fixPublication(ctx context.Context, statement string) (again 
 // replay runs a bridge in this process until it has created the slot and published the missing rows. It sets r.lastReplay, which restore needs. An
 // interrupted bridge need not return an error, so ctx is checked too.
 func (r *Recovery) replay(ctx context.Context, done *Result) error {
-	b, err := relay.New(r.verifier.Source.Config, r.verifier.Source.Log)
-	if err != nil {
-		return err
-	}
 	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress, Memory: &r.memory}
 	o.Whole = !r.State.OnlyGap
 	o.OnWhole = r.o.OnWhole
 	o.Replan = func(found *missing.Found) { r.replan(found, false) }
-	b.SetReplay(o)
 	r.lastReplay = o
-	if err := b.RunSessions(ctx); err != nil {
+	if err := relay.Replay(ctx, r.verifier.Source, o); err != nil {
 		return err
 	}
 	done.Published += o.Missing - o.Parked

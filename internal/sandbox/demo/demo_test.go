@@ -21,7 +21,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/demo"
@@ -31,7 +31,7 @@ import (
 
 // runBridge runs the same bridge as "tidegate run".
 func runBridge(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
-	b, err := relay.New(cfg, log)
+	b, err := service.New(cfg, log)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -22,7 +22,7 @@ type Bridge struct {
 	Cancel context.CancelFunc
 	Done   chan error // receives the result of Run
 
-	relay *relay.Relay
+	relay *service.Service
 }
 
 // Start runs a bridge until the test ends.
@@ -37,7 +37,7 @@ func StartWithLogHook(t *testing.T, cfg *config.Config, onMessage func(message s
 	output := &testOutput{to: t.Output()}
 	t.Cleanup(output.discard)
 	log := slog.NewTextHandler(output, &slog.HandlerOptions{Level: slog.LevelDebug})
-	b, err := relay.New(cfg, slog.New(logHook{log, onMessage}))
+	b, err := service.New(cfg, slog.New(logHook{log, onMessage}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -17,7 +17,7 @@ import (
 // fullParkingEnv is a source whose bucket is too small for all rows, with a bridge whose status can be read.
 type fullParkingEnv struct {
 	*inprocess.Parking
-	relay *relay.Relay
+	relay *service.Service
 	end   func(t *testing.T)
 }
 
@@ -27,7 +27,7 @@ func newFullParkingEnv(t *testing.T, config string, before func(e *inprocess.Par
 	before(e.Parking)
 	e.Config = inprocess.LeastPrivilegeConfig(t, testkit.SharedPostgres(t), e.URL, e.NATS, config+"slot: {snapshot: publish, name: "+e.Slot+"}\n")
 	var err error
-	if e.relay, err = relay.New(e.Config, slog.New(slog.NewTextHandler(t.Output(), nil))); err != nil {
+	if e.relay, err = service.New(e.Config, slog.New(slog.NewTextHandler(t.Output(), nil))); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())

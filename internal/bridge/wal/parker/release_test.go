@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -29,7 +29,7 @@ func TestReplayedRowsDoNotOvertakeAParkedOne(t *testing.T) {
 	e.Insert("a", 4, 10)
 	e.Insert("b", 1, 10)
 	e.SetMaxMsgSize(10_000)
-	r, err := relay.New(e.Config, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	r, err := service.New(e.Config, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,13 +5,12 @@ import (
 	"maps"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -118,7 +117,7 @@ func (s *Session) hasNews(c *pendingCheckpoint) bool {
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if !c.onlyRenews {
 		if err := s.streamChecker.BeforeCheckpoint(ctx, c.newest, c.checkpoint.Streams); err != nil {
-			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
+			return errorpolicy.FromNATS(history.WithPosition(err, &c.checkpoint))
 		}
 	}
 	c.ends = s.streamChecker.Ends()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -218,7 +217,7 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	st.IgnoreOrderUpTo(cp.ForeignUpTo[st.Name])
 	st.SetLostUpTo(cp.Lost[st.Name])
 	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], covered); err != nil {
-		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &cp))
+		return errorpolicy.FromNATS(history.WithPosition(err, &cp))
 	}
 	tail, err := s.readAfterPassed(ctx, st, covered, passedEndsOf(&cp)[st.Name])
 	if err != nil {

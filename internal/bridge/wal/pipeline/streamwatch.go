@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -45,7 +46,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		})
 		cancel()
 		if err != nil && work.Err() == nil && isFinding(err) {
-			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &known.saved))
+			return errorpolicy.FromNATS(history.WithPosition(err, &known.saved))
 		}
 		if err != nil {
 			continue
@@ -111,5 +112,5 @@ func (s *Session) addLostRange(err error) error {
 			lost.To = max(s.Publisher.Highest(st).Seq, s.saved.Streams[st.Name].Seq)
 		}
 	}
-	return streamcheck.WithPosition(err, &s.saved)
+	return history.WithPosition(err, &s.saved)
 }

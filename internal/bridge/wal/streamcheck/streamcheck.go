@@ -5,10 +5,8 @@ package streamcheck
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -127,13 +125,4 @@ func (c *Checker) Suspected() bool { return c.suspected.Load() }
 // repetition succeeds, or Check does. A check that succeeds at once leaves Suspected as it is.
 func (c *Checker) ConfirmTwice(ctx context.Context, check func(context.Context) error) error {
 	return publish.ConfirmLoss(ctx, c.suspected.Store, func() error { return check(ctx) })
-}
-
-// WithPosition adds to a *publish.LostError the outbox position up to which all rows were stored according to the checkpoint.
-func WithPosition(err error, cp *publish.Checkpoint) error {
-	if lost := (*publish.LostError)(nil); !errors.As(err, &lost) || cp.Position.IsZero() {
-		return err
-	}
-	return fmt.Errorf("%w; according to the checkpoint, every row up to position %s (%s, committed %s) was stored",
-		err, cp.Position, cp.Position.Commit, cp.CommittedAt.UTC().Format(time.RFC3339))
 }

@@ -1,0 +1,107 @@
+package start
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// MayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
+func (s *Starter) MayReplaceSlot() bool {
+	return s.Replay != nil || s.config.Slot.OnLost == "replay"
+}
+
+func (s *Starter) replayOnly() bool { return s.Replay != nil && !s.Replay.Follow }
+
+// replayOptions returns s.Replay. A replay because of slot.on_lost uses the defaults.
+func (s *Starter) replayOptions() *oldrows.ReplayOptions {
+	if s.Replay != nil {
+		return s.Replay
+	}
+	return &oldrows.ReplayOptions{}
+}
+
+// gapTimeout bounds the counting of rows for an error message.
+const gapTimeout = 10 * time.Second
+
+// countGap returns, as text, how many rows of each outbox were created since the checkpoint, if that can be determined.
+func (s *Starter) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) string {
+	ctx, cancel := context.WithTimeout(ctx, gapTimeout)
+	defer cancel()
+	var parts []string
+	for _, o := range s.source.Outboxes {
+		if n, known := madeSince(ctx, sql, o, cp.CommittedAt); known {
+			parts = append(parts, fmt.Sprintf("%s: %s created since", o.Table.Name, units.Rows(n)))
+		} else {
+			parts = append(parts, o.Table.Name+": unknown")
+		}
+	}
+	for _, name := range s.source.TableNames() {
+		parts = append(parts, name+": unknown")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// madeSince counts the rows of an outbox by created_at. known is false if the table has no such column or the role cannot count
+// the rows.
+func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.Time) (n int64, known bool) {
+	t, err := outboxsql.Open(ctx, sql, o.Spec())
+	if err != nil || t.CreatedName() == "" || o.Replayable() != nil {
+		return 0, false
+	}
+	n, err = source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Created(">", since), t.Ours()))
+	return n, err == nil
+}
+
+// ReplayNeeded reports whether a new slot is needed: the slot is lost or missing, or a replay was started and not finished.
+// Otherwise a running bridge can publish the missing rows. It changes nothing, and returns an error if there is no checkpoint to
+// replay from or no outbox keeps its rows. Errors are *exitcode.Error.
+func ReplayNeeded(ctx context.Context, src *source.Source) (needed bool, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	if err := src.RequireKeptRows("replay"); err != nil && len(src.Tables) == 0 {
+		return false, err
+	}
+	if src.Polls() { // there is no slot to replace
+		return false, nil
+	}
+
+	sql, srv, err := src.Inspect(ctx)
+	lost := source.LostSlot(err)
+	if err != nil && lost == nil {
+		return false, err
+	}
+	source.CloseSQL(ctx, sql)
+
+	conn, err := src.DialNATS(ctx, publish.Hooks{})
+	if err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	defer conn.Close()
+	cp, err := conn.ReadCheckpoint(ctx, src.Config.Source.Name)
+	if err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	if history.UnlessRefused(cp, srv.Slot != nil) == nil {
+		return false, &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", src.Config.Source.Name),
+			Hint: "start a new source with tidegate run; otherwise " + incident.CheckpointLost.Advice(),
+		}
+	}
+	// With an unfinished replay, a slot that looks active may belong to a process that has died. That shows when the slot becomes
+	// free.
+	return cp.Phase == pipeline.PhaseReplay || srv.Slot == nil || lost != nil, nil
+}

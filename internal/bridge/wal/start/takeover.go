@@ -1,0 +1,25 @@
+package start
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// recordTakeovers records which rows are done already, for the outboxes that the slot has not published before. A record that was
+// lost is not made again, because it would hide missing rows from the repair.
+func (s *Starter) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
+	first := isFirst(next)
+	for _, o := range s.source.Outboxes {
+		s.res.RenewTakeover(ctx, o)
+		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
+			if err := s.res.Records().RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
