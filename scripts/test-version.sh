@@ -61,8 +61,9 @@ test_postgres() {
 		run docs -test.run TestFirstWeek
 	fi
 	run internal/pg/pgcatalog
+	run internal/pg/slotlock
 	run internal/pg/pgsession -test.run TestBalancer
-	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
+	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree|LeavesAStartAlone|OrphanedHolder'
 	run internal/accounting/unsent
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -13,7 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
 // cleanupTimeout limits the removal of an abandoned slot, and each query for blocking transactions.
@@ -27,18 +28,11 @@ type Created struct {
 	// Snapshot is the name for SET TRANSACTION SNAPSHOT, valid until Release. It is "" if none was requested.
 	Snapshot string
 
-	release sync.Once
-	pg      *pgconn.PgConn
+	loan *slotlock.Loan
 }
 
 // Release drops the snapshot. Transactions that have imported it keep it. Release may be called more than once.
-func (c *Created) Release() {
-	c.release.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = c.pg.Close(ctx)
-	})
-}
+func (c *Created) Release() { c.loan.Return() }
 
 // CreateTimeoutError means that creating the slot took too long. Blockers are the transactions it waited for. The slot was
 // removed, unless a wrapping error reports that it may be left behind.
@@ -90,18 +84,31 @@ func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
 	if err := sql.QueryRow(ctx, `SELECT current_setting('server_version_num')::int`).Scan(&version); err != nil {
 		return nil, fmt.Errorf("create slot %s: %w", c.Slot, classify(err, c))
 	}
-	pg, err := connectReplication(ctx, c)
+	loan, err := connectForCreation(ctx, c, export)
 	if err != nil {
 		return nil, err
 	}
-	created, err := creation{c, sql, pg}.run(ctx, createCommand(c, version, export))
+	created, err := creation{c, sql, loan.Conn}.run(ctx, createCommand(c, version, export))
 	if err != nil || !export {
-		(&Created{pg: pg}).Release()
+		loan.Return()
 	}
 	if err != nil {
 		return nil, err
 	}
+	created.loan = loan
 	return created, nil
+}
+
+// connectForCreation returns the connection on which the slot is created. An exported snapshot lasts only until the next command of its
+// connection, so it cannot use that of the start lock.
+func connectForCreation(ctx context.Context, c Config, export bool) (*slotlock.Loan, error) {
+	if !export {
+		return borrowReplication(ctx, c)
+	}
+	if err := slotlock.Check(ctx); err != nil {
+		return nil, err
+	}
+	return slotlock.Own(connectReplication(ctx, c))
 }
 
 // createCommand returns the command in the syntax of PostgreSQL 13, unless FAILOVER is wanted.
@@ -183,27 +190,43 @@ func (k creation) finish(r creationResult) (*Created, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create slot %s: %w", k.cfg.Slot, err)
 	}
-	return &Created{ConsistentPoint: point, Snapshot: r.slot.SnapshotName, pg: k.pg}, nil
+	return &Created{ConsistentPoint: point, Snapshot: r.slot.SnapshotName}, nil
 }
 
 // giveUp ends the creation and removes the slot. It returns why, with a warning if the slot may be left behind.
 func (k creation) giveUp(ctx context.Context, done <-chan creationResult, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	err := k.terminate(ctx)
-	if err == nil {
-		result := <-done
-		var refused *pgconn.PgError
-		if errors.As(result.err, &refused) && refused.Code == duplicateObject {
-			return why // the slot existed before: it is not ours to drop
-		}
-		err = DropSlot(ctx, k.sql, k.cfg.Slot)
+	if err := k.undo(ctx, done); err != nil {
+		return fmt.Errorf("%w (the slot may still exist: %w; look for %s in pg_replication_slots, and find out whether another program created it before you drop it)", why, err, k.cfg.Slot)
 	}
-	var missing *MissingSlotError
-	if err == nil || errors.As(err, &missing) {
-		return why
+	return why
+}
+
+// undo terminates the creation, and drops the slot if one of its LSNs proves that this creation has made it. The server itself removes a
+// slot whose creation has not finished, and another process may have created one of the same name since.
+func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
+	const reserved = `SELECT coalesce(min(restart_lsn::text), '') FROM pg_replication_slots WHERE slot_name = $1 AND active_pid = $2`
+	var restart string
+	if err := k.sql.QueryRow(ctx, reserved, k.cfg.Slot, int32(k.pg.PID())).Scan(&restart); err != nil {
+		return err
 	}
-	return fmt.Errorf("%w (the slot may still exist: %w; look for %s in pg_replication_slots, and find out whether another program created it before you drop it)", why, err, k.cfg.Slot)
+	if err := k.terminate(ctx); err != nil {
+		return err
+	}
+	result := <-done
+	if pgerr.Is(result.err, duplicateObject) { // the slot existed before
+		return nil
+	}
+
+	const drop = `SELECT count(*), count(CASE WHEN restart_lsn::text = $2 OR confirmed_flush_lsn::text = $3 THEN pg_drop_replication_slot(slot_name) END)
+		FROM pg_replication_slots WHERE slot_name = $1`
+	var found, dropped int
+	err := k.sql.QueryRow(ctx, drop, k.cfg.Slot, restart, result.slot.ConsistentPoint).Scan(&found, &dropped)
+	if err == nil && dropped < found {
+		return errors.New("nothing shows that this process has created it")
+	}
+	return err
 }
 
 // terminate ends the walsender that is creating the slot, and waits until it is gone.

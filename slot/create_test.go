@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +125,31 @@ func TestCancelledCreationKeepsAnExistingSlot(t *testing.T) {
 	}
 	if slots(t, c) != 1 {
 		t.Fatal("the slot of another instance was dropped")
+	}
+}
+
+// The creation has failed or finished, and another instance has since created a slot of the same name.
+func TestCancelledCreationDropsOnlyItsOwnSlot(t *testing.T) {
+	c := newSlot(t, testkit.SharedPostgres(t))
+	confirmed := testkit.Value[string](t, c.URL, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = $1", c.Slot)
+	for _, e := range []struct {
+		result creationResult
+		left   int
+	}{
+		{creationResult{err: io.ErrUnexpectedEOF}, 1},
+		{creationResult{slot: pglogrepl.CreateReplicationSlotResult{ConsistentPoint: "0/1"}}, 1},
+		{creationResult{slot: pglogrepl.CreateReplicationSlotResult{ConsistentPoint: confirmed}}, 0},
+	} {
+		pg, err := connectReplication(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan creationResult, 1)
+		done <- e.result
+		err = creation{c, testkit.Connect(t, c.URL), pg}.giveUp(t.Context(), done, context.Canceled)
+		if warns := strings.Contains(err.Error(), "may still exist"); slots(t, c) != e.left || warns != (e.left == 1) {
+			t.Errorf("%+v: %d slots are left, and the error is %v", e.result, slots(t, c), err)
+		}
 	}
 }
 

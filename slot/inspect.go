@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/rowlimit"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
@@ -173,7 +174,7 @@ func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
 	h.confirmed = state.Confirmed
 	h.walsender.PID = pid
 	var text string
-	const query = `SELECT pg_current_wal_flush_lsn()::text, coalesce((SELECT ` + backendStart + ` FROM pg_stat_activity a WHERE a.pid = $1), 0)`
+	const query = `SELECT pg_current_wal_flush_lsn()::text, coalesce((SELECT ` + slotlock.BackendStart + ` FROM pg_stat_activity a WHERE a.pid = $1), 0)`
 	if err := conn.QueryRow(ctx, query, int32(pid)).Scan(&text, &h.walsender.Since); err != nil {
 		return h, classify(err, c)
 	}

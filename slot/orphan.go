@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
 // Walsender identifies a server process, even if its PID is used again: the start time then differs. The zero value means none.
@@ -14,13 +16,10 @@ type Walsender struct {
 	Since int64
 }
 
-// backendStart is the SQL for Walsender.Since, given a row a of pg_stat_activity.
-const backendStart = `coalesce((extract(epoch FROM a.backend_start) * 1000000)::bigint, 0)`
-
 // Walsender returns the process that serves the session, once Start has returned.
 func (s *Stream) Walsender() Walsender { return s.walsender }
 
-// TerminateOrphan terminates w if it still holds the slot, and reports whether it did. If a client vanishes
+// TerminateOrphan terminates w if it still holds the slot or its start lock, and reports whether it did. If a client vanishes
 // without closing the connection, the server keeps its walsender until wal_sender_timeout has passed. w must
 // belong to a finished session of this process, so that no other client's walsender is ever terminated.
 func TerminateOrphan(ctx context.Context, conn *pgx.Conn, c Config, w Walsender) (ended bool, err error) {
@@ -29,8 +28,9 @@ func TerminateOrphan(ctx context.Context, conn *pgx.Conn, c Config, w Walsender)
 	}
 	const query = `
 		SELECT count(*) FILTER (WHERE pg_terminate_backend(a.pid)) > 0
-		FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
-		WHERE s.slot_name = $1 AND a.pid = $2 AND ` + backendStart + ` = $3`
+		FROM pg_stat_activity a
+		WHERE a.pid = $2 AND ` + slotlock.BackendStart + ` = $3
+			AND a.pid IN (SELECT active_pid FROM pg_replication_slots WHERE slot_name::text = $1 UNION ` + slotlock.HolderPIDs + `)`
 	if err := conn.QueryRow(ctx, query, c.Slot, int32(w.PID), w.Since).Scan(&ended); err != nil {
 		return false, fmt.Errorf("terminate orphaned walsender %d of slot %s: %w", w.PID, c.Slot, classify(err, c))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
@@ -46,6 +47,8 @@ type Stream struct {
 
 	// pg is the connection until Start, and nil afterwards.
 	pg *pgconn.PgConn
+	// loan says whose pg is until Start: that may be the start lock's.
+	loan *slotlock.Loan
 	// conn is the socket that Start has taken over from pg.
 	conn   net.Conn
 	closed sync.Once
@@ -82,11 +85,11 @@ func Connect(ctx context.Context, c Config) (*Stream, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	pg, err := connectReplication(ctx, c)
+	loan, err := borrowReplication(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{cfg: c, log: c.logger(), pg: pg, pid: pg.PID(), dec: decoder.New(), tables: map[uint32]*decoder.Relation{}}
+	s := &Stream{cfg: c, log: c.logger(), pg: loan.Conn, loan: loan, pid: loan.Conn.PID(), dec: decoder.New(), tables: map[uint32]*decoder.Relation{}}
 	s.frames = wire.NewReader(wire.XLogHeader + c.maxRow())
 	s.wake = make(chan struct{}, 1)
 	s.clock.limit = silenceLimit
@@ -95,6 +98,11 @@ func Connect(ctx context.Context, c Config) (*Stream, error) {
 		return nil, fmt.Errorf("identify server: %w", classify(err, c))
 	}
 	return s, nil
+}
+
+// borrowReplication returns the connection of the start lock in ctx, or else a new one.
+func borrowReplication(ctx context.Context, c Config) (*slotlock.Loan, error) {
+	return slotlock.Borrow(ctx, func() (*pgconn.PgConn, error) { return connectReplication(ctx, c) })
 }
 
 // connectReplication connects with the current credentials from Config.Login. They go into the field of this copy of c that the URL came
@@ -230,6 +238,7 @@ func (s *Stream) hijack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.loan.HandOver()
 	s.conn = hijacked.Conn
 	s.pg = nil
 	s.gather = newGather(s.conn)
@@ -324,9 +333,7 @@ func (s *Stream) Close() error {
 		case s.conn != nil:
 			err = s.conn.Close()
 		case s.pg != nil:
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			err = s.pg.Close(ctx)
+			s.loan.Return()
 		}
 	})
 	return err

@@ -161,7 +161,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		replay.Progress = f.settings.showProgress
 		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
 		end := f.settings.working("creating the slot")
-		err = relay.Replay(ctx, v.Source, replay)
+		err = relay.Replay(ctx, v.Source, replay, nil)
 		end()
 		if err == nil && cmd.Context().Err() != nil { // exit code 0 also means "stopped on request"
 			f.settings.errs.Warn("stopped by a signal, so the replay may be unfinished: run this command again")

@@ -146,7 +146,8 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
-		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry",
+		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
+		"internal/pg/slotlock",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
@@ -161,6 +162,7 @@ var private = map[string][]string{
 	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
+	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 
 	"internal/process/natspull": {"internal/process/natsreply", "internal/retry"},

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -54,7 +55,7 @@ const wipedHint = "leave this bridge running, because a new one would create the
 // restarts lists the errors that the next session resolves.
 var restarts = []error{
 	ErrShutdown, ErrConcurrentStart, ErrStalled, ErrMoved, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, ErrHeldUp, ErrOutboxChanged,
-	slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent,
+	slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent, slotlock.ErrLost,
 }
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.

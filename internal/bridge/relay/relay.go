@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -84,13 +85,15 @@ func (r *Relay) RunOnce(ctx context.Context) error {
 	return r.RunSessions(ctx)
 }
 
-// Replay runs a relay with SetReplay, for the configuration of src, until the replay has ended.
-func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions) error {
+// Replay runs a relay with SetReplay, for the configuration of src, until the replay has ended. lock is the start lock if the caller holds
+// it, and otherwise nil. It ends with the first attempt.
+func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, lock *slotlock.Lock) error {
 	r, err := New(src.Config, src.Log)
 	if err != nil {
 		return err
 	}
 	r.SetReplay(o)
+	r.withSlot.Lock = lock
 	return r.RunSessions(ctx)
 }
 

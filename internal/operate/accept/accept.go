@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Acceptance is a plan to rebase the checkpoint. No bridge may run for the source until it is applied. The caller closes it.
@@ -35,6 +36,7 @@ type Acceptance struct {
 	conn          *publish.Conn
 	server        owner.Server
 	oldCheckpoint *publish.Checkpoint // as Read has found it; nil if there was none
+	oldSlot       *slot.State         // likewise
 	refusal       error               // why tidegate accept cannot apply the plan by itself
 
 	// The other fields say what Apply or ApplyToRestore writes besides the checkpoint.

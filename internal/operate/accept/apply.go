@@ -3,7 +3,6 @@ package accept
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
-	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -23,12 +22,17 @@ import (
 // Apply writes the rebased checkpoint, unless a bridge has started since. Requests to discard parked rows are written first, so
 // that the next bridge finds them when it starts.
 func (a *Acceptance) Apply(ctx context.Context) error {
-	return errorpolicy.ToExit(a.apply(ctx, a.gap))
+	lock, err := a.Lock(ctx)
+	if err != nil {
+		return errorpolicy.ToExit(err)
+	}
+	defer lock.Release()
+	return errorpolicy.ToExit(a.apply(lock.In(ctx), a.gap))
 }
 
-// ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost.
-func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
-	return errorpolicy.ToExit(a.apply(ctx, a.whole))
+// ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost. lock comes from Lock.
+func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock) error {
+	return errorpolicy.ToExit(a.apply(lock.In(ctx), a.whole))
 }
 
 // apply records a gap, which may be nil, and then writes what lets a bridge start. With a slot and no findings, it does neither.
@@ -56,6 +60,9 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	if err := a.recordDoubts(ctx); err != nil {
 		return err
 	}
+	if err := slotlock.Check(ctx); err != nil {
+		return err
+	}
 	if _, err := parking.Ask(ctx, a.conn, a.sourceName(), parking.Discard, a.discard); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -73,16 +80,8 @@ func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) error {
 	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
 }
 
-// openUnchanged opens the checkpoints for writing. It returns an error if a bridge is running, or has written a checkpoint since Read.
+// openUnchanged opens the checkpoints for writing. It returns an error if a process without the start lock has written one since Read.
 func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, error) {
-	srv, err := a.readSlotAfterWait(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.checkFree(srv); err != nil {
-		return nil, err
-	}
-
 	checkpoints, err := publish.OpenCheckpoints(ctx, a.conn, a.source.Replicas(), jetstream.FileStorage)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
@@ -92,7 +91,7 @@ func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, e
 		return nil, errorpolicy.FromNATS(err)
 	}
 	if !isSameCheckpoint(present, a.oldCheckpoint) {
-		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: %w", errWritten), Hint: stopAll}
+		return nil, overtaken(errWritten)
 	}
 	return checkpoints, nil
 }
@@ -106,13 +105,17 @@ func isSameCheckpoint(x, y *publish.Checkpoint) bool {
 }
 
 var (
-	errWritten = errors.New("the checkpoint was written in the meantime")
-	errRunning = errors.New("a bridge is running")
+	errWritten     = errors.New("the checkpoint was written in the meantime")
+	errSlotChanged = errors.New("the slot was changed in the meantime")
+	errRunning     = errors.New("a bridge is running")
 )
 
 // IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free.
 func IsOvertaken(err error) bool {
-	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errRunning)
+	if held, is := errors.AsType[*slotlock.HeldError](err); is {
+		return held.HoldsSlot
+	}
+	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errSlotChanged) || errors.Is(err, errRunning)
 }
 
 const stopAll = "stop all instances of the bridge first"

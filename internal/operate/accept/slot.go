@@ -17,6 +17,7 @@ func (a *Acceptance) readServer(ctx context.Context) (*history.Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.oldSlot = srv.Slot
 	a.setSlot(srv)
 
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)

@@ -63,17 +63,22 @@ func isStuck(err error) bool {
 // carryOut carries out the steps. again means that the rest needs a new plan.
 // OnDone is also called for a step that this process leaves to a person or to tidegate run.
 func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err error) {
+	defer r.unlock()
 	for _, step := range r.Steps {
 		r.o.Progress(missing.Progress{Doing: "next step: " + step.What})
+		if err := r.lockFor(ctx, step.Action); err != nil {
+			return false, err
+		}
+
 		switch step.Action {
 		case incident.FixPublication:
 			again, err = r.fixPublication(ctx, step.SQL)
 		case incident.Accept:
-			err = r.accepted.ApplyToRestore(ctx)
+			err = r.accepted.ApplyToRestore(ctx, r.lock)
 		case incident.CreateStream:
 			err = r.accepted.CreateStreams(ctx)
 		case incident.DropSlot:
-			err = r.withSQL(ctx, func(sql *pgx.Conn) error { return slot.DropSlot(ctx, sql, r.State.SlotName) })
+			err = r.accepted.DropSlot(ctx, r.lock)
 		case incident.Replay:
 			err = r.replay(ctx, done)
 		case incident.Repair:
@@ -97,6 +102,24 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		}
 	}
 	return false, nil
+}
+
+// lockFor takes the start lock before the first step that rewrites the checkpoint or replaces the slot. It keeps the lock between such
+// steps, and releases it before any step that needs a bridge.
+func (r *Recovery) lockFor(ctx context.Context, next incident.Action) (err error) {
+	needsLock := next == incident.Accept || next == incident.DropSlot || next == incident.Replay
+	switch {
+	case needsLock && r.lock == nil:
+		r.lock, err = r.accepted.Lock(ctx)
+	case !needsLock && next != incident.CreateStream:
+		r.unlock()
+	}
+	return err
+}
+
+func (r *Recovery) unlock() {
+	r.lock.Release()
+	r.lock = nil
 }
 
 // dismissDeleted ends the report of the deleted rows that the plan has shown.
@@ -159,7 +182,7 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	o.OnWhole = r.o.OnWhole
 	o.Replan = func(found *missing.Found) { r.replan(found, false) }
 	r.lastReplay = o
-	if err := relay.Replay(ctx, r.verifier.Source, o); err != nil {
+	if err := relay.Replay(ctx, r.verifier.Source, o, r.lock); err != nil {
 		return err
 	}
 	done.Published += o.Missing - o.Parked

@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -57,6 +58,7 @@ type Recovery struct {
 	o          Options
 	verifier   *verify.Verifier
 	accepted   *accept.Acceptance
+	lock       *slotlock.Lock         // the start lock while a step needs it, and otherwise nil
 	memory     missing.Memory         // so that each stream is read once
 	overtaken  int                    // see isOvertaken
 	lastReplay *oldrows.ReplayOptions // nil before the first

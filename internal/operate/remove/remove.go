@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -73,6 +74,7 @@ type Removal struct {
 	sql    *pgx.Conn
 	conn   *publish.Conn
 	grants *publish.Grants // nil if the server does not tell
+	lock   *slotlock.Lock  // the start lock during Apply; nil if the source has no slot, or the role cannot take it
 
 	server     *slot.Server
 	here       owner.Server
@@ -176,6 +178,10 @@ func explainLogin(err error) error {
 // Apply carries out the steps that are not ByHand, and calls done after each. If it is interrupted, a new plan has the remaining ones.
 // It does not look at Risks: the caller must have had them accepted. A reset ends with the grants, even if steps are left to the user.
 func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
+	if err := r.takeLock(ctx); err != nil {
+		return err
+	}
+	defer r.lock.Release()
 	if err := r.refuseRenewed(ctx); err != nil { // reading a stream can take long
 		return errorpolicy.ToExit(err)
 	}
@@ -187,7 +193,11 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 		if step.ByHand {
 			continue
 		}
-		if err := step.run(ctx); err != nil {
+		err := slotlock.Check(r.lock.In(ctx))
+		if err == nil {
+			err = step.run(ctx)
+		}
+		if err != nil {
 			err = errorpolicy.ToExit(fmt.Errorf("remove %s: %w", step.What, err))
 			return &exitcode.Error{Code: exitcode.Code(err), Err: err, Hint: r.adviseOnStep(step)}
 		}

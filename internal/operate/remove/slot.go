@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -110,6 +111,9 @@ func (r *Removal) planDrop(ctx context.Context) error {
 	}
 
 	drop := func(ctx context.Context) error {
+		if r.lock != nil {
+			return r.dropLocked(ctx)
+		}
 		if bridgeMay {
 			return execute(ctx, r.sql, r.dropSlot()) // admitBridge may have replaced r.sql since the plan
 		}
@@ -121,6 +125,29 @@ func (r *Removal) planDrop(ctx context.Context) error {
 		r.keep("any entry of slot %s in Patroni, which brings the slot back until you remove it", r.source.Slot.Slot)
 	}
 	return nil
+}
+
+// takeLock keeps every other process from starting or recovering the source until the removal has ended. Without a replication connection,
+// as when the role has lost that right, the removal goes on without the lock.
+func (r *Removal) takeLock(ctx context.Context) error {
+	if !r.usesSlot() || r.slotsSource() != "" {
+		return nil
+	}
+	lock, err := r.source.Lock(ctx, r.sql)
+	if _, isHeld := errors.AsType[*slotlock.HeldError](err); isHeld {
+		return err
+	}
+	r.lock = lock
+	return nil
+}
+
+// dropLocked drops the slot that the plan has found, and no other of that name.
+func (r *Removal) dropLocked(ctx context.Context) error {
+	dropped, err := r.lock.DropSlot(ctx, r.server.Slot.Confirmed)
+	if err == nil && !dropped {
+		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("another process has changed the slot in the meantime")}
+	}
+	return err
 }
 
 // mayReplicate reports whether a role exists, and may use slots. "" stands for the role of the connection.

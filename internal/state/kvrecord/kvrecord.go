@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -122,7 +123,7 @@ func hasOnlyFieldsOf[T any](data []byte) bool {
 }
 
 // Write stores a value, with the unknown fields of the entry that it replaces. The error is publish.ErrChanged if the key has another revision.
-// written is the Version for the next write.
+// written is the Version for the next write. A process that has lost the start lock in ctx writes nothing.
 func (r Record[T]) Write(ctx context.Context, conn *publish.Conn, value T, over Version) (written Version, err error) {
 	known, err := exactjson.Marshal(value)
 	if err != nil {
@@ -136,6 +137,10 @@ func (r Record[T]) Write(ctx context.Context, conn *publish.Conn, value T, over 
 		written.stored = string(data)
 	case r.ZeroIsEmpty && reflect.ValueOf(&value).Elem().IsZero():
 		data = nil
+	}
+
+	if err := slotlock.Check(ctx); err != nil {
+		return Version{}, err
 	}
 	if written.Revision, err = conn.Put(ctx, r.Key, data, over.Revision); err != nil {
 		return Version{}, err

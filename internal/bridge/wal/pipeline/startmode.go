@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -81,6 +82,9 @@ func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoin
 			cp.InitialFrom[st.Name] = publish.Mark{Seq: info.Last}
 			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
 		}
+	}
+	if err := slotlock.Check(ctx); err != nil {
+		return err
 	}
 	cp.Phase = next.Phase()
 	cp.Server = r.Server.Encode()

@@ -5,23 +5,23 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy was
 // interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
-// name. A slot that another instance has created since is not dropped.
-func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, sql *pgx.Conn, srv *slot.Server) (*slot.Created, error) {
+// name. A slot that another instance has created since is not dropped. It replaces found.sql.
+func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found *findings) (*slot.Created, error) {
+	sql, srv := found.sql, found.server
 	if next != pipeline.ModeCreate && srv.Slot != nil {
-		if err := s.dropInspectedSlot(ctx, sql, srv.Slot); err != nil {
+		if err := s.dropInspectedSlot(ctx, srv.Slot); err != nil {
 			return nil, err
 		}
 	}
@@ -34,6 +34,8 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, sql *
 	if err := s.drift.Begin(ctx, sql, srv, nil); err != nil {
 		return nil, err
 	}
+
+	found.closeSQL(ctx) // the creation opens a connection of its own, and a limit may leave no room for both
 	created, err := s.createWithRetries(ctx, next != pipeline.ModeCreate)
 	if pgerr.Is(err, pgerr.DuplicateObject) {
 		return nil, fmt.Errorf("create slot %s: %w", s.slotName(), errorpolicy.ErrConcurrentStart)
@@ -42,22 +44,24 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, sql *
 		return nil, err
 	}
 	s.log.Info("created the slot", "slot", s.slotName(), "publication", s.source.Slot.Publication, "lsn", created.ConsistentPoint.String())
+
+	connecting, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if sql, err = s.source.ConnectSQL(connecting, "setup"); err != nil {
+		created.Release()
+		return nil, err
+	}
+	found.sql = sql
 	return created, nil
 }
 
-// dropInspectedSlot drops the slot, unless another instance has replaced or moved it since it was inspected. One statement checks and
-// drops, because this process may be delayed between two.
-func (s *Starter) dropInspectedSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
-	const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
-		WHERE slot_name = $1 AND coalesce(confirmed_flush_lsn, '0/0') = $2::text::pg_lsn`
-	_, err := sql.Exec(ctx, drop, s.slotName(), inspected.Confirmed.String())
+// dropInspectedSlot drops the slot, unless another instance has replaced or moved it since it was inspected.
+func (s *Starter) dropInspectedSlot(ctx context.Context, inspected *slot.State) error {
+	_, err := s.Lock.DropSlot(ctx, inspected.Confirmed)
 	if pgerr.Is(err, pgerr.ObjectInUse, pgerr.UndefinedObject) {
-		err = errorpolicy.ErrConcurrentStart
+		return fmt.Errorf("drop slot %s: %w", s.slotName(), errorpolicy.ErrConcurrentStart)
 	}
-	if err != nil {
-		return fmt.Errorf("drop slot %s: %w", s.slotName(), err)
-	}
-	return nil
+	return err
 }
 
 // createWithRetries creates the slot. While PostgreSQL finds its snapshot too large, it tries again for slot.DefaultCreateTimeout.

@@ -31,7 +31,7 @@ func (s *Starter) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipel
 	if gap == nil {
 		return false, err
 	}
-	if err := s.checkNoNewSlot(ctx, sql, o.Found); err != nil {
+	if err := s.checkSameSlot(ctx, sql, o.Found); err != nil {
 		return false, err
 	}
 	return true, s.res.Records().RecordGap(ctx, gap)

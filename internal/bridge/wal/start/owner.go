@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -54,7 +55,33 @@ func (s *Starter) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 			return nil
 		}
 	}
+
+	if err := s.checkNoFirstStart(ctx, sql, srv); err != nil {
+		return err
+	}
 	return s.refuseSlot(ctx, sql, "a bridge holds it: "+s.slotReader)
+}
+
+// checkNoFirstStart returns instance.ErrStartAgain if the holder of the slot may be making this source's first start, and is slow to save its
+// checkpoint. Such a holder confirms nothing before that. So a bridge that has moved the slot without such a checkpoint is another source's.
+func (s *Starter) checkNoFirstStart(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
+	held := srv.Slot
+	now, err := s.readSlot(ctx, sql)
+	if err != nil {
+		return err
+	}
+	cp, err := owner.ReadCheckpoint(ctx, s.res.Conn, s.sourceName())
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+
+	holderLeft := now == nil || now.ActivePID != held.ActivePID
+	isStarting := history.IsIntention(cp) && !s.res.Server.Differs(cp)
+	if isStarting && (holderLeft || now.Confirmed == held.Confirmed) || s.namesSlot(cp, srv) {
+		s.health.SetRole(health.RoleStandby, s.slotReader)
+		return instance.ErrStartAgain
+	}
+	return nil
 }
 
 // readSlotOwnership sets ownsSlot if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source. Otherwise it

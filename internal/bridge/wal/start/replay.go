@@ -38,8 +38,10 @@ func (s *Starter) replayOptions() *oldrows.ReplayOptions {
 // gapTimeout bounds the counting of rows for an error message.
 const gapTimeout = 10 * time.Second
 
-// countGap returns, as text, how many rows of each outbox were created since the checkpoint, if that can be determined.
-func (s *Starter) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) string {
+// describeGap returns, for the error of a refused start, how many rows of each outbox were created since the checkpoint. It first releases
+// the start lock. Otherwise a bridge that is restarted after each refusal could keep tidegate recover from getting it.
+func (s *Starter) describeGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) string {
+	s.unlock()
 	ctx, cancel := context.WithTimeout(ctx, gapTimeout)
 	defer cancel()
 	var parts []string

@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -23,16 +22,15 @@ import (
 // runSession prepares the slot and runs the session. The order matters: the intention is saved before the slot is created, the
 // publication is created before the slot, and the session reads the checkpoint only when it holds the slot.
 func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found *findings, streams []*publish.Stream) error {
-	sql := found.sql
 	cp := found.checkpoint
 	o := s.sessionOptions(next, found, streams)
 
 	// 1. Read the published tables, and record signs of a lost history, before a new slot and its checkpoint hide them.
-	reading, err := s.tableWatcher.Read(ctx, sql, isFirst(next))
+	reading, err := s.tableWatcher.Read(ctx, found.sql, isFirst(next))
 	if err != nil {
 		return err
 	}
-	lostHistory, err := s.recordLostHistory(ctx, sql, &o, cp)
+	lostHistory, err := s.recordLostHistory(ctx, found.sql, &o, cp)
 	if err != nil {
 		return err
 	}
@@ -45,7 +43,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		if err := pipeline.SavePhase(ctx, s.res, cp, next, streams); err != nil {
 			return err
 		}
-		created, err := s.createSlot(ctx, next, sql, found.server)
+		created, err := s.createSlot(ctx, next, found)
 		if err != nil {
 			return err
 		}
@@ -56,6 +54,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 
 	// 3. Record from which rows on the slot publishes. Only a slot that exists can show that.
+	sql := found.sql
 	boundaries := s.prepareBoundaries(sql, &o, cp)
 	o.BeforeRows = func(ctx context.Context) { s.Observer.BeforeRows(ctx, boundaries.Checkpoint) }
 	o.KeepRecords = boundaries.KeepSelections
@@ -65,12 +64,12 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		}
 		return s.endLostHistory(ctx, sql, next)
 	}
-	// Standbys with other configurations compete for a slot that is resumed, so only its winner may record. Any other start records first,
-	// because it must save its checkpoint at once when it has the slot: until then, other instances disturb it, or take it for a stranger.
+	// Instances without the start lock compete for a slot that is resumed, so only its winner may record. Any other start records first,
+	// because it must save its checkpoint at once when it has the slot: until then, those instances take it for a stranger.
 	resumes := next == pipeline.ModeResume
 	if resumes {
 		o.Record = func(ctx context.Context) error {
-			defer source.CloseSQL(ctx, sql)
+			defer found.closeSQL(ctx)
 			return record(ctx)
 		}
 	} else if err := record(ctx); err != nil {
@@ -87,7 +86,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		return err
 	}
 	if !resumes {
-		source.CloseSQL(ctx, sql)
+		found.closeSQL(ctx)
 	}
 	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
 		if err := pipeline.SavePhase(ctx, s.res, nil, next, streams); err != nil {

@@ -63,6 +63,7 @@ const replayPoll = time.Second
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered. It then returns
 // instance.ErrStartAgain, unless ctx has ended.
 func (s *Starter) standbyForReplay(ctx context.Context, why *replayingError) error {
+	s.unlock()
 	s.res.Metrics.Active.Set(0)
 	s.res.Copying.Store(true)
 	s.health.Report(health.ProblemSession, why.Error()) // no process holds the slot, so nothing is published
@@ -84,17 +85,17 @@ func (s *Starter) AwaitsPromotion(err error) bool {
 	return s.sawPrimary && errors.As(err, &refused) && refused.Check == slot.CheckServer
 }
 
-// terminateOrphan terminates the walsender of this process's last session if it still holds the slot. After a connection has
-// broken silently, the server would keep it for up to wal_sender_timeout.
-func (s *Starter) terminateOrphan(ctx context.Context, sql *pgx.Conn, held *slot.State) {
-	if held.ActivePID != s.walsender.PID {
+// terminateOrphan terminates the holder of the slot or of the start lock, if that is the walsender of this process's last attempt. After a
+// connection has broken silently, the server would keep it until a timeout.
+func (s *Starter) terminateOrphan(ctx context.Context, sql *pgx.Conn, holder int) {
+	if holder != s.walsender.PID {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	ended, err := slot.TerminateOrphan(ctx, sql, s.source.Slot, s.walsender)
 	switch {
-	case err != nil: // standBy then waits until the walsender ends
+	case err != nil: // the caller then waits until the walsender ends
 		s.log.Warn("cannot terminate the orphaned walsender of the last session", "slot", s.slotName(), "pid", s.walsender.PID, "error", err)
 	case ended:
 		s.log.Info("terminated the orphaned walsender of the last session", "slot", s.slotName(), "pid", s.walsender.PID)

@@ -32,21 +32,26 @@ type findings struct {
 	schemaErr error
 }
 
-// Run inspects PostgreSQL and NATS, decides how to start, and runs one session. Steps 1 to 5 create no slot, stream or bucket, and save no
+// closeSQL closes the present connection. The creation of a slot replaces it.
+func (f *findings) closeSQL(ctx context.Context) { source.CloseSQL(ctx, f.sql) }
+
+// Run inspects PostgreSQL and NATS, decides how to start, and runs one session. Steps 1 to 6 create no slot, stream or bucket, and save no
 // checkpoint, so a start that they refuse leaves nothing that a later one could take for progress.
 func (s *Starter) Run(ctx context.Context) error {
+	defer s.unlock()
+
 	// 1. Inspect PostgreSQL. A standby records its server too: after a failover, that tells it from the bridge of a copied database.
 	sql, srv, err := s.inspect(ctx)
 	found := &findings{sql: sql, server: srv, lost: source.LostSlot(err)}
 	if err != nil && found.lost == nil {
 		return err
 	}
-	defer source.CloseSQL(ctx, sql)
+	defer found.closeSQL(ctx)
 	found.schemaErr = s.source.CheckColumns(ctx, sql)
 	if found.schemaErr != nil && !errorpolicy.IsSchema(found.schemaErr) {
 		return found.schemaErr
 	}
-	if err := s.res.FindServer(ctx, sql); err != nil {
+	if err := s.res.FindServer(s.Lock.In(ctx), sql); err != nil {
 		return err
 	}
 
@@ -55,17 +60,36 @@ func (s *Starter) Run(ctx context.Context) error {
 		return s.waitForHolder(ctx, sql, srv)
 	}
 
-	// 3. Read the checkpoint, unless another server owns the source. The advice of later steps would make a copy publish as its original.
-	found.stored, err = s.loadCheckpoint(ctx, srv)
+	// 3. Take the start lock, unless another server owns the source. The advice of later steps would make a copy publish as its original.
+	// NATS is connected first, so that an instance which cannot reach it delays no other.
+	if err := s.checkOwner(ctx, srv); err != nil {
+		return s.moreSerious(err, found.lost)
+	}
+	if err := s.lock(ctx, sql); err != nil {
+		return err
+	}
+
+	// 4 to 8. Unless it has to stand by for a replay, the start keeps the lock until its session ends.
+	err = s.runLocked(s.Lock.In(ctx), found)
+	if replaying, ok := errors.AsType[*replayingError](err); ok {
+		return s.yieldToReplay(ctx, replaying)
+	}
+	return err
+}
+
+// runLocked is the part of Run that needs the start lock. ctx has that lock.
+func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
+	// 4. Read the checkpoint, and check that the slot is still as step 1 has found it without the lock.
+	found.stored, err = s.loadCheckpoint(ctx, found.server)
 	if err != nil {
 		return s.moreSerious(err, found.lost)
 	}
-	if err := s.checkNoNewSlot(ctx, sql, srv.Slot); err != nil {
+	if err := s.checkSameSlot(ctx, found.sql, found.server.Slot); err != nil {
 		return err
 	}
-	found.checkpoint = history.UnlessRefused(found.stored, srv.Slot != nil)
+	found.checkpoint = history.UnlessRefused(found.stored, found.server.Slot != nil)
 
-	// 4. Check that configuration and slot belong to what was published before. Step 5 takes a missing checkpoint for a first start, so
+	// 5. Check that configuration and slot belong to what was published before. Step 6 takes a missing checkpoint for a first start, so
 	// its other causes must be ruled out here.
 	if err := s.checkSameSource(ctx, found); err != nil {
 		return err
@@ -74,11 +98,8 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 
-	// 5. Decide how to start, and check that this can succeed while the old slot and checkpoint are still untouched.
+	// 6. Decide how to start, and check that this can succeed while the old slot and checkpoint are still untouched.
 	mode, err := s.decideMode(ctx, found)
-	if replaying, ok := errors.AsType[*replayingError](err); ok {
-		return s.yieldToReplay(ctx, replaying)
-	}
 	if err != nil {
 		return err
 	}
@@ -86,27 +107,39 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 
-	// 6. Prepare NATS before a slot is created. A slot whose rows cannot be stored would only retain WAL.
+	// 7. Prepare NATS before a slot is created. A slot whose rows cannot be stored would only retain WAL.
 	streams, err := s.prepareNATS(ctx, found)
 	if err != nil {
 		return err
 	}
 
-	// 7. Create or take the slot, and publish.
+	// 8. Create or take the slot, and publish.
 	return s.runSession(ctx, mode, found, streams)
 }
 
 // waitForHolder stands by until the slot is free, unless a bridge of another source holds it. It closes sql before it waits.
 func (s *Starter) waitForHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
+	s.unlock()
 	if err := s.checkHolder(ctx, sql, srv); err != nil {
 		return err
 	}
-	s.terminateOrphan(ctx, sql, srv.Slot)
+	s.terminateOrphan(ctx, sql, srv.Slot.ActivePID)
 	source.CloseSQL(ctx, sql)
+	if s.replayOnly() {
+		return s.leaveSlotToHolder(ctx)
+	}
 	return s.standBy(ctx, srv)
 }
 
-// moreSerious chooses between the error of loadCheckpoint and that of a lost slot, which may be nil. Another owner comes first. The lost slot
+// checkOwner connects to NATS, and returns an error if another server owns the source.
+func (s *Starter) checkOwner(ctx context.Context, srv *slot.Server) error {
+	if err := s.res.DialNATS(ctx); err != nil {
+		return err
+	}
+	return s.res.CheckServer(ctx, srv)
+}
+
+// moreSerious chooses between an error of NATS or of its records, and that of a lost slot, which may be nil. Another owner comes first. The lost slot
 // comes next, unless a replay may replace it.
 func (s *Starter) moreSerious(loadErr, lost error) error {
 	hasOtherOwner := errors.Is(loadErr, instance.ErrStartAgain) || errorpolicy.IsDrift(loadErr)
@@ -119,21 +152,25 @@ func (s *Starter) moreSerious(loadErr, lost error) error {
 	return loadErr
 }
 
-// checkNoNewSlot returns ErrConcurrentStart if the slot was missing or lost when this start inspected it, and has been created since.
-// What was read in between may then be the work of another instance, and proves no loss. So call it after such a read.
-func (s *Starter) checkNoNewSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
-	isUsable := func(at *slot.State) bool { return at != nil && !at.Lost() }
-	if isUsable(inspected) {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-	defer cancel()
-	now, err := slot.Inspect(ctx, sql, s.source.Slot)
-	if err == nil && isUsable(now.Slot) {
+// checkSameSlot returns ErrConcurrentStart if the slot has changed since this start inspected it. What was read in between may then be the
+// work of another instance, and proves no loss. So call it after such a read. An earlier release changes the slot without the start lock.
+func (s *Starter) checkSameSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
+	now, err := s.readSlot(ctx, sql)
+	if err == nil && !source.IsSameSlot(now, inspected) {
 		return errorpolicy.ErrConcurrentStart
 	}
 	return err
+}
+
+// readSlot returns the present state of the slot, or nil if it does not exist.
+func (s *Starter) readSlot(ctx context.Context, sql *pgx.Conn) (*slot.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	srv, err := slot.Inspect(ctx, sql, s.source.Slot)
+	if err != nil {
+		return nil, err
+	}
+	return srv.Slot, nil
 }
 
 // checkSameSource refuses a configuration that changes message ids or source.kind, or that drops the outbox by accident. It also describes
@@ -186,7 +223,7 @@ func (s *Starter) decideMode(ctx context.Context, found *findings) (pipeline.Sta
 
 	mode, refusal := state.decide()
 	if refusal != nil { // the rows that were counted may be newer than the slot of another instance
-		if err := s.checkNoNewSlot(ctx, found.sql, found.server.Slot); errors.Is(err, errorpolicy.ErrConcurrentStart) {
+		if err := s.checkSameSlot(ctx, found.sql, found.server.Slot); errors.Is(err, errorpolicy.ErrConcurrentStart) {
 			return 0, err
 		}
 	}
@@ -229,7 +266,7 @@ func (s *Starter) readState(ctx context.Context, found *findings) (startState, e
 		snapshot:   s.config.Slot.Snapshot,
 		isReplay:   s.Replay != nil,
 		onLost:     s.config.Slot.OnLost == "replay",
-		gap:        func() string { return s.countGap(ctx, sql, cp) },
+		gap:        func() string { return s.describeGap(ctx, sql, cp) },
 		rows:       func() (int64, string, error) { return s.countRows(ctx, sql) },
 		ordered:    func(next pipeline.StartMode) error { return s.checkOrder(ctx, sql, next) },
 		tables:     func() error { return s.checkFirstTables(ctx, sql) },
@@ -264,15 +301,9 @@ func (s *Starter) inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) 
 	return sql, srv, err
 }
 
-// loadCheckpoint returns the checkpoint, unless the source belongs to another server. It creates no bucket. The checkpoint is nil if there is
-// none. It connects to NATS, and sets s.ownsSlot if the checkpoint names the slot.
+// loadCheckpoint returns the checkpoint, unless this server is a copy of the source's owner. It creates no bucket. The checkpoint is nil if
+// there is none. It sets s.ownsSlot if the checkpoint names the slot.
 func (s *Starter) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publish.Checkpoint, err error) {
-	if err := s.res.DialNATS(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.res.CheckServer(ctx, srv); err != nil {
-		return nil, err
-	}
 	if s.res.Checkpoints != nil {
 		cp, err = s.res.Checkpoints.Load(ctx, s.sourceName())
 	} else {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -25,6 +26,8 @@ type Starter struct {
 	Observer Observer
 	// Replay is nil unless an operator has asked for a replay.
 	Replay *oldrows.ReplayOptions
+	// Lock is the start lock during an attempt, and otherwise nil. A command that holds it already sets it for the first attempt.
+	Lock *slotlock.Lock
 
 	res *instance.Resources
 	// These are the parts of res that are never replaced.
@@ -44,13 +47,16 @@ type Starter struct {
 type memory struct {
 	// replaySeenAt is when the replay that this instance stands by for last wrote its checkpoint.
 	replaySeenAt time.Time
+	// lockHolder is the pid of the last holder of the start lock that this instance has waited for, and lockHeldSince is when that wait began.
+	lockHolder    int
+	lockHeldSince time.Time
 
 	// ownsSlot is set once NATS has shown that the slot is this source's. Another instance may hold it.
 	ownsSlot bool
 	// slotReader describes the process that was seen holding the slot while ownsSlot was not set.
 	slotReader string
 
-	// walsender has served the last session. It may still hold the slot after that session has ended.
+	// walsender has served the last attempt. It may still hold the start lock and the slot after that attempt has ended.
 	walsender slot.Walsender
 	// sawPrimary is set if postgres.url has led to a primary before.
 	sawPrimary bool

@@ -7,11 +7,15 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // prepareNATS opens or creates the buckets and streams, and then upgrades the state that an earlier release has left in them.
 func (s *Starter) prepareNATS(ctx context.Context, found *findings) ([]*publish.Stream, error) {
+	if err := slotlock.Check(ctx); err != nil {
+		return nil, err
+	}
 	if err := s.openCheckpoints(ctx, found.stored); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,94 @@
+package start
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// oneShotWait is how long the bridge of a repair waits for another process's start. That process would carry out the command's requests too.
+const oneShotWait = time.Minute
+
+// lock takes the start lock, unless a command has passed it on. If another process holds it, lock waits for a while, and returns
+// instance.ErrStartAgain, or the error that ends a command.
+func (s *Starter) lock(ctx context.Context, sql *pgx.Conn) error {
+	var err error
+	if s.Lock == nil {
+		s.Lock = slotlock.New(s.slotName())
+		err = s.source.TryLock(ctx, sql, s.Lock)
+	}
+	if pid, since := s.Lock.Walsender(); pid != 0 {
+		s.walsender = slot.Walsender{PID: pid, Since: since}
+	}
+
+	held, isHeld := errors.AsType[*slotlock.HeldError](err)
+	if !isHeld {
+		return err
+	}
+	s.unlock()
+	s.terminateOrphan(ctx, sql, held.PID)
+	return s.standByForLock(ctx, sql, held)
+}
+
+// unlock releases the start lock, unless a session has taken its connection. It does nothing if the lock is not held.
+func (s *Starter) unlock() {
+	s.Lock.Release()
+	s.Lock = nil
+}
+
+// standByForLock waits for source.LockWait at most, until the holder has released the start lock or has taken the slot.
+func (s *Starter) standByForLock(ctx context.Context, sql *pgx.Conn, held *slotlock.HeldError) error {
+	s.res.Metrics.Active.Set(0)
+	s.health.SetRole(health.RoleStandby, held.Holder())
+	if held.PID != s.lockHolder {
+		s.lockHolder, s.lockHeldSince = held.PID, time.Now()
+		s.log.InfoContext(notice.Wait.Mark(ctx), "standing by: another process holds the start lock", "slot", s.slotName(), "holder", held.Holder())
+	}
+
+	for end := time.Now().Add(source.LockWait); time.Now().Before(end); {
+		if err := retry.Sleep(ctx, source.LockPoll); err != nil {
+			return err
+		}
+		err := slotlock.CheckFree(ctx, sql, s.slotName())
+		now, isHeld := errors.AsType[*slotlock.HeldError](err)
+		if !isHeld {
+			return cmp.Or(err, instance.ErrStartAgain)
+		}
+		if now.HoldsSlot || now.PID != held.PID {
+			return instance.ErrStartAgain
+		}
+	}
+
+	if s.replayOnly() || s.isOneShot() && time.Since(s.lockHeldSince) > oneShotWait {
+		return source.LockRefusal(held)
+	}
+	s.health.Report(health.ProblemSession, held.Error()+". "+source.EndHolder(held)) // no process holds the slot, so nothing is published
+	return instance.ErrStartAgain
+}
+
+// leaveSlotToHolder is standBy for a replay that is a command. It waits only for source.LockWait, because a bridge would never leave the slot.
+func (s *Starter) leaveSlotToHolder(ctx context.Context) error {
+	waiting, cancel := context.WithTimeout(ctx, source.LockWait)
+	defer cancel()
+	var last slot.Holder
+	err := slot.WaitFree(waiting, s.source.Slot, func(h slot.Holder) { last = h })
+	switch {
+	case err == nil, errorpolicy.IsMissingSlot(err):
+		return instance.ErrStartAgain
+	case last.PID == 0, waiting.Err() == nil, ctx.Err() != nil:
+		return err
+	}
+	return source.LockRefusal(&slotlock.HeldError{Slot: s.slotName(), PID: last.PID, Client: last.Application, HoldsSlot: true})
+}
