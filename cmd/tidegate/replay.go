@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -163,6 +164,10 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		end := f.settings.working("creating the slot")
 		err = relay.Replay(ctx, v.Source, replay, nil)
 		end()
+		if errors.Is(err, start.ErrReplaced) {
+			out.Say("Another process has replaced the slot in the meantime.")
+			return f.replay(ctx, cmd, v)
+		}
 		if err == nil && cmd.Context().Err() != nil { // exit code 0 also means "stopped on request"
 			f.settings.errs.Warn("stopped by a signal, so the replay may be unfinished: run this command again")
 		}

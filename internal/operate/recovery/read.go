@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -111,7 +112,7 @@ func (r *Recovery) read(ctx context.Context, stuck bool) error {
 // Recovery, and is false after a few. Call it only once for an error.
 func (r *Recovery) isOvertaken(err error) bool {
 	const most = 5
-	if !accept.IsOvertaken(err) {
+	if !accept.IsOvertaken(err) && !errors.Is(err, start.ErrReplaced) {
 		return false
 	}
 	r.overtaken++

@@ -43,6 +43,7 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found
 	if err != nil {
 		return nil, err
 	}
+	s.createdSlot = true
 	s.log.Info("created the slot", "slot", s.slotName(), "publication", s.source.Slot.Publication, "lsn", created.ConsistentPoint.String())
 
 	connecting, cancel := context.WithTimeout(ctx, source.AnswerTimeout)

@@ -2,6 +2,7 @@ package start
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -19,6 +20,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+// ErrReplaced ends the replay of a command that has changed nothing, because the slot needs none any more.
+var ErrReplaced = errors.New("another process has replaced the slot in the meantime")
 
 // MayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
 func (s *Starter) MayReplaceSlot() bool {

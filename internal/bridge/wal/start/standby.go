@@ -18,8 +18,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// standBy waits until the slot is free, and returns instance.ErrStartAgain. There is no leader election: the slot is the lock, and only
-// the instance that holds it publishes.
+// standBy waits until the slot is free, and returns instance.ErrStartAgain. There is no leader election: only the
+// instance that holds the slot publishes.
 func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 	s.res.Metrics.Active.Set(0)
 	s.res.Metrics.Checkpoint.Store(0) // another instance writes it now

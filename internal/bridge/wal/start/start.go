@@ -241,8 +241,10 @@ func (s *Starter) yieldToReplay(ctx context.Context, replaying *replayingError) 
 // checkMode returns an error if a start in this mode is no longer needed, or would fail after it has created a slot.
 func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found *findings) error {
 	switch {
-	case s.replayOnly() && mode == pipeline.ModeResume: // another replay has finished in the meantime
+	case s.replayOnly() && mode == pipeline.ModeResume && s.createdSlot: // an earlier attempt has lost the answer to its last write
 		return pipeline.ErrReplayed
+	case s.replayOnly() && mode == pipeline.ModeResume:
+		return &exitcode.Error{Code: exitcode.Usage, Err: ErrReplaced, Hint: "run this command again"}
 	case found.schemaErr != nil && mode.MakesSlot():
 		return found.schemaErr
 	case mode == pipeline.ModeReplay:

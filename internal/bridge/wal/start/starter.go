@@ -58,6 +58,8 @@ type memory struct {
 
 	// walsender has served the last attempt. It may still hold the start lock and the slot after that attempt has ended.
 	walsender slot.Walsender
+	// createdSlot is set once an attempt has created the slot.
+	createdSlot bool
 	// sawPrimary is set if postgres.url has led to a primary before.
 	sawPrimary bool
 	// featuresFrom is an LSN at which the features' publication existed: see pipeline.Options.
