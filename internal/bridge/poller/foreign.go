@@ -8,14 +8,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
-
-// ForeignFix is the advice for a foreign table that reads a table with partitions.
-const ForeignFix = "replace it with one foreign table for each partition of the remote table"
 
 // clashEvery is how often the clash of a stopped outbox is checked again.
 const clashEvery = 2 * time.Second
@@ -27,10 +23,6 @@ type clash struct {
 	// rows holds their relations and ctids, as the arguments of SharedCtid.
 	rows   []any
 	seenAt time.Time
-}
-
-func clashSeen(foreign string, marks bool) string {
-	return "the foreign table " + foreign + " reads a table with partitions, so PostgreSQL would also " + finishes(marks) + " unpublished rows"
 }
 
 // checkForeignRows reports whether marking or deleting the rows hits no others. If it would, it stops the outbox and ends the transaction.
@@ -54,11 +46,11 @@ func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	if err != nil {
 		return false, fmt.Errorf("check rows of foreign tables: %w", err)
 	}
-	seen := clashSeen(name, t.described.Marks)
+	seen := polled.ClashSeen(name, t.described.Marks)
 	if t.clash.Swap(found) == nil {
-		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", ForeignFix)
+		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", polled.ForeignFix)
 	}
-	p.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+ForeignFix)
+	p.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+polled.ForeignFix)
 	_, err = p.sql.Exec(ctx, "rollback")
 	return false, err
 }
@@ -109,24 +101,3 @@ func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
 
 // isForeign reports whether the row was read through postgres_fdw, which gives it no xmin.
 func (r *row) isForeign() bool { return r.xmin == 0 }
-
-// ExamineForeign returns the names of an outbox's foreign tables, and the problem if one is seen to read a table with partitions. The catalog does not
-// show that, so it looks for rows with the same ctid in the first 100 pages. A nil problem therefore proves nothing.
-func ExamineForeign(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (names []string, found *Problem, err error) {
-	var oids []uint32
-	err = sql.QueryRow(ctx, `SELECT array_agg(ftrelid), array_agg((pg_identify_object('pg_class'::regclass, ftrelid, 0)).identity ORDER BY ftrelid)
-		FROM pg_foreign_table WHERE ftrelid IN (`+pgcatalog.Parts("$1::text::regclass")+`)`, t.Quoted()).Scan(&oids, &names)
-	if err != nil || len(oids) == 0 {
-		return nil, nil, err
-	}
-	var name string
-	err = sql.QueryRow(ctx, "SELECT (pg_identify_object('pg_class'::regclass, t.tableoid, 0)).identity"+t.From()+
-		" WHERE t.tableoid = ANY ($1::oid[]) AND t.ctid < '(100,0)' GROUP BY t.tableoid, t.ctid HAVING count(*) > 1 LIMIT 1", oids).Scan(&name)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return names, nil, nil
-	}
-	if err != nil {
-		return names, nil, err
-	}
-	return names, &Problem{Seen: clashSeen(name, t.Marks), Or: ForeignFix}, nil
-}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -112,7 +112,7 @@ func TestScriptOfInitCreatesTheIndexOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _, problems, err := poller.Examine(t.Context(), conn, src.Outboxes[0])
+		_, _, problems, err := polled.Examine(t.Context(), conn, src.Outboxes[0])
 		n := testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM pg_indexes WHERE tablename = 'outbox' AND indexdef LIKE '%hashtext%'")
 		if err != nil || len(problems) > 0 || n != 1 {
 			t.Errorf("%s: %d problems, %d indexes, %v", c.name, len(problems), n, err)

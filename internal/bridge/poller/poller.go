@@ -23,6 +23,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -84,9 +85,7 @@ type Poller struct {
 	countedAt time.Time
 	// followedAt is when followAddress last looked, or when the poller was opened.
 	followedAt time.Time
-	oldest     oldTransaction
-	// turnovers has an entry for each table that was counted, by its name.
-	turnovers map[string]turnover
+	counter    polled.Counter
 }
 
 // pollers is the number of pollers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On

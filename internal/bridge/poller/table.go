@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
@@ -55,26 +56,20 @@ type table struct {
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
 func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error) {
-	described, access, problems, err := Examine(ctx, p.sql, o)
+	opened, mild, err := polled.Open(ctx, p.sql, o)
 	if err != nil {
 		return nil, err
 	}
-	for _, problem := range problems {
-		if !problem.Mild {
-			return nil, problem.refusal(o.Table.Name)
-		}
-		if p.first {
-			p.res.Log.Warn("outbox polling is slow", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.hint()))
-		}
-	}
 	if p.first {
-		described.Binding.Pin()
-		p.res.Source.LogUnnamed(o, described.Binding)
-		p.logDoubt(described)
+		for _, problem := range mild {
+			p.res.Log.Warn("outbox polling is slow", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+		}
+		opened.Described.Binding.Pin()
+		p.res.Source.LogUnnamed(o, opened.Described.Binding)
+		p.logDoubt(opened.Described)
 	}
-	sql := described.Polling(access.Indexed)
 	return &table{
-		Outbox: o, described: described, sql: sql, findsPending: access.FindsPending, indexAt: time.Now(), mapping: sql.Mapping(),
+		Outbox: o, described: opened.Described, sql: opened.SQL, findsPending: opened.FindsPending, indexAt: time.Now(), mapping: opened.SQL.Mapping(),
 		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(),
 	}, nil
 }

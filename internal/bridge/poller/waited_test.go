@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -23,7 +23,7 @@ func TestBackdatedRowsHaveWaitedOnlySinceTheEarlierOnesWerePending(t *testing.T)
 			testkit.Exec(t, e.URL, "ALTER TABLE outbox ADD due_at timestamptz DEFAULT now() - interval '2 hours'")
 			src, err := source.New(e.load(config), slog.New(slog.DiscardHandler))
 			noError(t, err)
-			counter, sql := poller.NewCounter(src), testkit.Connect(t, e.role.URL)
+			counter, sql := new(polled.Counter), testkit.Connect(t, e.role.URL)
 
 			for _, step := range []struct {
 				statement string
@@ -34,7 +34,7 @@ func TestBackdatedRowsHaveWaitedOnlySinceTheEarlierOnesWerePending(t *testing.T)
 				{"UPDATE outbox SET published_at = now(); " + insert, true},
 			} {
 				testkit.Exec(t, e.URL, step.statement)
-				got, err := counter.Count(t.Context(), sql)
+				got, err := counter.CountSource(t.Context(), sql, src)
 				noError(t, err)
 				if keepsUp := got.LongestWait() < 3600; got.Age < 7200 || keepsUp != step.keepsUp {
 					t.Errorf("after %s: %+v", step.statement, got)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
@@ -76,7 +77,7 @@ func (p *Poller) adviseOnRefusal(ctx context.Context, t *table, refusal error) e
 	}
 
 	advice := t.described.AdviseOnRefusal(ctx, p.sql, refusal)
-	err := fmt.Errorf("%s published rows: %w", finishes(t.described.Marks), refusal)
+	err := fmt.Errorf("%s published rows: %w", polled.Finishes(t.described.Marks), refusal)
 	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
 		return fmt.Errorf("%w; %s", err, advice)
 	}

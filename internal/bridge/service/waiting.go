@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -25,7 +25,7 @@ func (s *Service) showWaitingPoller(ctx context.Context) {
 	}
 	session := s.source.LazySQL(s.source.GuardPurpose())
 	defer session.Close(ctx)
-	counter := poller.NewCounter(src)
+	var counter polled.Counter
 	shown := s.metrics.Slot
 	interval := s.config.Monitor.Interval
 	began := time.Now()
@@ -42,7 +42,7 @@ func (s *Service) showWaitingPoller(ctx context.Context) {
 		if err := sql.Ping(ctx); err != nil || !count {
 			return err
 		}
-		backlog, err := counter.Count(ctx, sql)
+		backlog, err := counter.CountSource(ctx, sql, src)
 		if err != nil {
 			failedAt = time.Now()
 			return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -32,7 +32,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}
 
-	described, _, problems, err := poller.Examine(ctx, f.sql, o)
+	described, _, problems, err := polled.Examine(ctx, f.sql, o)
 	if isTimeout(err) {
 		return one(couldNotCheck("whether it can be polled", err))
 	}
@@ -63,7 +63,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 }
 
 // makePollable returns the fix for a problem of outbox i. A new column is only the second choice for a framework's table.
-func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
+func (t *tableFacts) makePollable(i int, p *polled.Problem) (fix []Step) {
 	if p.AddsColumn && t.mapped() {
 		return []Step{step(Do, "%s", p.Or), orAddColumn(strings.Join(p.SQL, "; "))}
 	}
@@ -87,7 +87,7 @@ func (t *tableFacts) makePollable(i int, p *poller.Problem) (fix []Step) {
 
 // foreignTables returns a finding if the outbox has a foreign table that reads a table with partitions, or may do so.
 func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding {
-	names, problem, err := poller.ExamineForeign(ctx, f.sql, t)
+	names, problem, err := polled.ExamineForeign(ctx, f.sql, t)
 	switch {
 	case err != nil:
 		return one(couldNotCheck("whether a foreign table of it reads a table with partitions", err))
@@ -97,7 +97,7 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 		return one(finding)
 	case len(names) > 0:
 		return one(couldNotCheck("whether foreign table "+strings.Join(names, " or ")+" reads a table with partitions, which would stop this outbox", nil,
-			step(Do, "look on the remote server; if the table has partitions there, %s", poller.ForeignFix)))
+			step(Do, "look on the remote server; if the table has partitions there, %s", polled.ForeignFix)))
 	}
 	return nil
 }

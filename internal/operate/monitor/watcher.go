@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
@@ -37,8 +37,9 @@ type watcher struct {
 	last    *lastSeen
 	judge   *Judge
 	alerter *alert.Alerter
-	// counter is set only with polling.
-	counter *poller.Counter
+	// polled is set only with polling. counter counts its backlog.
+	polled  *source.Source
+	counter polled.Counter
 	// asked means that the bridge has been asked before.
 	asked bool
 }
@@ -51,7 +52,7 @@ func newWatcher(cfg *config.Config, o slotmonitor.Options, last *lastSeen) (*wat
 		if err != nil {
 			return nil, err
 		}
-		w.counter = new(poller.NewCounter(src))
+		w.polled = src
 	}
 	return w, nil
 }
@@ -99,13 +100,13 @@ func (w *watcher) observe(ctx context.Context, c Check) {
 	c.LoginRefused = c.Err != nil && fault == login.Refused
 
 	switch {
-	case w.counter == nil || c.Err != nil:
+	case w.polled == nil || c.Err != nil:
 	case c.Answer != nil:
 		c.Backlog = c.Answer.Backlog
 	default:
 		c.Backlog, c.BacklogErr = w.count(ctx)
 	}
-	if w.counter != nil {
+	if w.polled != nil {
 		w.last.setBacklog(c.Backlog, c.BacklogErr)
 	}
 
@@ -137,7 +138,7 @@ func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 		return nil, err
 	}
 
-	backlog, err := w.counter.Count(ctx, conn)
+	backlog, err := w.counter.CountSource(ctx, conn, w.polled)
 	if err != nil {
 		return nil, err
 	}

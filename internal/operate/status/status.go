@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -210,7 +210,7 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 // readBacklog reads the backlog from PostgreSQL. What that leaves open is taken from the one that a bridge has reported, if any,
 // because the bridge has watched for longer.
 func (st *Polled) readBacklog(ctx context.Context, src *source.Source, reported *slotmonitor.Backlog) {
-	backlog, err := poller.Unpublished(ctx, src)
+	backlog, err := polled.Unpublished(ctx, src)
 	if err != nil {
 		st.BacklogUnknown, st.Err = err.Error(), err
 		return

@@ -1,9 +1,11 @@
-package poller
+package polled
 
 import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
@@ -39,11 +41,11 @@ func (o *turnover) observe(pending []int64, now time.Time) {
 
 // waited returns the most seconds that a pending row of a table can have waited, or 0 unless that is known to be less than counted.Age. The count
 // has begun at countedAt. Each call updates the table's turnover.
-func (p *Poller) waited(ctx context.Context, t *table, counted slotmonitor.Backlog, countedAt time.Time) (slotmonitor.Number, error) {
-	if p.turnovers == nil {
-		p.turnovers = map[string]turnover{}
+func (c *Counter) waited(ctx context.Context, sql *pgx.Conn, t Table, counted slotmonitor.Backlog, countedAt time.Time) (slotmonitor.Number, error) {
+	if c.turnovers == nil {
+		c.turnovers = map[string]turnover{}
 	}
-	o := p.turnovers[t.Table.Name]
+	o := c.turnovers[t.Name]
 
 	switch {
 	case !counted.Age.Known():
@@ -53,14 +55,14 @@ func (p *Poller) waited(ctx context.Context, t *table, counted slotmonitor.Backl
 		o = turnover{since: arrived, seenAt: arrived}
 	case counted.Rows <= followUpTo:
 		var pending []int64
-		if err := p.byIndex(ctx, t, t.sql.PendingIDs(), followUpTo+1, &pending); err != nil {
+		if err := byIndex(ctx, sql, t, t.SQL.PendingIDs(), followUpTo+1, &pending); err != nil {
 			return 0, err
 		}
 		if len(pending) <= followUpTo {
 			o.observe(pending, countedAt)
 		}
 	}
-	p.turnovers[t.Table.Name] = o
+	c.turnovers[t.Name] = o
 
 	if longest := time.Since(o.since); !o.since.IsZero() && longest < counted.Age.Duration() {
 		return slotmonitor.Number(longest.Seconds()), nil

@@ -1,4 +1,5 @@
-package poller
+// Package polled says whether an outbox can be polled, and counts its backlog. It needs neither NATS nor a running bridge.
+package polled
 
 import (
 	"context"
@@ -15,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -38,7 +40,8 @@ type Problem struct {
 	ungranted bool
 }
 
-func (p *Problem) hint() string {
+// Hint returns the fix as text.
+func (p *Problem) Hint() string {
 	if len(p.Grants) > 0 {
 		return strings.TrimSuffix(privilege.Describe(p.Grants), ";")
 	}
@@ -57,11 +60,38 @@ func (p *Problem) hint() string {
 }
 
 func (p *Problem) refusal(table string) error {
-	hint := p.hint()
+	hint := p.Hint()
 	if p.ungranted {
 		hint += incident.AfterReset
 	}
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: hint, Denied: p.denied}
+}
+
+// Table is an outbox that can be polled.
+type Table struct {
+	Name      string
+	Described *outboxsql.Table
+	SQL       *outboxsql.Polling
+	// FindsPending is that of outboxsql.Access.
+	FindsPending bool
+	// Behind stands in for the age of a backlog that is not counted: for how many seconds a poller has left rows unpublished.
+	Behind slotmonitor.Number
+}
+
+// Open prepares the statements for an outbox, and returns its mild problems. It returns an *exitcode.Error if the table cannot be polled.
+func Open(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t Table, mild []*Problem, err error) {
+	described, access, problems, err := Examine(ctx, sql, o)
+	if err != nil {
+		return t, nil, err
+	}
+	for _, problem := range problems {
+		if !problem.Mild {
+			return t, nil, problem.refusal(o.Table.Name)
+		}
+	}
+	t = Table{Name: o.Table.Name, Described: described, SQL: described.Polling(access.Indexed), FindsPending: access.FindsPending}
+	t.Behind = slotmonitor.Unknown()
+	return t, problems, nil
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one
@@ -107,7 +137,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 			return nil, a, nil, err
 		}
 		found = append(found, &Problem{
-			Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", Grants: grants,
+			Seen: "role " + a.Role + " may not read and " + Finishes(t.Marks) + " its rows", Grants: grants,
 			denied: true, ungranted: !a.Reads && !a.Writes,
 		})
 	}
@@ -125,8 +155,8 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	return t, a, found, nil
 }
 
-// finishes returns what happens to published rows.
-func finishes(marks bool) string {
+// Finishes returns what happens to published rows.
+func Finishes(marks bool) string {
 	if marks {
 		return "mark"
 	}

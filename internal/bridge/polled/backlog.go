@@ -1,0 +1,136 @@
+package polled
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Counter counts unpublished rows again and again. It remembers what it has seen, so later counts know more about waiting times.
+// The zero value is ready, and only one goroutine may use it.
+type Counter struct {
+	oldest oldTransaction
+	// turnovers has an entry for each table that was counted, by its name.
+	turnovers map[string]turnover
+}
+
+// CountSource is Count for all outboxes of a source. It reads their definitions each time, because they may have changed.
+func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.Source) (slotmonitor.Backlog, error) {
+	tables, err := openAll(ctx, sql, src)
+	if err != nil {
+		return slotmonitor.Backlog{}, err
+	}
+	return c.Count(ctx, sql, tables)
+}
+
+func openAll(ctx context.Context, sql *pgx.Conn, src *source.Source) (tables []Table, err error) {
+	for _, o := range src.Outboxes {
+		t, _, err := Open(ctx, sql, o)
+		if err != nil {
+			return nil, err
+		}
+		tables = append(tables, t)
+	}
+	return tables, nil
+}
+
+// Unpublished counts the unpublished rows of a source's outboxes once, also those that are not due. Errors are *exitcode.Error.
+func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backlog, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	sql, err := src.ConnectSQL(ctx, "status")
+	if err != nil {
+		return all, err
+	}
+	defer source.CloseSQL(ctx, sql)
+
+	tables, err := openAll(ctx, sql, src)
+	if err != nil {
+		return all, err
+	}
+	if all, err = new(Counter).Count(ctx, sql, tables); err != nil || !all.Rows.Known() {
+		return all, err
+	}
+	err = countNotDue(ctx, sql, tables, &all)
+	return all, err
+}
+
+// countTo is the number of unpublished rows at which counting stops.
+const countTo = 100_000
+
+// countNotDue adds the rows that wait for their time. A running bridge does not count them: there may be very many, for months.
+func countNotDue(ctx context.Context, sql *pgx.Conn, tables []Table, all *slotmonitor.Backlog) error {
+	const most = 10_000
+	for _, t := range tables {
+		if t.Described.Due == "" {
+			continue
+		}
+		var rows int
+		if err := byIndex(ctx, sql, t, t.SQL.CountNotDue(), most+1, &rows); err != nil {
+			return err
+		}
+		all.NotDue += rows
+		if all.NotDue > most {
+			all.NotDue, all.MoreNotDue = most, true
+		}
+	}
+	return nil
+}
+
+// Count adds up the backlogs of the tables.
+func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, tables []Table) (all slotmonitor.Backlog, err error) {
+	var dead int64
+	for _, t := range tables {
+		activity, err := t.Described.Activity(ctx, sql)
+		if err != nil {
+			return all, err
+		}
+		one, err := c.count(ctx, sql, t, activity)
+		if err != nil {
+			return all, err
+		}
+		all.Add(one)
+		dead += activity.Dead
+	}
+	all.SlowedBy, err = c.oldest.describe(ctx, sql, dead)
+	return all, err
+}
+
+// count returns the backlog of one table. It reads no published row of a large one.
+func (c *Counter) count(ctx context.Context, sql *pgx.Conn, t Table, a outboxsql.Activity) (one slotmonitor.Backlog, err error) {
+	if !t.SQL.CountsCheaply(a, t.FindsPending) {
+		why := t.Name + " is large, and has no index of unpublished rows; tidegate doctor prints it"
+		return slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: t.Behind, Why: why}, nil
+	}
+	var (
+		rows int
+		age  *float64
+	)
+	began := time.Now()
+	if err := byIndex(ctx, sql, t, t.SQL.Count(), countTo+1, &rows, &age); err != nil {
+		return one, err
+	}
+	one.Rows, one.More = slotmonitor.Number(min(rows, countTo)), rows > countTo
+	if age != nil {
+		one.Age = slotmonitor.Number(*age)
+	} else if rows > 0 {
+		one.Age = slotmonitor.Unknown()
+	}
+	one.Waited, err = c.waited(ctx, sql, t, one, began)
+	return one, err
+}
+
+// byIndex runs a count. Statistics from the time of a backlog would make the planner read the whole table.
+func byIndex(ctx context.Context, sql *pgx.Conn, t Table, count string, limit int, results ...any) error {
+	// The count of another table may have changed the settings of the transaction.
+	usual := []string{"enable_seqscan = off", "jit = off", "enable_sort = on", "enable_bitmapscan = on"}
+	var together pgx.Batch // one implicit transaction
+	together.Queue(outboxsql.SetLocal(append(usual, t.SQL.Settings()...)...))
+	together.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
+	return sql.SendBatch(ctx, &together).Close()
+}
