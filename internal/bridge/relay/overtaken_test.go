@@ -45,8 +45,7 @@ func startHeld(t *testing.T, cfg *config.Config, text string) (b *inprocess.Brid
 	return b, resume
 }
 
-// One instance has inspected PostgreSQL. Before it acts on that, another one starts, publishes and stops. Neither has the start lock, like an
-// earlier release.
+// One instance has inspected PostgreSQL. Before it acts on that, another one starts, publishes and stops.
 func TestAnOvertakenStartTakesNothingOfTheOtherInstanceForALoss(t *testing.T) {
 	t.Parallel()
 	const firstRequest = "PUB $JS.API."
@@ -74,10 +73,7 @@ func TestAnOvertakenStartTakesNothingOfTheOtherInstanceForALoss(t *testing.T) {
 				s.LoseSlot(t)
 			}
 
-			takeKey := "SELECT pg_advisory_lock(hashtext('tidegate start'), hashtext('tidegate'))"
-			if _, err := testkit.Connect(t, s.URL).Exec(t.Context(), takeKey); err != nil {
-				t.Fatal(err)
-			}
+			disableStartLock(t, s.URL)
 			late, resume := startHeld(t, inprocess.Load(t, s.Config, nil), c.heldAt)
 			other := s.Start(t)
 			testkit.Exec(t, s.URL, "INSERT INTO outbox VALUES (1)")

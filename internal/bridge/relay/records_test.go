@@ -48,6 +48,7 @@ func TestInstanceThatLosesTheSlotRecordsNothing(t *testing.T) {
 	).Replace(onlyOrders)
 	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate ADD TABLE second")
 
+	disableStartLock(t, s.URL)
 	var foundFree atomic.Bool
 	taken := make(chan struct{})
 	loser := inprocess.StartWithLogHook(t, inprocess.Load(t, wider, map[string]string{"PG": s.URL, "NATS": s.Admin}), func(message string) {

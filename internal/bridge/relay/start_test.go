@@ -136,6 +136,7 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
+	disableStartLock(t, url)
 	created, recreated, acquired := make(chan bool), make(chan bool), make(chan bool)
 	var first, again, took sync.Once
 	one := inprocess.StartWithLogHook(t, cfg, func(message string) {

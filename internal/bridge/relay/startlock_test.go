@@ -14,6 +14,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
+// disableStartLock makes all instances go on without the start lock, as those of an earlier release do.
+func disableStartLock(t *testing.T, url string) {
+	t.Helper()
+	if _, err := testkit.Connect(t, url).Exec(t.Context(), "SELECT pg_advisory_lock(hashtext('tidegate start'), hashtext('tidegate'))"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // newNumbered returns a system whose outbox has row 1, which its first start will copy.
 func newNumbered(t *testing.T) *env.System {
 	t.Helper()
