@@ -105,10 +105,15 @@ func connectForCreation(ctx context.Context, c Config, export bool) (*slotlock.L
 	if !export {
 		return borrowReplication(ctx, c)
 	}
-	if err := slotlock.Check(ctx); err != nil {
+	loan, err := slotlock.Own(connectReplication(ctx, c))
+	if err != nil {
 		return nil, err
 	}
-	return slotlock.Own(connectReplication(ctx, c))
+	if err := slotlock.Check(ctx); err != nil {
+		loan.Return()
+		return nil, err
+	}
+	return loan, nil
 }
 
 // createCommand returns the command in the syntax of PostgreSQL 13, unless FAILOVER is wanted.
@@ -208,12 +213,16 @@ func (k creation) giveUp(ctx context.Context, done <-chan creationResult, why er
 func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
 	const reserved = `SELECT coalesce(min(restart_lsn::text), '') FROM pg_replication_slots WHERE slot_name = $1 AND active_pid = $2`
 	var restart string
-	if err := k.sql.QueryRow(ctx, reserved, k.cfg.Slot, int32(k.pg.PID())).Scan(&restart); err != nil {
+	err := k.sql.QueryRow(ctx, reserved, k.cfg.Slot, int32(k.pg.PID())).Scan(&restart)
+	if err == nil {
+		err = k.terminate(ctx)
+	}
+	if err != nil {
+		_ = k.pg.Conn().Close() // the command must end before its connection is used or closed
+		<-done
 		return err
 	}
-	if err := k.terminate(ctx); err != nil {
-		return err
-	}
+
 	result := <-done
 	if pgerr.Is(result.err, duplicateObject) { // the slot existed before
 		return nil
@@ -222,7 +231,7 @@ func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
 	const drop = `SELECT count(*), count(CASE WHEN restart_lsn::text = $2 OR confirmed_flush_lsn::text = $3 THEN pg_drop_replication_slot(slot_name) END)
 		FROM pg_replication_slots WHERE slot_name = $1`
 	var found, dropped int
-	err := k.sql.QueryRow(ctx, drop, k.cfg.Slot, restart, result.slot.ConsistentPoint).Scan(&found, &dropped)
+	err = k.sql.QueryRow(ctx, drop, k.cfg.Slot, restart, result.slot.ConsistentPoint).Scan(&found, &dropped)
 	if err == nil && dropped < found {
 		return errors.New("nothing shows that this process has created it")
 	}

@@ -164,8 +164,8 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		end := f.settings.working("creating the slot")
 		err = relay.Replay(ctx, v.Source, replay, nil)
 		end()
-		if errors.Is(err, start.ErrReplaced) {
-			out.Say("Another process has replaced the slot in the meantime.")
+		if errors.Is(err, start.ErrOvertaken) {
+			out.Say("Another process has recovered or removed the source in the meantime.")
 			return f.replay(ctx, cmd, v)
 		}
 		if err == nil && cmd.Context().Err() != nil { // exit code 0 also means "stopped on request"

@@ -67,3 +67,8 @@ func (s *Source) DeletedBefore(now time.Time) time.Time {
 
 // TakesOver reports whether a comparison may meet rows that another relay has marked.
 func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
+
+// VerifiesNewRows reports whether the bridge keeps comparing new rows with their streams.
+func (s *Source) VerifiesNewRows() bool {
+	return !s.Polls() && s.Config.Slot.VerifyInterval > 0 && len(s.Kept()) > 0
+}

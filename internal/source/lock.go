@@ -38,7 +38,7 @@ func (s *Source) TryLock(ctx context.Context, sql *pgx.Conn, lock *slotlock.Lock
 	_ = stream.Close() // the lock keeps the connection
 
 	const tries = 3 // a holder may end between the two statements
-	why := "a session that is no walsender has taken its key"
+	why := "a session that is not known to be a walsender has its key"
 	for range tries {
 		taken, err := lock.Try(ctx)
 		if pgerr.Is(err, pgerr.InsufficientPrivilege, pgerr.FeatureNotSupported, pgerr.UndefinedFunction) {

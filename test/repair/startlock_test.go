@@ -95,8 +95,8 @@ func TestAFrozenStartLosesItsLockAndHarmsNothing(t *testing.T) {
 	s := env.New(t, env.Options{
 		Config: env.Config + "slot: {snapshot: publish}\n",
 		Through: func(pg, nats string) (string, string) {
-			proxy = testkit.NewProxy(t, pg)
-			return proxy.Address(), nats
+			proxy, pg = testkit.ProxyURL(t, pg)
+			return pg, nats
 		},
 	})
 	testkit.Exec(t, s.URL, insertTwenty)

@@ -2,6 +2,8 @@ package relay_test
 
 import (
 	"bytes"
+	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -9,6 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -103,4 +109,27 @@ func TestASlowFirstStartIsNotTakenForAnotherSource(t *testing.T) {
 	testkit.Eventually(t, time.Minute, func() bool { return second.Ended() || second.StandsBy() }, "the second instance stands by")
 	resume()
 	awaitRows(t, s, []string{"1"}, first, second)
+}
+
+// The command has seen a lost slot. Before it gets the start lock, another process removes the source, or recovers it.
+func TestAnOvertakenReplayChangesNothing(t *testing.T) {
+	t.Parallel()
+	s := newNumbered(t)
+	cfg := inprocess.Load(t, s.Config, nil)
+	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for slots, state := range []string{"removed", "recovered"} {
+		err := relay.Replay(t.Context(), src, &oldrows.ReplayOptions{}, nil)
+		if !errors.Is(err, start.ErrOvertaken) || inprocess.Slots(t, s.URL, "true") != slots {
+			t.Fatalf("%s: got %v, and %d slots", state, err, inprocess.Slots(t, s.URL, "true"))
+		}
+		if state == "removed" {
+			first := s.Start(t)
+			first.WaitLog(t, time.Minute, "initial copy complete")
+			env.Stop(t, first)
+		}
+	}
 }

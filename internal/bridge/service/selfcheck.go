@@ -11,8 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
-	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // selfCheck is the state of continuous verification that no record holds.
@@ -25,35 +23,10 @@ type selfCheck struct {
 	failed atomic.Pointer[map[string]error]
 }
 
-const (
-	// beginFor is how long a start may spend on the first cuts.
-	beginFor = 2 * time.Second
-	// longWait is how long a round lasts before the status says what it waits for.
-	longWait = 10 * time.Second
-)
+// longWait is how long a round lasts before the status says what it waits for.
+const longWait = 10 * time.Second
 
 var errSessionEnded = errors.New("the session has ended")
-
-func (s *Service) verifies() bool {
-	src := s.source
-	return !src.Polls() && src.Config.Slot.VerifyInterval > 0 && len(src.Kept()) > 0
-}
-
-// BeforeRows takes the first cuts of the verification. It has its own connection, because a timeout closes that. cp is nil at a first start.
-func (s *Service) BeforeRows(ctx context.Context, cp *publish.Checkpoint) {
-	if !s.verifies() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, beginFor)
-	defer cancel()
-	sql, err := s.source.ConnectSQL(ctx, "selfcheck")
-	if err != nil {
-		return // the first round takes them
-	}
-	defer source.CloseSQL(ctx, sql)
-	round := selfcheck.Round{Source: s.source, SQL: sql, NATS: s.Resources.Conn, Tally: s.Resources.Tally}
-	round.Begin(ctx, cp)
-}
 
 // verifyNewRows compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
 func (s *Service) verifyNewRows(ctx context.Context) {

@@ -120,7 +120,7 @@ func (s *Service) Publish(ctx context.Context) error {
 	} else {
 		watching.Go(func() { s.watchSlot(ctx) })
 	}
-	if s.verifies() {
+	if s.source.VerifiesNewRows() {
 		watching.Go(func() { s.verifyNewRows(ctx) })
 	}
 	if s.Relay.MayReplaceSlot() && !s.source.Polls() {

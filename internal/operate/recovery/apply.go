@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -76,7 +77,9 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		case incident.Accept:
 			err = r.accepted.ApplyToRestore(ctx, r.lock)
 		case incident.CreateStream:
-			err = r.accepted.CreateStreams(ctx)
+			if err = slotlock.Check(r.lock.In(ctx)); err == nil {
+				err = r.accepted.CreateStreams(ctx)
+			}
 		case incident.DropSlot:
 			err = r.accepted.DropSlot(ctx, r.lock)
 		case incident.Replay:

@@ -112,7 +112,7 @@ func (r *Recovery) read(ctx context.Context, stuck bool) error {
 // Recovery, and is false after a few. Call it only once for an error.
 func (r *Recovery) isOvertaken(err error) bool {
 	const most = 5
-	if !accept.IsOvertaken(err) && !errors.Is(err, start.ErrReplaced) {
+	if !accept.IsOvertaken(err) && !errors.Is(err, start.ErrOvertaken) {
 		return false
 	}
 	r.overtaken++

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -63,7 +64,18 @@ func (r *Removal) purge(what, bucket, keys string) Step {
 	return Step{
 		What: what, ByHand: !r.may(r.api() + call), Command: r.command("stream", "purge", "KV_"+bucket, "--subject", subject),
 		run: func(ctx context.Context) error {
-			return r.requestPurge(ctx, call, jetstream.StreamPurgeRequest{Subject: subject})
+			request := jetstream.StreamPurgeRequest{Subject: subject}
+			if r.lock != nil { // if this request is delayed until the lock is lost, it must spare what the next holder has written
+				stream, err := r.conn.JetStream().Stream(ctx, "KV_"+bucket)
+				if err != nil {
+					return errorpolicy.FromNATS(err)
+				}
+				request.Sequence = stream.CachedInfo().State.LastSeq + 1
+			}
+			if err := slotlock.Check(ctx); err != nil {
+				return err
+			}
+			return r.requestPurge(ctx, call, request)
 		},
 	}
 }
@@ -76,7 +88,15 @@ func (r *Removal) deleteCheckpoint() Step {
 	return Step{
 		What: "the source's checkpoint in NATS", ByHand: !r.may(marker.Subject), Command: r.command("kv", "del", publish.Bucket, r.Source),
 		run: func(ctx context.Context) error {
-			_, err := r.conn.JetStream().PublishMsg(ctx, marker)
+			revision, err := owner.CheckpointRevision(ctx, r.conn, r.Source)
+			if err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+			if err := slotlock.Check(ctx); err != nil {
+				return err
+			}
+
+			_, err = r.conn.JetStream().PublishMsg(ctx, marker, jetstream.WithExpectLastSequencePerSubject(revision))
 			if err != nil || purge.ByHand || r.grants == nil {
 				return errorpolicy.FromNATS(err)
 			}

@@ -188,14 +188,16 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 	if err := r.admitBridge(ctx); err != nil {
 		return errorpolicy.ToExit(err)
 	}
+
+	locked := r.lock.In(ctx)
 	for i := range r.Steps {
 		step := &r.Steps[i]
 		if step.ByHand {
 			continue
 		}
-		err := slotlock.Check(r.lock.In(ctx))
+		err := slotlock.Check(locked)
 		if err == nil {
-			err = step.run(ctx)
+			err = step.run(locked)
 		}
 		if err != nil {
 			err = errorpolicy.ToExit(fmt.Errorf("remove %s: %w", step.What, err))

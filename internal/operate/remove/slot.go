@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // usesSlot reports whether slot.name and the publications mean anything. For a source that only polls, they may be another one's.
@@ -111,13 +112,10 @@ func (r *Removal) planDrop(ctx context.Context) error {
 	}
 
 	drop := func(ctx context.Context) error {
-		if r.lock != nil {
-			return r.dropLocked(ctx)
-		}
 		if bridgeMay {
-			return execute(ctx, r.sql, r.dropSlot()) // admitBridge may have replaced r.sql since the plan
+			return r.dropPlannedSlot(ctx, r.sql) // admitBridge may have replaced r.sql since the plan
 		}
-		return execute(ctx, r.admin, r.dropSlot())
+		return r.dropPlannedSlot(ctx, r.admin)
 	}
 	r.Steps = append(r.Steps, Step{What: "slot " + r.source.Slot.Slot, SQL: r.dropSlot(), ByHand: !bridgeMay && !adminMay, run: drop})
 	if r.patroni {
@@ -137,13 +135,22 @@ func (r *Removal) takeLock(ctx context.Context) error {
 	if _, isHeld := errors.AsType[*slotlock.HeldError](err); isHeld {
 		return err
 	}
+	if _, isRefused := errors.AsType[*slot.RefusedError](err); err != nil && !isRefused {
+		r.source.Log.Warn("cannot take the start lock; continuing without it", "slot", r.source.Slot.Slot, "reason", err.Error())
+	}
 	r.lock = lock
 	return nil
 }
 
-// dropLocked drops the slot that the plan has found, and no other of that name.
-func (r *Removal) dropLocked(ctx context.Context) error {
-	dropped, err := r.lock.DropSlot(ctx, r.server.Slot.Confirmed)
+// dropPlannedSlot drops the slot that the plan has found, and no other of that name. It uses conn if the start lock is not held.
+func (r *Removal) dropPlannedSlot(ctx context.Context, conn *pgx.Conn) (err error) {
+	confirmed := r.server.Slot.Confirmed
+	dropped := false
+	if r.lock != nil {
+		dropped, err = r.lock.DropSlot(ctx, confirmed)
+	} else {
+		err = conn.QueryRow(ctx, "SELECT ("+slotlock.DropSQL(r.source.Slot.Slot, confirmed)+") > 0").Scan(&dropped)
+	}
 	if err == nil && !dropped {
 		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("another process has changed the slot in the meantime")}
 	}

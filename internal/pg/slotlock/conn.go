@@ -25,7 +25,7 @@ func (l *Lock) beginTurn(ctx context.Context) error {
 func (l *Lock) endTurn() { <-l.turn }
 
 // query returns the only row of a statement on the locked connection. If that connection has ended, the error is ErrLost.
-func (l *Lock) query(ctx context.Context, statement string) ([][]byte, error) {
+func (l *Lock) query(ctx context.Context, timeout time.Duration, statement string) ([][]byte, error) {
 	if err := l.beginTurn(ctx); err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (l *Lock) query(ctx context.Context, statement string) ([][]byte, error) {
 		return nil, ErrLost
 	}
 
-	asking, cancel := context.WithTimeout(ctx, answerTimeout)
+	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	results, err := l.pg.Exec(asking, statement).ReadAll() // a walsender has only the simple protocol
 	switch {

@@ -28,6 +28,8 @@ const (
 	pingEvery = 5 * time.Second
 	// answerTimeout is how long the server may take for a statement on the locked connection.
 	answerTimeout = 10 * time.Second
+	// silenceLimit is the timeout in expire. A holder that only pings waits that long too, because the server may still keep its lock.
+	silenceLimit = 45 * time.Second
 )
 
 // expire has the server end the session of a silent holder. The timeout does not apply to a session that streams. PostgreSQL 13 lacks it,
@@ -82,14 +84,14 @@ func (l *Lock) In(ctx context.Context) context.Context {
 // Try takes the lock if it is free. The lock must have its connection. Even after a refusal, that connection stays usable.
 func (l *Lock) Try(ctx context.Context) (taken bool, err error) {
 	// This comes first, so that a process can end its own walsender if the answer to the second statement is lost.
-	row, err := l.query(ctx, expire+", a.pid, "+BackendStart+" FROM pg_stat_activity a WHERE a.pid = pg_backend_pid()")
+	row, err := l.query(ctx, answerTimeout, expire+", a.pid, "+BackendStart+" FROM pg_stat_activity a WHERE a.pid = pg_backend_pid()")
 	if err != nil {
 		return false, err
 	}
 	l.pid, _ = strconv.Atoi(string(row[1]))
 	l.since, _ = strconv.ParseInt(string(row[2]), 10, 64)
 
-	row, err = l.query(ctx, "SELECT pg_try_advisory_lock("+class+", hashtext("+pgquote.Literal(l.slot)+"))")
+	row, err = l.query(ctx, answerTimeout, "SELECT pg_try_advisory_lock("+class+", hashtext("+pgquote.Literal(l.slot)+"))")
 	return err == nil && string(row[0]) == "t", err
 }
 
@@ -99,7 +101,7 @@ func (l *Lock) Walsender() (pid int, since int64) { return l.pid, l.since }
 // keepAlive pings until ctx ends. So a holder keeps the lock during a long scan on another connection.
 func (l *Lock) keepAlive(ctx context.Context) {
 	for retry.Sleep(ctx, pingEvery) == nil {
-		_ = l.ping(ctx) // the next Check reports a loss
+		_ = l.ping(ctx, silenceLimit) // the next Check reports a loss
 	}
 }
 
@@ -110,11 +112,11 @@ func Check(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	return l.ping(ctx)
+	return l.ping(ctx, answerTimeout)
 }
 
-func (l *Lock) ping(ctx context.Context) error {
-	_, err := l.query(ctx, "SELECT 1")
+func (l *Lock) ping(ctx context.Context, timeout time.Duration) error {
+	_, err := l.query(ctx, timeout, "SELECT 1")
 	if errors.Is(err, errHandedOver) {
 		return nil
 	}
@@ -124,13 +126,18 @@ func (l *Lock) ping(ctx context.Context) error {
 // DropSlot drops the slot if it is still confirmed up to the given LSN, and reports whether it has. A process that has lost the lock drops
 // nothing, because the statement runs on the locked connection. The LSN protects the slot of a process that ignores the lock.
 func (l *Lock) DropSlot(ctx context.Context, confirmed decoder.LSN) (dropped bool, err error) {
-	const drop = `SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
-		WHERE slot_name = %s AND coalesce(confirmed_flush_lsn, '0/0') = '%s'`
-	row, err := l.query(ctx, fmt.Sprintf(drop, pgquote.Literal(l.slot), confirmed))
+	row, err := l.query(ctx, answerTimeout, DropSQL(l.slot, confirmed))
 	if err != nil {
 		return false, fmt.Errorf("drop slot %s: %w", l.slot, err)
 	}
 	return string(row[0]) != "0", nil
+}
+
+// DropSQL returns the statement of DropSlot, whose result is the number of dropped slots.
+func DropSQL(slot string, confirmed decoder.LSN) string {
+	const drop = `SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
+		WHERE slot_name = %s AND coalesce(confirmed_flush_lsn, '0/0') = '%s'`
+	return fmt.Sprintf(drop, pgquote.Literal(slot), confirmed)
 }
 
 // Release closes the connection, unless a stream has taken it. It may be called more than once, and l may be nil.

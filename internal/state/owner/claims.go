@@ -54,6 +54,12 @@ func lastCheckpointEntry(ctx context.Context, conn *publish.Conn, source string)
 	return last, nil
 }
 
+// CheckpointRevision returns the revision of a source's checkpoint, also of a deleted one. It is 0 if the bucket has no entry for it.
+func CheckpointRevision(ctx context.Context, conn *publish.Conn, source string) (uint64, error) {
+	last, err := lastCheckpointEntry(ctx, conn, source)
+	return revisionOf(last), err
+}
+
 // NextCheckpointEntry returns the first entry of the checkpoints' bucket after a revision whose subject matches a pattern, or nil.
 // The entry of a deleted checkpoint has no data.
 func NextCheckpointEntry(ctx context.Context, conn *publish.Conn, pattern string, after uint64) (*publish.Message, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -24,6 +25,9 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found
 		if err := s.dropInspectedSlot(ctx, srv.Slot); err != nil {
 			return nil, err
 		}
+	}
+	if err := slotlock.Check(ctx); err != nil {
+		return nil, err
 	}
 	if err := s.source.EnsurePublication(ctx, sql, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
 		return nil, err
@@ -43,7 +47,6 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found
 	if err != nil {
 		return nil, err
 	}
-	s.createdSlot = true
 	s.log.Info("created the slot", "slot", s.slotName(), "publication", s.source.Slot.Publication, "lsn", created.ConsistentPoint.String())
 
 	connecting, cancel := context.WithTimeout(ctx, source.AnswerTimeout)

@@ -90,13 +90,14 @@ func OwnerError(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 	if err := probe.readSlotOwnership(ctx, srv); err != nil || probe.ownsSlot {
 		return err
 	}
-	if srv.Slot.ActivePID != 0 {
-		return probe.checkHolder(ctx, sql, srv)
-	}
 	if err := probe.res.FindServer(ctx, sql); err != nil {
 		return err
 	}
-	if err := probe.checkUnread(ctx, sql, srv); !errors.Is(err, instance.ErrStartAgain) {
+	check := probe.checkUnread
+	if srv.Slot.ActivePID != 0 {
+		check = probe.checkHolder
+	}
+	if err := check(ctx, sql, srv); !errors.Is(err, instance.ErrStartAgain) {
 		return err
 	}
 	return nil

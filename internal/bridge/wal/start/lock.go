@@ -90,5 +90,12 @@ func (s *Starter) leaveSlotToHolder(ctx context.Context) error {
 	case last.PID == 0, waiting.Err() == nil, ctx.Err() != nil:
 		return err
 	}
+
+	if err := s.res.DialNATS(ctx); err != nil {
+		return err
+	}
+	if cp, err := s.res.Conn.ReadCheckpoint(ctx, s.sourceName()); err == nil && cp != nil && cp.Phase == "" {
+		return overtaken()
+	}
 	return source.LockRefusal(&slotlock.HeldError{Slot: s.slotName(), PID: last.PID, Client: last.Application, HoldsSlot: true})
 }

@@ -21,8 +21,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// ErrReplaced ends the replay of a command that has changed nothing, because the slot needs none any more.
-var ErrReplaced = errors.New("another process has replaced the slot in the meantime")
+// ErrOvertaken is why a command's replay ends that the source no longer needs. The command then looks at the source again.
+var ErrOvertaken = errors.New("another process has recovered or removed the source in the meantime")
+
+func overtaken() error {
+	return &exitcode.Error{Code: exitcode.Usage, Err: ErrOvertaken, Hint: "run this command again"}
+}
 
 // MayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
 func (s *Starter) MayReplaceSlot() bool {

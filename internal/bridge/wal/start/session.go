@@ -56,7 +56,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	// 3. Record from which rows on the slot publishes. Only a slot that exists can show that.
 	sql := found.sql
 	boundaries := s.prepareBoundaries(sql, &o, cp)
-	o.BeforeRows = func(ctx context.Context) { s.Observer.BeforeRows(ctx, boundaries.Checkpoint) }
+	o.BeforeRows = func(ctx context.Context) { s.beginVerifying(ctx, boundaries.Checkpoint) }
 	o.KeepRecords = boundaries.KeepSelections
 	record := func(ctx context.Context) error {
 		if err := s.recordOutboxes(ctx, sql, next, cp, boundaries); err != nil || !lostHistory {
@@ -97,6 +97,9 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	s.Observer.BeforeSession(ctx)
 	err = session.Run(ctx)
 	s.rememberEnd(session, err)
+	if o.Created != nil && session.Walsender.PID != 0 {
+		s.usedOwnSlot = true
+	}
 	return err
 }
 

@@ -88,6 +88,9 @@ func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
 		return err
 	}
 	found.checkpoint = history.UnlessRefused(found.stored, found.server.Slot != nil)
+	if found.checkpoint == nil && s.Replay != nil { // a replay must not start a removed source anew
+		return overtaken()
+	}
 
 	// 5. Check that configuration and slot belong to what was published before. Step 6 takes a missing checkpoint for a first start, so
 	// its other causes must be ruled out here.
@@ -241,10 +244,10 @@ func (s *Starter) yieldToReplay(ctx context.Context, replaying *replayingError) 
 // checkMode returns an error if a start in this mode is no longer needed, or would fail after it has created a slot.
 func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found *findings) error {
 	switch {
-	case s.replayOnly() && mode == pipeline.ModeResume && s.createdSlot: // an earlier attempt has lost the answer to its last write
+	case s.replayOnly() && mode == pipeline.ModeResume && s.usedOwnSlot: // an earlier attempt has lost the answer to its last write
 		return pipeline.ErrReplayed
-	case s.replayOnly() && mode == pipeline.ModeResume:
-		return &exitcode.Error{Code: exitcode.Usage, Err: ErrReplaced, Hint: "run this command again"}
+	case s.replayOnly() && !mode.ReadsTables():
+		return overtaken()
 	case found.schemaErr != nil && mode.MakesSlot():
 		return found.schemaErr
 	case mode == pipeline.ModeReplay:

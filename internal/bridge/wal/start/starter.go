@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -58,8 +57,8 @@ type memory struct {
 
 	// walsender has served the last attempt. It may still hold the start lock and the slot after that attempt has ended.
 	walsender slot.Walsender
-	// createdSlot is set once an attempt has created the slot.
-	createdSlot bool
+	// usedOwnSlot is set once a session has held a slot that its own start has created.
+	usedOwnSlot bool
 	// sawPrimary is set if postgres.url has led to a primary before.
 	sawPrimary bool
 	// featuresFrom is an LSN at which the features' publication existed: see pipeline.Options.
@@ -76,15 +75,12 @@ type Observer interface {
 	BeginsAt(decoder.LSN) (restartAfter func() decoder.LSN)
 	// BeforeSession is called before the session takes the slot.
 	BeforeSession(context.Context)
-	// BeforeRows is called before the session takes a row. The checkpoint is nil at a first start.
-	BeforeRows(context.Context, *publish.Checkpoint)
 }
 
 type noObserver struct{}
 
-func (noObserver) BeginsAt(decoder.LSN) func() decoder.LSN         { return nil }
-func (noObserver) BeforeSession(context.Context)                   {}
-func (noObserver) BeforeRows(context.Context, *publish.Checkpoint) {}
+func (noObserver) BeginsAt(decoder.LSN) func() decoder.LSN { return nil }
+func (noObserver) BeforeSession(context.Context)           {}
 
 // New returns a starter. Nothing is connected yet.
 func New(res *instance.Resources) *Starter {
