@@ -71,10 +71,11 @@ func (a *Acceptance) checkName(ctx context.Context, cp *publish.Checkpoint, srv 
 // running bridge writes one at least about every ten seconds.
 const lately = time.Minute
 
-// checkAbandoned returns an error if the checkpoint belongs to another slot or database whose bridge may be running.
-// That is an *exitcode.Error, which checkName unwraps. cp must not be nil.
+// checkAbandoned returns an error if the checkpoint belongs to another slot or database, or to a first start, whose bridge may be
+// running. That is an *exitcode.Error, which checkName unwraps. cp must not be nil.
 func (a *Acceptance) checkAbandoned(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
-	if history.Relate(cp, srv).OfSlot() {
+	relation := history.Relate(cp, srv)
+	if relation.OfSlot() {
 		return nil
 	}
 	if a.server.Differs(cp) { // findOwner has watched that server
@@ -82,6 +83,15 @@ func (a *Acceptance) checkAbandoned(cp *publish.Checkpoint, srv *history.Server,
 	}
 	if now.Sub(cp.WrittenAt).Abs() > lately {
 		return nil
+	}
+
+	if relation == history.Unnamed {
+		return &exitcode.Error{
+			Code: exitcode.Usage,
+			Err: fmt.Errorf("the first start of source %q is unfinished; it began at %s, so its bridge may still be running",
+				cp.Source, cp.WrittenAt.UTC().Format(time.RFC3339)),
+			Hint: "let tidegate run finish that start, or try again in a minute",
+		}
 	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,

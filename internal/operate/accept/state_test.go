@@ -2,6 +2,7 @@ package accept
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -94,6 +96,15 @@ func TestTheFreshCheckpointOfAnotherSlotIsNotTakenOver(t *testing.T) {
 	}
 	if isSameCheckpoint(cp, nil) || isSameCheckpoint(nil, cp) || !isSameCheckpoint(nil, nil) {
 		t.Error("a checkpoint that came or went since the plan is not told from none")
+	}
+}
+
+func TestAFirstStartUnderWayIsNotTakenForAnotherDatabase(t *testing.T) {
+	cp, srv := agreeing()
+	cp.Identity = publish.Identity{}
+	err := ofOneOutbox().checkAbandoned(cp, srv, cp.WrittenAt)
+	if exitcode.Code(err) != exitcode.Usage || strings.Contains(exitcode.Hint(err), "source.name") {
+		t.Errorf("got %v, with the hint %q", err, exitcode.Hint(err))
 	}
 }
 
