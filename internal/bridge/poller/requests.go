@@ -25,6 +25,8 @@ type requests struct {
 	// seen is the revision up to which requests were read.
 	seen   uint64
 	readAt time.Time
+	// storedRows finds the requested rows that need not be published any more.
+	storedRows bucket.StoredRows
 }
 
 type request struct {
@@ -36,6 +38,8 @@ const (
 	requestEvery = 250 * time.Millisecond
 	// readTimeout ends the reading of requested rows while there is still time to publish those that were read.
 	readTimeout = 15 * time.Second
+	// searchTime is how long the search for stored rows may keep the poller from its other work. The next pass continues it.
+	searchTime = 5 * time.Second
 )
 
 // carryOutRequests carries out requests as far as possible. It reports whether it has changed anything.
@@ -74,6 +78,9 @@ func (p *Poller) carryOutRequest(ctx context.Context, r *request) (changed, done
 	case r.Action == parking.Publish && p.awaitsMapping(r.Table):
 		return false, false, nil // it is left to an instance with the recorded mapping
 	case r.Action == parking.Publish:
+		if complete, err := p.findStoredRows(ctx, r); !complete {
+			return true, false, err
+		}
 		return p.publishRequested(ctx, r)
 	case r.Action == parking.Forget:
 		done, err = p.forget(ctx, r)
@@ -214,6 +221,17 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 	return errorpolicy.FromNATS(err)
 }
 
+// findStoredRows continues the search for the rows of a request that their stream has by now, and reports whether it is complete.
+func (p *Poller) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
+	turn, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	err = p.storedRows.Find(turn, p.res, r.Request)
+	if err != nil && turn.Err() != nil {
+		return false, ctx.Err()
+	}
+	return err == nil, errorpolicy.FromNATS(err)
+}
+
 // publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
 // the next call, which recognizes those that are stored. The results are those of publishNext, or both false if another instance has the lock.
 func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
@@ -254,6 +272,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	if err != nil {
 		return false, false, err
 	}
+	p.storedRows.Skip(rows)
 
 	var items []inflight.Item
 	for _, in := range rows {

@@ -100,6 +100,30 @@ func TestInterruptedPublishRequestCausesNoDuplicates(t *testing.T) {
 	ask(true)
 }
 
+// Row 1 was missing when the request was written, and an operator has cleared its mark since. Row 2 is still missing.
+func TestRepairSkipsRowsThatWerePolledSince(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.Insert("a", 2, 10)
+	testkit.Exec(t, e.URL, "UPDATE outbox SET published_at = now()")
+	e.Insert("a", 1, 10)
+	e.start(pollConfig)
+	e.WantEvents("a", "1")
+	e.waitForDuplicateWindow()
+
+	repair, err := parking.Publishing(t.Context(), e.Operator(), "app")
+	if err == nil {
+		keys := testkit.Column[string](t, e.URL, "SELECT id::text FROM outbox ORDER BY event_type")
+		err = repair.Next(t.Context(), parking.Request{Action: parking.Publish, Table: "public.outbox", Keys: keys, Late: event.LateRepair, Compared: &parking.StreamEnd{}})
+	}
+	if err == nil {
+		err = repair.Wait(t.Context(), nil)
+	}
+	if got := e.Events("a"); got != "1 2" || len(repair.Refused) > 0 || err != nil {
+		t.Errorf("the stream has %s; refused: %v, error %v", got, repair.Refused, err)
+	}
+}
+
 // Reading all rows takes longer than a batch may, as it does in a large table without an index on the id.
 func TestRequestWithSlowReadsIsFinished(t *testing.T) {
 	testkit.Long(t)

@@ -118,6 +118,7 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 	}
 
 	j := job{publisher: why.publisher, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
+	j.compared = endsOf(r.Before)
 	j.done.Total = r.Before.Missing()
 	if err := j.publish(ctx, missingOf(r.Before)); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
@@ -182,6 +183,15 @@ func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *records.
 		r.ClosedGap = true
 	}
 	return r, nil
+}
+
+// endsOf returns, by table, up to where a comparison has read its stream.
+func endsOf(f *missing.Found) map[string]*parking.StreamEnd {
+	ends := map[string]*parking.StreamEnd{}
+	for i := range f.Tables {
+		ends[f.Tables[i].Table] = parking.EndOf(f.Streams[i])
+	}
+	return ends
 }
 
 // missingOf yields the missing rows of all tables, in the order of each table.

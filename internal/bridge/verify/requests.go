@@ -39,6 +39,8 @@ type job struct {
 	request     parking.Request // what all requests have in common
 	rate        float64         // rows a second at most; 0 is unlimited
 	onPublished func(Published) // may be nil
+	// compared holds, by table, where its stream ended at the comparison. It is nil for a redelivery.
+	compared map[string]*parking.StreamEnd
 
 	began time.Time
 	done  Published
@@ -123,6 +125,7 @@ func (j *job) send(ctx context.Context, b batch, more bool) error {
 	r.Table = b.table
 	r.Keys = b.keys
 	r.More = more
+	r.Compared = j.compared[b.table]
 	if err := j.last.Next(ctx, r); err != nil {
 		return busyError(err)
 	}

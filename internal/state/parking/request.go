@@ -48,9 +48,40 @@ type Request struct {
 	Run string `json:"run,omitempty"`
 	// More is set if the command has more rows to publish. No other command may begin before them.
 	More bool `json:"more,omitempty"`
+	// Compared is where the stream ended when a repair found the rows missing. Releases up to 0.10.0 neither write nor read it.
+	Compared *StreamEnd `json:"compared,omitempty"`
 
 	// For Copy: Table, Run, and optionally west, south, east and north. A refusal has index 0.
 	Box []float64 `json:"bbox,omitempty"`
+}
+
+// StreamEnd identifies the last message of a stream. Seq is 0 if the stream was empty.
+type StreamEnd struct {
+	Seq uint64 `json:"seq"`
+	// StoredAt tells the message from one that got the same sequence after the stream was recreated or restored.
+	StoredAt time.Time `json:"stored_at"`
+}
+
+// EndOf returns the end of a stream in a state.
+func EndOf(s publish.State) *StreamEnd {
+	if s.Messages == 0 {
+		return &StreamEnd{StoredAt: s.LastAt}
+	}
+	return &StreamEnd{Seq: s.Last, StoredAt: s.LastAt}
+}
+
+// IsRepair reports whether r asks for rows that the stream lacked. Unlike a redelivery, it must not store a row twice.
+func (r *Request) IsRepair() bool { return r.Action == Publish && r.Run == "" }
+
+// Follows reports whether r has further rows of the table and the comparison of an earlier request.
+func (r *Request) Follows(earlier *Request) bool {
+	if !earlier.More || r.Table != earlier.Table {
+		return false
+	}
+	if r.Compared == nil || earlier.Compared == nil {
+		return r.Compared == earlier.Compared
+	}
+	return r.Compared.Seq == earlier.Compared.Seq && r.Compared.StoredAt.Equal(earlier.Compared.StoredAt)
 }
 
 // Answer is the progress of the bridge with a request. Its key contains the revision of the request.

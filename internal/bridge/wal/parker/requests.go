@@ -32,6 +32,8 @@ type requests struct {
 	awaitsNext time.Time
 	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
 	spareSQL chan source.LazySQL
+	// storedRows belongs to the goroutine that reads requested rows. One runs at a time.
+	storedRows bucket.StoredRows
 }
 
 // activeRequest is a request that the session carries out.
@@ -268,10 +270,15 @@ func (s *Parker) resumeRequests(ctx context.Context) error {
 }
 
 // mayPublish reports whether the saved checkpoint has reached the LSN at which the request's rows were selected. Until then they
-// may still come from the slot. A request without a valid LSN does not wait.
+// may still come from the slot. A request without a valid LSN does not wait for that. A repair also waits for the end of a
+// replay or an initial copy, which may publish the same rows.
 func (s *Parker) mayPublish(a *activeRequest) bool {
+	saved := s.session.Saved()
+	if a.IsRepair() && saved.Phase != "" {
+		return false
+	}
 	after, err := decoder.ParseLSN(a.After)
-	return err != nil || s.session.Saved().Confirmable >= after
+	return err != nil || saved.Confirmable >= after
 }
 
 // publishNext goes on with the request to publish rows: it sends those that were read ahead, and reads the next in the background.
@@ -295,6 +302,14 @@ func (s *Parker) publishNext(now time.Time) {
 
 	a.reading = true
 	s.session.Spawn(func(ctx context.Context) {
+		if err := s.storedRows.Find(ctx, s.res, &a.Request); err != nil { // the check of the streams decides whether that is a loss
+			s.session.Post(ctx, func(now time.Time) error {
+				s.readAgainLater(a, err, now)
+				return nil
+			})
+			return
+		}
+
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
 		reader := bucket.NewReader(s.res)
@@ -303,24 +318,30 @@ func (s *Parker) publishNext(now time.Time) {
 		default:
 		}
 		rows, refused, err := reader.ReadRequested(bounded, &a.Request, keys[:min(len(keys), bucket.RequestedRows)])
+		s.storedRows.Skip(rows)
 		var offering sync.WaitGroup
 		defer offering.Wait()
 		offering.Go(func() { s.offerSQL(ctx, reader.SQL) })
 		s.session.Post(ctx, func(now time.Time) error {
-			a.reading = false
 			switch {
 			case err == nil:
-				a.ahead = &readAhead{rows, refused}
+				a.reading, a.ahead = false, &readAhead{rows, refused}
 				s.publishNext(now)
 			case errorpolicy.Fatal(err) != nil:
 				return err
 			default:
-				s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
-				s.fetchAfter = now.Add(time.Second)
+				s.readAgainLater(a, err, now)
 			}
 			return nil
 		})
 	})
+}
+
+// readAgainLater ends a read of requested rows that has failed.
+func (s *Parker) readAgainLater(a *activeRequest, err error, now time.Time) {
+	s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
+	a.reading = false
+	s.fetchAfter = now.Add(time.Second)
 }
 
 // offerSQL hands a connection to the next read of requested rows, or closes it if none comes soon. A new backend would have to map

@@ -1,0 +1,122 @@
+package bucket
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// StoredRows finds the rows of a repair's request that their stream has stored since the command compared it. A request outlives its
+// command, so a replay may have published them long before, and the duplicate window no longer stops them.
+//
+// A session has one, and passes it each request to publish. The zero value is ready for use. One goroutine may use it at a time.
+type StoredRows struct {
+	request *parking.Request
+	// stored has the keys of the request, with true for those that have a message.
+	stored map[string]bool
+	// unread is the part of the stream that is still to be searched. It is nil until that is known.
+	unread *sequences
+	// overtaken is set if the search has met a message that may belong to a later request of the same command.
+	overtaken bool
+}
+
+// sequences holds the stream sequences in (after, last].
+type sequences struct{ after, last uint64 }
+
+// Find searches the stream for the rows of a request, unless it has done so. After an error, the next call continues where it stopped.
+// No replay or initial copy may be under way.
+func (s *StoredRows) Find(ctx context.Context, res *instance.Resources, r *parking.Request) error {
+	outbox := res.Source.Outbox(r.Table)
+	if !r.IsRepair() || outbox == nil {
+		*s = StoredRows{}
+		return nil
+	}
+	if s.request != r {
+		s.begin(r)
+	}
+	if s.unread == nil {
+		unread, err := storedSince(ctx, res.Conn, outbox.Stream, r.Compared)
+		if err != nil {
+			return err
+		}
+		s.unread = unread
+	}
+	if s.isComplete() {
+		return nil
+	}
+
+	for m, err := range outbox.Stream.Read(ctx, s.unread.after, s.unread.last) {
+		if err != nil {
+			return err
+		}
+		s.take(m, res.Config.Source.Name)
+		s.unread.after = m.Seq
+	}
+	s.unread.after = s.unread.last
+	return nil
+}
+
+// begin replaces the request. If the search for the command's previous request has shown that no other process publishes its rows,
+// there is nothing to search. Otherwise each request of a large repair would read the messages of all earlier ones.
+func (s *StoredRows) begin(r *parking.Request) {
+	needless := s.isComplete() && !s.overtaken && r.Follows(s.request)
+	*s = StoredRows{request: r}
+	if needless {
+		s.unread = &sequences{}
+		return
+	}
+	s.stored = make(map[string]bool, len(r.Keys))
+	for _, key := range r.Keys {
+		s.stored[key] = false
+	}
+}
+
+func (s *StoredRows) isComplete() bool { return s.unread != nil && s.unread.after >= s.unread.last }
+
+// storedSince returns the part of a stream that a comparison has not seen. That is all of it if compared is nil, or if the stream does not
+// hold that message any more: it may have been recreated or restored, and have used the same sequences again.
+func storedSince(ctx context.Context, conn *publish.Conn, stream *publish.Stream, compared *parking.StreamEnd) (*sequences, error) {
+	state, err := stream.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unseen := &sequences{after: max(state.First, 1) - 1, last: state.Last}
+	if compared == nil || compared.Seq <= unseen.after {
+		return unseen, nil
+	}
+	m, err := conn.Message(ctx, stream.Name, compared.Seq)
+	if m != nil && m.At.Equal(compared.StoredAt) {
+		unseen.after = compared.Seq
+	}
+	return unseen, err
+}
+
+// take counts a message as a comparison does: a redelivery is not the row's own message, nor is the one for the place that a feature has left.
+func (s *StoredRows) take(m *publish.Message, source string) {
+	id, ours := m.ID(source)
+	if !ours || id.Table != s.request.Table || id.Run != "" || id.Left {
+		return
+	}
+	if _, requested := s.stored[id.Key]; requested {
+		s.stored[id.Key] = true
+	}
+
+	// A message that is not late is a new event, and a repair's is from an earlier request.
+	late, compared := m.Header.Get(event.HeaderLate), s.request.Compared
+	if late != "" && late != event.LateRepair && compared != nil && m.At.After(compared.StoredAt) {
+		s.overtaken = true
+	}
+}
+
+// Skip sets Done on the rows that Find has found. rows is a result of ReadRequested for the same request.
+func (s *StoredRows) Skip(rows []*inflight.Row) {
+	for _, r := range rows {
+		if r != nil && s.stored[string(r.Event.Key)] {
+			r.Pub.Done, r.Unpublishable = true, nil
+		}
+	}
+}
