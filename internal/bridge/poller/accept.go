@@ -173,7 +173,7 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 
 // Remove rewinds the batch records and empties the stream records of the streams that have lost messages, so that the source resumes.
 // The keys stay, because a crash of NATS would revive older batch records under purged keys (see parking.Settled). Parked rows are released
-// first. A batch record that was written since FindLostRecords is left as it is; such a stream record is an error.
+// first. A batch record that was written since FindLostRecords is left as it is; for such a stream record, the error is publish.ErrChanged.
 func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 	if err := l.forgetParked(ctx, conn); err != nil {
 		return err

@@ -69,8 +69,10 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	return errorpolicy.FromNATS(checkpoints.Save(ctx, a.Next))
 }
 
-// applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting.
-func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) error {
+// applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting. No lock keeps a poller
+// out, so a write can meet a conflict. The next command then finds the loss again, or its gap.
+func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) (err error) {
+	defer func() { err = explainConflict(err) }()
 	if err := a.forgetDismissal(ctx); err != nil {
 		return err
 	}
@@ -110,12 +112,14 @@ var (
 	errRunning     = errors.New("a bridge is running")
 )
 
-// IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free.
+// IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free. With polling, it
+// reports whether another process has written a record since Read.
 func IsOvertaken(err error) bool {
 	if held, is := errors.AsType[*slotlock.HeldError](err); is {
 		return held.HoldsSlot
 	}
-	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errSlotChanged) || errors.Is(err, errRunning)
+	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errSlotChanged) ||
+		errors.Is(err, errRunning) || errors.Is(err, errRecordWritten)
 }
 
 const stopAll = "stop all instances of the bridge first"

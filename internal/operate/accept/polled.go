@@ -2,6 +2,8 @@ package accept
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
@@ -10,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -98,4 +101,18 @@ func (a *Acceptance) recordedLoss(stream string) *publish.LostError {
 		}
 	}
 	return nil
+}
+
+var errRecordWritten = errors.New("a bridge or another command has written a record of the source in the meantime")
+
+// explainConflict replaces the error of a write that has met another revision, as when a starting poller has recorded the loss too.
+// It returns other errors, and nil, as they are.
+func explainConflict(err error) error {
+	if !errors.Is(err, publish.ErrChanged) {
+		return err
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: %w", errRecordWritten),
+		Hint: "stop all instances of the bridge, and run the command again",
+	}
 }

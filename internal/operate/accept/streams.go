@@ -151,7 +151,7 @@ func (a *Acceptance) CreateStreams(ctx context.Context) error {
 			continue
 		}
 		if err := poller.AcceptWiped(ctx, a.source, a.conn, sc.Name); err != nil {
-			return errorpolicy.ToExit(err)
+			return errorpolicy.ToExit(explainConflict(err))
 		}
 		if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
 			return errorpolicy.ToExit(errorpolicy.FromNATS(err))
