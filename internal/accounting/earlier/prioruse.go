@@ -80,7 +80,8 @@ type PolledUse struct {
 }
 
 // PolledUses is for a polling source that NATS has no record of. It returns the PolledUse of each outbox that keeps its rows.
-// gap covers the streams that may lack marked rows, and is nil if there are none.
+// gap covers the streams that may lack marked rows, and is nil if there are none. Both are nil if an instance has begun to poll
+// meanwhile: the traces may then be its own, and it has recorded what it found before.
 func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledUse, gap *missing.Gap, err error) {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
@@ -101,6 +102,11 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 		if result.PriorUse == Wiped {
 			gap.Why = missing.MarksWithoutMessages
 		}
+	}
+
+	// An instance writes this record before its first event and its first mark, so it is read after the traces.
+	if first, err := s.records.NeverPolled(ctx); err != nil || !first {
+		return nil, nil, err
 	}
 	return uses, gap, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 type losses = map[string]missing.Loss
@@ -100,6 +101,11 @@ func TestPollingTellsItsOwnMarksFromThoseOfAnotherRelay(t *testing.T) {
 	if began := want("published false, published true", gap); !began.At.Equal(first) || !slices.Equal(began.IDs, []string{"2", "1"}) {
 		t.Errorf("the source's own marks begin at %+v", began)
 	}
+
+	// The same traces are those of another instance, if that has begun to poll. The dates of bucket and messages say nothing then.
+	s.put(parking.PolledKey("app"), "")
+	want(" false,  false", nil)
+	s.must(s.stream(publish.ParkedStream).Purge(t.Context()))
 
 	s.must(s.stream("A").Purge(t.Context()))
 	s.store("B", "app/public.b/4", hour(1))

@@ -116,6 +116,11 @@ func (r Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	if err != nil {
 		return err
 	}
+	return r.widenGap(ctx, stored, gap)
+}
+
+// widenGap adds a gap to the record as it was read. The error wraps publish.ErrChanged if that was written since.
+func (r Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
 	}

@@ -154,6 +154,13 @@ func TestPolledGapIsWrittenOnlyIfItWidensTheOpenOne(t *testing.T) {
 			t.Errorf("%v has turned %s into %s", c.losses, before, after)
 		}
 	}
+
+	s.must(s.CloseGap(t.Context(), s.gap()))
+	s.must(s.MarkPolled(t.Context()))
+	s.must(s.OpenPolledGap(t.Context(), &missing.Gap{Why: missing.EventsWithoutRecords, Losses: losses{"OUTBOX": {Whole: true}}}))
+	if gap := s.gap(); gap != nil {
+		t.Errorf("a late instance has opened the gap again: %v", gap)
+	}
 }
 
 func TestGapBeginsAtTheLastCommitOfItsCheckpoint(t *testing.T) {
