@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -71,6 +72,27 @@ func (r Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 		return b
 	})
 	return errorpolicy.FromNATS(err)
+}
+
+// ForgetNeverSent withdraws the proof that the rows which the first start has skipped have never had a message, if a comparison of a
+// window has found rows to publish that may be among them. It is called before they are published.
+func (r Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *missing.Found) error {
+	if !w.Bounded() { // only a window with a start of its own selects skipped rows
+		return nil
+	}
+	for i := range found.Tables {
+		if found.Tables[i].Missing == 0 || !found.HasNeverSent(i) {
+			continue
+		}
+		err := r.boundary(found.Tables[i].Table).Change(ctx, r.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
+			b.NeverSentBelow = 0
+			return b
+		})
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	return nil
 }
 
 // Settle removes the rows that are accounted for from the records of an outbox.

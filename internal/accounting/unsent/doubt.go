@@ -61,7 +61,7 @@ func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
 			b.Unproven = sets[0]
-			b.Skipped = outboxsql.Skipped{}
+			b.Skipped, b.NeverSentBelow = outboxsql.Skipped{}, 0
 			// After a restore, transaction ids are used again.
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
 			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)

@@ -116,6 +116,11 @@ func (s *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outbo
 	}
 	b.BeforeStart = sets[0]
 	b.BeforeStart.Until = now.Until
+	if !sets[0].IsZero() {
+		if b.NeverSentBelow, err = outboxsql.SlotFloor(ctx, s.SQL, s.Source.Slot.Slot); err != nil {
+			return err
+		}
+	}
 
 	b.Skipped, err = s.countSkipped(ctx, t)
 	return err
