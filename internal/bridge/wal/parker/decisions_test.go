@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -167,5 +168,16 @@ func TestARequestToPublishWaitsForTheCheckpointAndForTheRequestBefore(t *testing
 	began = s.begin(&parking.Received{Request: request}, time.Now())
 	if began {
 		t.Error("a second request replaces the first")
+	}
+}
+
+func TestOnlyARepairWaitsForAReplayOrAnInitialCopy(t *testing.T) {
+	repair := &parking.Request{Action: parking.Publish, After: "0/1"}
+	redelivery := &parking.Request{Action: parking.Publish, After: "0/1", Run: "monday"}
+	for _, phase := range []string{"", pipeline.PhaseReplay, pipeline.PhaseInitial} {
+		saved := publish.Checkpoint{Phase: phase, Confirmable: 1}
+		if isDue(repair, saved) != (phase == "") || !isDue(redelivery, saved) {
+			t.Errorf("in phase %q, a repair is due: %t, and a redelivery: %t", phase, isDue(repair, saved), isDue(redelivery, saved))
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // requests is the state of requests that commands have written.
@@ -269,15 +270,16 @@ func (s *Parker) resumeRequests(ctx context.Context) error {
 	}
 }
 
-// mayPublish reports whether the saved checkpoint has reached the LSN at which the request's rows were selected. Until then they
-// may still come from the slot. A request without a valid LSN does not wait for that. A repair also waits for the end of a
-// replay or an initial copy, which may publish the same rows.
-func (s *Parker) mayPublish(a *activeRequest) bool {
-	saved := s.session.Saved()
-	if a.IsRepair() && saved.Phase != "" {
+func (s *Parker) mayPublish(a *activeRequest) bool { return isDue(&a.Request, s.session.Saved()) }
+
+// isDue reports whether the saved checkpoint has reached the LSN at which a request's rows were selected. Until then they may still come
+// from the slot. A request without a valid LSN does not wait for that. A repair also waits for the end of a replay or an initial copy,
+// which may publish the same rows.
+func isDue(r *parking.Request, saved publish.Checkpoint) bool {
+	if r.IsRepair() && saved.Phase != "" {
 		return false
 	}
-	after, err := decoder.ParseLSN(a.After)
+	after, err := decoder.ParseLSN(r.After)
 	return err != nil || saved.Confirmable >= after
 }
 
