@@ -22,6 +22,7 @@ type Proxy struct {
 	cuts     atomic.Pointer[[]*CommitCut] // nil: none
 	paused   atomic.Pointer[pause]        // nil: not paused
 	before   atomic.Pointer[func([]byte)] // nil: none
+	hold     atomic.Pointer[Hold]         // nil: none
 
 	mu    sync.Mutex
 	state proxyState
@@ -196,6 +197,7 @@ func (p *Proxy) admit(l *link) proxyState {
 type chunk struct {
 	data []byte
 	due  time.Time
+	held <-chan struct{} // if not nil, the data also waits until this is closed
 }
 
 // pass forwards one direction of a link until either side closes it. It discards the data of a swallowed link.
@@ -211,11 +213,13 @@ func (p *Proxy) pass(l *link, to, from *net.TCPConn) {
 		}
 		if n > 0 && !l.isDead() && p.forwards(l, from, data[:n]) {
 			p.limitRate(l, n)
-			underway <- chunk{data[:n], time.Now().Add(time.Duration(p.latency.Load()))}
+			underway <- chunk{data[:n], time.Now().Add(time.Duration(p.latency.Load())), p.hold.Load().catch(l, from == l.client, data[:n])}
 		}
 		if err != nil {
 			if p.paused.Load() != nil && !errors.Is(err, io.EOF) {
 				l.swallow() // the reset is lost as well
+			} else if p.hold.Load().holds(l) && !errors.Is(err, io.EOF) {
+				l.reset() // a kernel would not retransmit the held data
 			}
 			break
 		}
@@ -255,6 +259,9 @@ func (p *Proxy) limitRate(l *link, n int) {
 func (p *Proxy) deliver(l *link, to *net.TCPConn, underway <-chan chunk) {
 	for c := range underway {
 		l.wait(time.Until(c.due))
+		if c.held != nil {
+			l.waitFor(c.held)
+		}
 		if paused := p.paused.Load(); paused != nil {
 			l.waitFor(paused.over)
 		}
