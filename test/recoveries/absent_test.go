@@ -143,7 +143,7 @@ func (s *system) startAsPrinted() *testkit.Process {
 		if p.Running() {
 			return p
 		}
-		s.awaitSessionsEnded()
+		s.AwaitSessionsEnded(s)
 		s.follow(log[strings.LastIndexByte(log, '\n')+1:])
 	}
 	s.Fatalf("the start is still refused after %d fixes", rounds)

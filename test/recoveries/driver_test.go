@@ -154,7 +154,7 @@ func (s *system) wantNothingMissing() {
 }
 
 func (s *system) wantNoGap() {
-	if s.hasKey(parkedRows, "answer."+env.Source+".gap") {
+	if s.HasOpenGap(s) {
 		s.Error("a gap is open")
 	}
 }
@@ -300,7 +300,7 @@ func (s *system) killRecovery(r *recovery) bool {
 		s.Fatalf("recover --yes ends with %d:\n%s", code, p.Log())
 	}
 	if !s.bridges.isUp() {
-		s.awaitSessionsEnded()
+		s.AwaitSessionsEnded(s)
 	}
 	if code == exitToDo {
 		return false

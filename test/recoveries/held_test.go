@@ -37,7 +37,7 @@ func TestRepeatsAreCountedOnceTheSlotIsFree(t *testing.T) {
 	}
 
 	s.must(holder.Close(s.Context()))
-	s.awaitSessionsEnded()
+	s.AwaitSessionsEnded(s)
 	announced := newRecovery(true, true)
 	if p := s.announce(announced); announced.twice[s.main.name] != rows || len(ofKind(p.Lost, "not_compared")) > 0 {
 		s.Errorf("the second plan does not count %d repeats: %+v", rows, p)

@@ -1,7 +1,6 @@
 package recoveries_test
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -96,15 +95,7 @@ func (s *system) choose(ways ...string) string {
 	return way
 }
 
-func loseSlot(s *system) {
-	limit := func(size string) {
-		testkit.Exec(s, s.URL, "ALTER SYSTEM SET max_slot_wal_keep_size = "+size)
-		testkit.Exec(s, s.URL, "SELECT pg_reload_conf()")
-	}
-	limit("1")
-	s.LoseSlot(s)
-	limit("-1")
-}
+func loseSlot(s *system) { s.InvalidateSlot(s) }
 
 // dropSlot drops the slot, also if a bridge holds it.
 func dropSlot(s *system) {
@@ -231,18 +222,7 @@ func deleteCheckpoint(s *system) {
 func (s *system) deleteBucket(name string) { s.must(s.JS.DeleteKeyValue(s.Context(), name)) }
 
 // hasKey reports whether a bucket exists and has a value under a key.
-func (s *system) hasKey(name, key string) bool {
-	var entry jetstream.KeyValueEntry
-	bucket, err := s.JS.KeyValue(s.Context(), name)
-	if err == nil {
-		entry, err = bucket.Get(s.Context(), key)
-	}
-	if errors.Is(err, jetstream.ErrBucketNotFound) || errors.Is(err, jetstream.ErrKeyNotFound) {
-		return false
-	}
-	s.must(err)
-	return len(entry.Value()) > 0
-}
+func (s *system) hasKey(name, key string) bool { return s.Record(s, name, key) != "" }
 
 // alterPublication makes the publication leave rows out. Sometimes a person has already undone that.
 func alterPublication(s *system) {

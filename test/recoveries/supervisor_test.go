@@ -117,7 +117,7 @@ func (s *system) endBridges(signal syscall.Signal) {
 // stopBridges is endBridges, and waits until PostgreSQL has noticed.
 func (s *system) stopBridges(signal syscall.Signal) {
 	s.endBridges(signal)
-	s.awaitSessionsEnded()
+	s.AwaitSessionsEnded(s)
 	s.observe()
 	s.tell("the bridges are down")
 }
@@ -159,12 +159,4 @@ func (s *system) startActive() {
 	}
 	s.startBridges()
 	s.awaitLog(earlier, fmt.Sprintf(`"msg":%q`, activity))
-}
-
-// awaitSessionsEnded waits until PostgreSQL has noticed that the processes have ended.
-func (s *system) awaitSessionsEnded() {
-	testkit.Eventually(s, timeout, func() bool {
-		return testkit.Value[bool](s, s.URL, `SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE 'tidegate%')
-			AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical' AND active)`)
-	}, "the sessions of tidegate have ended")
 }

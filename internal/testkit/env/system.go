@@ -349,6 +349,18 @@ func (s *System) LoseSlot(t testing.TB) {
 	}, "the slot is lost")
 }
 
+// InvalidateSlot is LoseSlot for a server without a limit. It sets one meanwhile.
+func (s *System) InvalidateSlot(t testing.TB) {
+	t.Helper()
+	limit := func(size string) {
+		testkit.Exec(t, s.URL, "ALTER SYSTEM SET max_slot_wal_keep_size = "+size)
+		testkit.Exec(t, s.URL, "SELECT pg_reload_conf()")
+	}
+	limit("1")
+	s.LoseSlot(t)
+	limit("-1")
+}
+
 // AwaitAll waits until the stream has stored as many messages as there are rows. The test fails if none is stored for timeout.
 func (s *System) AwaitAll(t testing.TB, timeout time.Duration) {
 	t.Helper()
