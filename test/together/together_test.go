@@ -1,0 +1,55 @@
+// Package together_test lets two or three processes of the built program meet at one source. A seed draws them, the state of the source, and
+// the request at which a proxy holds one of them while the others run. `make together` runs many seeds.
+package together_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestMain(m *testing.M) { testkit.Main(m) }
+
+const timeout = 30 * time.Second
+
+// shortSeeds are the seeds of the short form. Release 0.10.0 fails each. Choose them again after a change of draw.
+var shortSeeds = []uint64{
+	26, // two recoveries of a polled source
+	96, // a replay after a failed repair
+	57, // a replica starts beside a replay that has created the slot
+	10, // a second replica starts during the first start, and a job deletes rows
+}
+
+// In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test.
+func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) {
+	seeds := shortSeeds
+	if testkit.IsLong() {
+		seeds = nil
+		for n := range setting(t, "SEEDS", "20") {
+			seeds = append(seeds, setting(t, "SEED", "1")+n)
+		}
+	}
+	part := testkit.PartOf(t)
+	for _, seed := range seeds {
+		part.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, seed)
+			h.prepare()
+			h.interleave()
+			h.finish()
+		})
+	}
+}
+
+func setting(t *testing.T, name, otherwise string) uint64 {
+	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), otherwise), 10, 64)
+	if err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	return n
+}
