@@ -198,9 +198,13 @@ func (e *sameRowsEnv) repaired() map[string]string {
 	defer conn.Close()
 	asked, err := parking.Publishing(e.t.Context(), conn, "app")
 	e.check(err)
+	stream, err := e.JS.Stream(e.t.Context(), "OUTBOX")
+	e.check(err)
+	state := stream.CachedInfo().State
+	compared := &parking.StreamEnd{Seq: state.LastSeq, StoredAt: state.LastTime} // as if a comparison had not found the first messages
 	return e.await(event.LateRepair, func() {
 		for table := range keys {
-			e.check(asked.Next(e.t.Context(), parking.Request{Action: parking.Publish, Table: table, Keys: keys[table], Late: event.LateRepair}))
+			e.check(asked.Next(e.t.Context(), parking.Request{Action: parking.Publish, Table: table, Keys: keys[table], Late: event.LateRepair, Compared: compared}))
 			e.check(asked.Wait(e.t.Context(), nil))
 			if len(asked.Refused) > 0 {
 				e.t.Fatalf("refused: %v", asked.Refused)
