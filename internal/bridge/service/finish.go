@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// finishReplays compares the rows that a replay has not, and closes its gap, whenever that is owed and events flow, until ctx ends.
+// finishReplays compares the rows that a replay has not, and closes its gap, if that is owed and events flow, until ctx ends.
 // A failure affects nothing else. An attempt may read every row, so the pauses between failed ones grow long.
 func (s *Service) finishReplays(ctx context.Context) {
 	r := s.Resources

@@ -118,8 +118,8 @@ func IsOvertaken(err error) bool {
 	if held, is := errors.AsType[*slotlock.HeldError](err); is {
 		return held.HoldsSlot
 	}
-	return pgerr.Is(err, pgerr.ObjectInUse) || errors.Is(err, errWritten) || errors.Is(err, errSlotChanged) ||
-		errors.Is(err, errRunning) || errors.Is(err, errRecordWritten)
+	signs := []error{errWritten, errSlotChanged, errRunning, errRecordWritten}
+	return pgerr.Is(err, pgerr.ObjectInUse) || slices.ContainsFunc(signs, func(sign error) bool { return errors.Is(err, sign) })
 }
 
 const stopAll = "stop all instances of the bridge first"

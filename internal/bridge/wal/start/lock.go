@@ -71,7 +71,8 @@ func (s *Starter) standByForLock(ctx context.Context, sql *pgx.Conn, held *slotl
 		}
 	}
 
-	if s.replayOnly() || s.isOneShot() && time.Since(s.lockHeldSince) > oneShotWait {
+	repairHasWaited := s.isOneShot() && time.Since(s.lockHeldSince) > oneShotWait
+	if s.replayOnly() || repairHasWaited {
 		return source.LockRefusal(held)
 	}
 	s.health.Report(health.ProblemSession, held.Error()+". "+source.EndHolder(held)) // no process holds the slot, so nothing is published

@@ -75,9 +75,9 @@ func (s *Starter) checkNoFirstStart(ctx context.Context, sql *pgx.Conn, srv *slo
 		return errorpolicy.FromNATS(err)
 	}
 
-	holderLeft := now == nil || now.ActivePID != held.ActivePID
+	movedByHolder := now != nil && now.ActivePID == held.ActivePID && now.Confirmed != held.Confirmed
 	isStarting := history.IsIntention(cp) && !s.res.Server.Differs(cp)
-	if isStarting && (holderLeft || now.Confirmed == held.Confirmed) || s.namesSlot(cp, srv) {
+	if (isStarting && !movedByHolder) || s.namesSlot(cp, srv) {
 		s.health.SetRole(health.RoleStandby, s.slotReader)
 		return instance.ErrStartAgain
 	}

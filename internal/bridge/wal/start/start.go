@@ -258,7 +258,8 @@ func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found 
 
 // readState gathers the facts on which a start is decided. Both run and doctor call it, so they cannot disagree. It changes nothing.
 func (s *Starter) readState(ctx context.Context, found *findings) (startState, error) {
-	sql, srv, cp := found.sql, found.server, found.stored
+	sql, srv := found.sql, found.server
+	cp := found.stored
 	progress := history.UnlessRefused(cp, srv.Slot != nil)
 	hasEvents, err := s.hasEarlierEvents(ctx, srv, progress)
 	return startState{
