@@ -45,6 +45,13 @@ func (g *OpenGap) OnlyOwesComparison() bool {
 	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
 }
 
+// isNarrowedFrom reports whether g is what NarrowGap has made of an earlier value of the record.
+func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
+	wasWide := earlier.Why == missing.NotCompared && !earlier.OnlyOwesComparison()
+	isNarrow := g.OnlyOwesComparison() && g.Until.Equal(earlier.Since)
+	return wasWide && isNarrow && g.Dismissed.Equal(earlier.Dismissed)
+}
+
 // NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed, and stores that. Otherwise the next incident would widen that gap
 // to all rows since. In the narrowed gap, Since is zero, and the field Until holds the former Since. If another process has written the record
 // meanwhile, its value is returned.
@@ -137,7 +144,7 @@ func (r Store) putGap(ctx context.Context, gap *OpenGap) error {
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
 func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
-	err := r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, version: gap.version})
+	err := r.closeExamined(ctx, gap, gap.Dismissed)
 	if errors.Is(err, publish.ErrChanged) {
 		if now, unread := r.ReadGap(ctx); unread == nil && now == nil { // a bridge and a command have compared at the same time
 			return nil
@@ -146,12 +153,27 @@ func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 	return err
 }
 
+// closeExamined replaces the gap that was examined with a closed one. A bridge may have narrowed the gap meanwhile. That adds no row, so the
+// narrowed gap is closed too. After any other write, the error wraps publish.ErrChanged.
+func (r Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
+	err := r.putGap(ctx, &OpenGap{Dismissed: dismissed, version: examined.version})
+	if !errors.Is(err, publish.ErrChanged) {
+		return err
+	}
+
+	now, unread := r.readGap(ctx)
+	if unread != nil || !now.isNarrowedFrom(examined) {
+		return err
+	}
+	return r.putGap(ctx, &OpenGap{Dismissed: dismissed, version: now.version})
+}
+
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
 // From then on, verify and recover expect no older row before the stream's first message, until a stream loses messages.
 // If examined is nil, a gap that is open by now stays open. The error wraps publish.ErrChanged if the record was written since it was read.
 func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
-		return r.putGap(ctx, &OpenGap{Dismissed: at, version: examined.version})
+		return r.closeExamined(ctx, examined, at)
 	}
 	stored, err := r.readGap(ctx)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -87,6 +89,56 @@ func TestGapThatWasWidenedSinceItWasExaminedStaysOpen(t *testing.T) {
 	s.must(s.CloseGap(t.Context(), s.gap()))
 	if s.stored(gapKey) != "" {
 		t.Errorf("the closed gap is stored as %s, and releases store nothing", s.stored(gapKey))
+	}
+}
+
+// A repair examines the gap of a replay, and the bridge narrows it before the repair closes it.
+func TestGapThatWasOnlyNarrowedSinceItWasExaminedIsClosed(t *testing.T) {
+	s := newScene(t, withSlot)
+	ctx := t.Context()
+	checkpoints, err := publish.OpenCheckpoints(ctx, s.conn, 1, jetstream.MemoryStorage)
+	s.must(err)
+	_, err = checkpoints.Load(ctx, "app")
+	s.must(err)
+	s.must(checkpoints.Save(ctx, &publish.Checkpoint{Source: "app", Identity: publish.Identity{SystemID: "1", Database: "app", Slot: "app"}}))
+
+	replay := func(since int) {
+		s.must(s.RecordGap(ctx, &missing.Gap{Why: missing.NotCompared, Since: hour(since), Until: hour(9)}))
+	}
+	narrow := func() {
+		if gap, err := s.NarrowGap(ctx); !gap.OnlyOwesComparison() {
+			t.Fatalf("the gap was not narrowed: %v, %v", gap, err)
+		}
+	}
+	loseStream := func() { s.must(s.RecordGap(ctx, &missing.Gap{Why: missing.NATSLost, Losses: losses{"A": {}}})) }
+	dismiss := func() { s.must(s.RecordDismissal(ctx, hour(7), nil)) }
+
+	for _, c := range []struct {
+		name      string
+		meanwhile []func()
+		closes    bool
+	}{
+		{"narrowed", []func(){narrow}, true},
+		{"narrowed, and another incident", []func(){narrow, loseStream}, false},
+		{"a replay of older rows, narrowed", []func(){func() { replay(1) }, narrow}, false},
+		{"narrowed, and a dismissal", []func(){narrow, dismiss}, false},
+	} {
+		for _, end := range []func(*records.OpenGap) error{
+			func(gap *records.OpenGap) error { return s.CloseGap(ctx, gap) },
+			func(gap *records.OpenGap) error { return s.RecordDismissal(ctx, hour(8), gap) },
+		} {
+			s.put(gapKey, "")
+			replay(2)
+			examined := s.gap()
+			for _, write := range c.meanwhile {
+				write()
+			}
+
+			err := end(examined)
+			if closed := s.gap() == nil; closed != c.closes || errors.Is(err, publish.ErrChanged) == c.closes {
+				t.Errorf("%s: the gap is %v: %v", c.name, s.gap(), err)
+			}
+		}
 	}
 }
 
