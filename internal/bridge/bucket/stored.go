@@ -98,7 +98,8 @@ func storedSince(ctx context.Context, conn *publish.Conn, stream *publish.Stream
 // take counts a message as a comparison does: a redelivery is not the row's own message, nor is the one for the place that a feature has left.
 func (s *StoredRows) take(m *publish.Message, source string) {
 	id, ours := m.ID(source)
-	if !ours || id.Table != s.request.Table || id.Run != "" || id.Left {
+	isRowsOwn := id.Run == "" && !id.Left
+	if !ours || id.Table != s.request.Table || !isRowsOwn {
 		return
 	}
 	if _, requested := s.stored[id.Key]; requested {
@@ -107,7 +108,8 @@ func (s *StoredRows) take(m *publish.Message, source string) {
 
 	// A message that is not late is a new event, and a repair's is from an earlier request.
 	late, compared := m.Header.Get(event.HeaderLate), s.request.Compared
-	if late != "" && late != event.LateRepair && compared != nil && m.At.After(compared.StoredAt) {
+	isFromReplay := late != "" && late != event.LateRepair
+	if isFromReplay && compared != nil && m.At.After(compared.StoredAt) {
 		s.overtaken = true
 	}
 }
