@@ -32,7 +32,7 @@ var reports = map[string]report{
 	health.ProblemOwner:      {title: "The bridge cannot publish, because another environment owns this source"},
 	health.ProblemNATS:       {title: "The bridge cannot publish, because it cannot reach NATS", kind: BridgeWithoutNATS, hint: restartNATS},
 	health.ProblemPublish:    {title: "The bridge cannot publish, because NATS does not store its messages", kind: NotStored, hint: checkStream},
-	health.ProblemLookup:     {title: "The bridge cannot publish, because it waits for PostgreSQL", hint: endLookupWait},
+	health.ProblemLookup:     {title: "The bridge cannot publish, because it waits for PostgreSQL"},
 	health.ProblemCheckpoint: {title: "The bridge cannot save its progress in NATS"},
 	health.ProblemDrift:      {title: "The bridge cannot check the publication"},
 	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},

@@ -15,6 +15,8 @@ import (
 func TestProblemsOfAReleasedBridgeAreUnderstood(t *testing.T) {
 	for want, p := range map[string]health.Problem{
 		startStandby:         {What: "lookup", Why: "commit of xid 731 waits for a synchronous standby"},
+		endLookupLock:        {What: "lookup", Why: "geometry look-up: lock timeout: public.features is locked by pid 7"},
+		"":                   {What: "lookup", Why: `geometry look-up: could not access file "$libdir/postgis-2.5": No such file or directory`},
 		checkNATSWrites:      {What: "session", Why: "write key poll.app.x.0 of bucket tidegate_parked: context deadline exceeded"},
 		errorpolicy.MakeRoom: {What: "publish", Why: "the stream does not accept messages: stream_full in OUTBOX"},
 	} {

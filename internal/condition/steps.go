@@ -18,7 +18,7 @@ const (
 	catchUp        = "let the bridge catch up; if the number of unpublished rows does not fall, look for warnings in its log"
 	askActive      = "a standby has answered; to learn more, give the address of the active bridge with --bridge"
 	restartNATS    = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself"
-	endLookupWait  = "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
+	endLookupLock  = "let the transaction that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
 	endCopyWait    = "end the cause that is shown; the copy then goes on by itself"
 	createConsumer = "create a consumer for the subject that is shown, with nats consumer add"
 	stopRival      = "stop the other environment's bridge, or correct its configuration"
@@ -112,6 +112,8 @@ func stepByCause(p health.Problem) string {
 	switch {
 	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.CommitWaits):
 		return startStandby
+	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.LookupLocked):
+		return endLookupLock
 	case isFailedWrite(p):
 		return checkNATSWrites
 	case name == health.ProblemMapping && concerns != "": // Only polling names a table: its instances disagree.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -42,6 +43,8 @@ var (
 	ErrSlotPassed = errors.New("the slot has passed the creation of the features' publication")
 	// ErrHeldUp means that the time of a polled batch has run out while it waited for PostgreSQL.
 	ErrHeldUp = errors.New("the batch has waited too long for PostgreSQL")
+	// ErrLookupFails is an ErrHeldUp whose cause is no other session: each attempt at a geometry look-up has ended in an error.
+	ErrLookupFails = fmt.Errorf("%w", ErrHeldUp)
 	// ErrOutboxChanged means that the application has changed rows or columns that a polled batch was using.
 	ErrOutboxChanged = errors.New("the outbox was changed during a batch, whose rows will be read again")
 )

@@ -188,6 +188,8 @@ func WaitingHint(err error) string {
 			return cmp.Or(refused.Fix, MakeRoom)
 		}
 		return MakeRoom
+	case errors.Is(err, ErrLookupFails):
+		return "tidegate doctor tries a look-up, and shows what to do"
 	case errors.Is(err, ErrHeldUp):
 		return FindBlocker
 	case side == SideNATS:

@@ -2,7 +2,6 @@ package source
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
@@ -40,7 +39,8 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 }
 
 // TryLookup tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
-// It asks for the made-up id 0, on connections of its own, and ignores whether that feature exists.
+// It asks for the made-up id 0, on connections of its own, and ignores whether that feature exists. If ctx ends during retries, the
+// error is that of the last attempt.
 func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away string, err error) {
 	l, err := lookup.New(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -48,8 +48,8 @@ func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away s
 	}
 	defer l.Close()
 	err = l.Batch(ctx, []*lookup.Row{{Table: t, ID: []byte("0"), Commit: 1, Feature: &geometry.Feature{}}})
-	if cause, waits := l.Waiting(); err != nil && waits {
-		return "", fmt.Errorf("%s: %w", cause, err)
+	if ctx.Err() != nil && l.Failure() != nil {
+		return "", l.Failure()
 	}
 	return l.Away(), err
 }
@@ -58,7 +58,7 @@ func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away s
 const sampleBytes = 1 << 20
 
 // LookUpSample returns the geometries of a few features, without versions and properties. It asks the primary, on a connection of its own.
-func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids []string) ([]geometry.Feature, error) {
+func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids []string) ([]*lookup.Row, error) {
 	l, err := lookup.New(cfg.Postgres.Lookup(), "", cfg.Login, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
@@ -66,10 +66,9 @@ func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids 
 	defer l.Close()
 
 	table := &lookup.Table{Table: t.Table, ID: t.ID, Geom: t.Geom, AssumeSRID: t.AssumeSRID, MaxBytes: sampleBytes}
-	sample := make([]geometry.Feature, len(ids))
 	rows := make([]*lookup.Row, len(ids))
 	for i, id := range ids {
-		rows[i] = &lookup.Row{Table: table, ID: []byte(id), Feature: &sample[i]}
+		rows[i] = &lookup.Row{Table: table, ID: []byte(id), Feature: &geometry.Feature{}}
 	}
-	return sample, l.Batch(ctx, rows)
+	return rows, l.Batch(ctx, rows)
 }

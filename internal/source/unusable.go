@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
 // IsUnusable reports whether a feature has a geometry that gives its event neither a shape nor a place.
@@ -13,7 +14,13 @@ func IsUnusable(f *geometry.Feature) bool {
 }
 
 // WhyUnusable returns why a geometry of the outbox is unusable, and what corrects that.
-func (o *Outbox) WhyUnusable(f *geometry.Feature) (cause, fix string) {
+func (o *Outbox) WhyUnusable(r *lookup.Row) (cause, fix string) {
+	if r.SQLState != "" { // the server's message may quote the feature's data
+		return fmt.Sprintf("PostgreSQL fails to read their features (SQLSTATE %s)", r.SQLState),
+			"select such a feature from " + o.Features.Table + " to see the error, and correct its data or the view"
+	}
+
+	f := r.Feature
 	srid := cmp.Or(int(f.SourceSRID), o.Features.AssumeSRID)
 	offEarth := f.Status == geometry.StatusInvalidCoordinates
 

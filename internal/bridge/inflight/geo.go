@@ -150,6 +150,9 @@ func (r *Row) FinishLookups() *geometry.Feature {
 	return feature
 }
 
+// LookedUp returns the look-up of the row's present geometry. It is valid during Builder.Observe.
+func (r *Row) LookedUp() *lookup.Row { return &r.geo.lookup }
+
 // observe passes the geometry of a built row to Observe.
 func (b *Builder) observe(r *Row) {
 	if b.Observe != nil && r.Unpublishable == nil && r.Outbox.Features != nil {

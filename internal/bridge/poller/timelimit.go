@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"math"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // timeLimit ends a batch after batchTimeout. It is extended while messages of the stream arrive: other writers may have stored any
@@ -66,7 +68,11 @@ func (p *Poller) whyOverdue() error {
 		return errUnknownOutcome
 	}
 	if why, waiting := p.lookup.Waiting(); waiting {
-		return fmt.Errorf("look up geometries: %w: %s", errorpolicy.ErrHeldUp, why)
+		cause := errorpolicy.ErrLookupFails
+		if strings.HasPrefix(why, pinned.LookupLocked) {
+			cause = errorpolicy.ErrHeldUp
+		}
+		return fmt.Errorf("look up geometries: %w: %s", cause, why)
 	}
 	if p.preparer.LookingUp() {
 		return nil

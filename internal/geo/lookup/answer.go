@@ -3,12 +3,9 @@ package lookup
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // fillGroup fills rows of one statementKey until their bytes reach room, and postpones the others.
@@ -30,6 +27,7 @@ func (s *session) fillGroup(ctx context.Context, rows []*Row, room int) (err err
 // rows must not be empty.
 func (s *session) answer(ctx context.Context, rows []*Row, room int) (int, error) {
 	s.asked = rows[0].Table
+	wasVisible := s.sees(rows[0])
 	n, timedOut, err := s.askWithValidity(ctx, rows[:worthSending(rows, room)], room)
 	switch {
 	case err == nil:
@@ -44,11 +42,17 @@ func (s *session) answer(ctx context.Context, rows []*Row, room int) (int, error
 		err = s.answerSlow(ctx, rows[0])
 	}
 
-	if isValueError(err) {
-		err = s.answerRefused(ctx, rows[0], err)
+	switch {
+	case !isValueError(err):
+		return 1, err
+	case !wasVisible:
+		return 1, s.answerOnceVisible(ctx, rows[0], err)
 	}
-	return 1, err
+	return 1, s.answerRefused(ctx, rows[0], err)
 }
+
+// sees reports whether the next statement is known to see a row's transaction. On a standby, awaitReplay has made sure of that.
+func (s *session) sees(r *Row) bool { return r.XID == 0 || s.standby || s.snapshot.sees(r.XID) }
 
 // worthSending returns how many rows it takes until their given geometries reach room. Those are written in hex.
 func worthSending(rows []*Row, room int) int {
@@ -64,7 +68,11 @@ func worthSending(rows []*Row, room int) int {
 // askWithValidity runs the usual statement. It returns how many rows were filled, also with an error, and whether the time has run out.
 func (s *session) askWithValidity(ctx context.Context, rows []*Row, room int) (n int, timedOut bool, err error) {
 	key := rows[0].statementKey()
-	name, err := s.statement(ctx, key)
+	chosen, err := s.chooseForm(ctx, rows)
+	if err != nil {
+		return 0, false, err
+	}
+	name, err := s.statement(ctx, chosen)
 	if err != nil {
 		return 0, false, err
 	}
@@ -75,7 +83,7 @@ func (s *session) askWithValidity(ctx context.Context, rows []*Row, room int) (n
 	began := time.Now()
 	n, err = s.ask(ctx, rows, room, func(ctx context.Context, parameters [][]byte) *pgconn.ResultReader {
 		if name == "" {
-			return s.conn.ExecParams(ctx, key.table.sql(s.catalogs[key], true), parameters, parameterTypes, binaryFormat, binaryFormat)
+			return s.conn.ExecParams(ctx, s.text(chosen), parameters, parameterTypes, binaryFormat, binaryFormat)
 		}
 		return s.conn.ExecPrepared(ctx, name, parameters, binaryFormat, binaryFormat)
 	})
@@ -94,7 +102,7 @@ const slowRead = validityTimeout / 2
 // an index, statements of its table get more time, and the row gets its check.
 func (s *session) answerSlow(ctx context.Context, r *Row) error {
 	key, began := r.statementKey(), time.Now()
-	withoutValidity := r.Table.sql(s.catalogs[key], false)
+	withoutValidity := r.Table.sql(s.catalogs[key], s.catalogs[key].oneByOne, false)
 	if err := s.askPatiently(ctx, r, withoutValidity); err != nil {
 		return err
 	}
@@ -115,24 +123,6 @@ func (s *session) answerSlow(ctx context.Context, r *Row) error {
 	return nil
 }
 
-// answerRefused fills a row that the server refuses. A value that is not a key of the table finds no feature. Of a geometry that
-// PostGIS cannot process, version and SRID are kept. cause is the value error of the first attempt. If a property cannot be converted to
-// UTF-8, the row also becomes Unreadable.
-func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error {
-	if pgerr.Is(cause, pgerr.UntranslatableCharacter) && len(r.Table.Properties) > 0 {
-		r.Unreadable = fmt.Errorf("read the properties of the feature in %s: %s: correct the value there, and retry the row", r.Table.Table, message(cause))
-	}
-	err := s.askPatiently(ctx, r, r.Table.plainSQL(s.catalogs[r.statementKey()]))
-	if err == nil {
-		giveUp(r.Feature, cause)
-	} else if isValueError(err) {
-		giveUpKey(r.Feature, err)
-		err = s.takeSnapshot(ctx) // no statement has brought one
-	}
-	s.log.Warn("feature refused by the server", "table", r.Table.Table, "id", string(r.ID[:min(len(r.ID), 100)]), "sqlstate", pgerr.Code(cause))
-	return err
-}
-
 // askPatiently fills one row with a statement that is not prepared, and may take longestTimeout. After a success or a value error, the timeout is
 // the usual one again. After any other error the session is closed anyway.
 func (s *session) askPatiently(ctx context.Context, r *Row, sql string) error {
@@ -149,10 +139,10 @@ func (s *session) askPatiently(ctx context.Context, r *Row, sql string) error {
 }
 
 // complete does what remains for rows that answer has just filled. It adds to s.invisible those whose transaction the statement did not see,
-// which have to be asked again. On a standby, awaitReplay has ruled that out.
+// which have to be asked again.
 func (s *session) complete(ctx context.Context, rows []*Row) error {
 	for _, r := range rows {
-		if r.XID != 0 && !s.standby && !s.snapshot.sees(r.XID) {
+		if !s.sees(r) {
 			s.invisible = append(s.invisible, r)
 		}
 	}

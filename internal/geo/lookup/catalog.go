@@ -10,6 +10,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
+// catalog is what the statements need from the server's catalog.
+type catalog struct {
+	postgis string // quoted schema of the PostGIS extension
+	layer   layer  // zero for given geometries
+	// oneByOne is the FROM item with which no row depends on another.
+	oneByOne string
+}
+
 // describe reads from the catalog what the statements for q need. The error names what is missing.
 func (s *session) describe(ctx context.Context, q statementKey) (catalog, error) {
 	var c catalog
@@ -29,7 +37,7 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 	}
 
 	if q.given {
-		c.source = given
+		c.oneByOne = given
 		return c, nil
 	}
 
@@ -50,7 +58,8 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 		}
 		keyTypes = append(keyTypes, keyType)
 	}
-	c.source = t.features(keyTypes)
+	c.layer = layer{t, keyTypes}
+	c.oneByOne = c.layer.oneByOne("$1", "$2")
 	return c, nil
 }
 

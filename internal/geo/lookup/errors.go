@@ -24,7 +24,7 @@ var errStandby = errors.New("the server is a standby; a standby can only be used
 // errSilent is transient: a new connection may work.
 var errSilent = errors.New("PostgreSQL does not respond and is not executing the look-up; reconnecting")
 
-// errKeyChanged is transient: a new session reads the types again. See Table.hasKeys.
+// errKeyChanged is transient: a new session reads the types again. See layer.hasKeyTypes.
 var errKeyChanged = errors.New("the type of the feature's id has changed")
 
 // valueError is a server error that a value in the statement caused.

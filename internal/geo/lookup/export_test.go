@@ -9,3 +9,6 @@ func (l *Lookup) SetSilence(d time.Duration) { l.silence = d }
 func (l *Lookup) SetReplica(timeout, pause time.Duration) {
 	l.replica.timeout, l.replica.pause = timeout, pause
 }
+
+// SetPlanLifetime sets how long a new session relies on a plan. With a negative lifetime, it plans before each look-up.
+func (l *Lookup) SetPlanLifetime(d time.Duration) { l.planLifetime = d }

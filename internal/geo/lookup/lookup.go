@@ -27,6 +27,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -61,6 +62,8 @@ type Row struct {
 	Values, Properties []byte
 	// Unreadable is set if PostgreSQL cannot convert a property to UTF-8. The row must not be published without it.
 	Unreadable error
+	// SQLState is set if PostgreSQL could read nothing of the feature, as when a view fails to compute one of its columns.
+	SQLState string
 
 	// postponed is set if the last round has ended before this row.
 	postponed bool
@@ -88,6 +91,10 @@ type Lookup struct {
 	pending   []*Row
 	reach     int // how many rows Next may ask for
 	cause     atomic.Pointer[string]
+	// failure is the error that the last Next was retrying when it ended; nil if there was none.
+	failure error
+	// planLifetime is how long a session relies on a plan.
+	planLifetime time.Duration
 }
 
 // New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
@@ -114,7 +121,7 @@ func newLookup(at server, log *slog.Logger) (*Lookup, error) {
 		}
 		at.login = func(_ context.Context, url string, connect func(string) error) error { return connect(url) }
 	}
-	return &Lookup{server: at, log: log, silence: silence, reach: MostRows}, nil
+	return &Lookup{server: at, log: log, silence: silence, reach: MostRows, planLifetime: planLifetime}, nil
 }
 
 // Login supplies the current credentials, like slot.Config.Login.
@@ -168,6 +175,9 @@ func (l *Lookup) Waiting() (string, bool) {
 	}
 	return "", false
 }
+
+// Failure returns the error that the last Next was retrying when its context ended. It is nil if no attempt had failed.
+func (l *Lookup) Failure() error { return l.failure }
 
 // Away returns why the replica does not answer; "" if it does, or if there is no replica.
 func (l *Lookup) Away() string {
@@ -260,6 +270,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 	l.pending = append(l.pending[:0], rows...)
 	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
 	began := time.Now()
+	l.failure = nil
 
 	for len(l.pending) > 0 {
 		wasConnected := l.session != nil
@@ -269,6 +280,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			l.disconnect()
 			return context.Cause(ctx)
 		case err == nil && len(l.pending) == 0:
+			l.failure = nil
 			return nil
 		case err == nil: // the server has answered, but does not see some commits yet
 			unreachable = newBackoff(50 * time.Millisecond)
@@ -289,11 +301,12 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 				cause = "geometry look-up: PostGIS has not answered in time"
 			}
 			if pgerr.Is(err, pgerr.LockNotAvailable) {
-				cause = "geometry look-up: lock timeout" + l.session.lockHolder(ctx)
+				cause = pinned.LookupLocked + l.session.lockHolder(ctx)
 			}
 			l.disconnect()
+			l.failure = &waitError{cause, err}
 			if hasWaitedEnough(ctx, began, err) {
-				return &waitError{cause, err}
+				return l.failure
 			}
 			if before, _ := l.Waiting(); before != cause && pgsession.IsFull(err) {
 				l.log.Warn("no connection is free for geometry look-ups; retrying", "error", brief(err), "hint", slot.Explain(err))

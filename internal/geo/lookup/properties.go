@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // values returns the expression for Row.Values. What cannot fit into a message is not transferred.
@@ -19,7 +18,8 @@ func (t *Table) values() string {
 	}
 	var types, names []string
 	for _, name := range t.Properties {
-		types, names = append(types, "pg_catalog.pg_typeof("+pgquote.Ident(name)+")::oid::text || ' '"), append(names, pgquote.Ident(name))
+		types = append(types, "pg_catalog.pg_typeof("+layerColumn(name)+")::oid::text || ' '")
+		names = append(names, layerColumn(name))
 	}
 	return fmt.Sprintf("pg_catalog.left(%s || ROW(%s)::text, %d)", strings.Join(types, " || "), strings.Join(names, ", "), t.maxBytes())
 }
@@ -66,6 +66,8 @@ func (s *session) recordType(ctx context.Context, t *Table, oids string) (pgjson
 // PropertiesStatus says how Properties relate to the event's version, or why there are none.
 func (r *Row) PropertiesStatus() geometry.Status {
 	switch {
+	case r.Values == nil && r.Feature.Status == geometry.StatusUnsupported:
+		return geometry.StatusUnsupported
 	case r.Values == nil:
 		return geometry.StatusMissing
 	case r.Properties == nil:

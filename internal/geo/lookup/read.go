@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
-	"strings"
 	"sync"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
 
 // fill sets r's Feature from one row of the answer. values is indexed by the col constants, with nil for NULL, and is not kept. Unless the
@@ -17,6 +15,7 @@ func fill(r *Row, values [][]byte) {
 	f := r.Feature
 	version := f.Version[:0] // its memory is reused
 	f.Reset()
+	r.SQLState = ""
 	if !r.Given {
 		r.Values = bytes.Clone(values[colValues])
 	}
@@ -116,27 +115,6 @@ func wrapLongitude(lon float64) float64 {
 		return math.Remainder(lon, 360)
 	}
 	return lon
-}
-
-// giveUp sets the status of a feature that was found, but whose geometry made PostGIS fail with cause.
-func giveUp(f *geometry.Feature, cause error) {
-	if f.Status == geometry.StatusMissing || f.Status == geometry.StatusNull {
-		return
-	}
-	f.Status = geometry.StatusUnsupported
-	if strings.HasPrefix(message(cause), "transform: ") { // errors of PROJ are about coordinates
-		f.Status = geometry.StatusInvalidCoordinates
-	}
-}
-
-// giveUpKey sets the status of a row for which even plainSQL failed. SQLSTATE class 22 means that its id is not a value of the
-// key's type, so there can be no such feature.
-func giveUpKey(f *geometry.Feature, cause error) {
-	f.Reset()
-	f.Status = geometry.StatusUnsupported
-	if strings.HasPrefix(pgerr.Code(cause), "22") {
-		f.Status = geometry.StatusMissing
-	}
 }
 
 // carriesGeometry reports whether the validity of the geometry is published for this status.

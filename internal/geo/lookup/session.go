@@ -35,7 +35,8 @@ type session struct {
 	watch     watch
 	standby   bool
 	catalogs  map[statementKey]catalog
-	prepared  map[statementKey]string
+	access    map[*Table]access
+	prepared  map[form]string
 	snapshot  snapshot
 	keys      []byte
 	asked     *Table // the table that was queried last
@@ -45,6 +46,10 @@ type session struct {
 	received int
 	// timeout is the statement_timeout of the connection.
 	timeout time.Duration
+	// avoidsScans is set while enable_seqscan is off.
+	avoidsScans bool
+	// planLifetime is that of the Lookup.
+	planLifetime time.Duration
 	// readTime holds how long a statement takes without the validity check, for those that are slow.
 	readTime map[statementKey]time.Duration
 }
@@ -53,8 +58,9 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	s := &session{
-		log: l.log, watch: watch{server: l.server, silence: l.silence},
-		catalogs: make(map[statementKey]catalog), prepared: make(map[statementKey]string), readTime: make(map[statementKey]time.Duration),
+		log: l.log, watch: watch{server: l.server, silence: l.silence}, planLifetime: l.planLifetime,
+		catalogs: make(map[statementKey]catalog), access: make(map[*Table]access),
+		prepared: make(map[form]string), readTime: make(map[statementKey]time.Duration),
 	}
 	var err error
 	if s.conn, err = l.server.connect(ctx, s.watch.listen); err != nil {
@@ -109,34 +115,22 @@ func (s *session) setStatementTimeout(ctx context.Context, limit time.Duration) 
 	return nil
 }
 
+// avoidScans sets whether the planner prefers any index to reading a whole table. Otherwise it reads a small layer whole for each id.
+func (s *session) avoidScans(ctx context.Context, avoid bool) error {
+	if avoid == s.avoidsScans {
+		return nil
+	}
+	if err := pgsession.Set(ctx, s.conn, pgsession.Setting{Name: "enable_seqscan", Value: strconv.FormatBool(!avoid)}); err != nil {
+		return classify("prepare the connection", err)
+	}
+	s.avoidsScans = avoid
+	return nil
+}
+
 func (s *session) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_ = s.conn.Close(ctx) // nothing was written, so nothing can be lost
-}
-
-// statement returns the name of the prepared statement for q, and prepares it at first use. Behind a pooler the name is
-// empty: the server only checks the statement, and does not keep it.
-func (s *session) statement(ctx context.Context, q statementKey) (string, error) {
-	if name, ok := s.prepared[q]; ok {
-		return name, nil
-	}
-	t := q.table
-	c, err := s.describe(ctx, q)
-	if err != nil {
-		return "", err
-	}
-	name := "lookup_" + strconv.Itoa(len(s.prepared))
-	if pgsession.Pooled(s.conn) {
-		name = ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	if _, err := s.conn.Prepare(ctx, name, t.sql(c, true), parameterTypes); err != nil {
-		return "", classify("look up "+t.Table, err)
-	}
-	s.catalogs[q], s.prepared[q] = c, name
-	return name, nil
 }
 
 // queryText runs a statement that returns a single text; "" if there is no row, or if it is null.

@@ -1,12 +1,10 @@
 package lookup
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // Result columns, in the order of both statements.
@@ -25,58 +23,6 @@ const (
 	columns
 )
 
-// catalog is what the statements need from the server's catalog.
-type catalog struct {
-	postgis string // quoted schema of the PostGIS extension
-	source  string // the FROM item of the statements: ord, found, version, vals and geom, in the order of ord
-}
-
-// given is the FROM item for a parameter that holds the geometries themselves, as PostgreSQL writes them. No table is
-// read.
-const given = `(SELECT ord, true AS found, NULL::text AS version, NULL::text AS vals, geom
-          FROM unnest($1::text[]) WITH ORDINALITY AS k(geom, ord) ORDER BY ord OFFSET 0) AS t`
-
-// features returns the FROM item for a parameter that holds ids. keys are the types of the id columns. Because of the LEFT
-// JOIN, a missing feature still gets a row. The subquery around the parameter hides the number of ids from the planner, which would
-// otherwise read a whole table for each large batch.
-func (t *Table) features(keys []string) string {
-	version := "NULL::text"
-	if t.Version != "" {
-		version = pgquote.Ident(t.Version) + "::text"
-	}
-	var ids strings.Builder
-	for i, column := range t.ID {
-		fmt.Fprintf(&ids, "%s AS id%d, ", pgquote.Ident(column), i+1)
-	}
-	return fmt.Sprintf(`(SELECT ord, found, version, vals, geom FROM unnest((SELECT $1::text[])) WITH ORDINALITY AS k(id, ord)
-          LEFT JOIN (SELECT true AS found, %s%s AS version, %s AS vals, %s AS geom FROM %s) AS t ON %s
-          WHERE %s ORDER BY ord OFFSET 0) AS t`,
-		ids.String(), version, t.values(), pgquote.Ident(t.Geom), pgquote.Table(t.Table), match(keys), t.hasKeys(keys))
-}
-
-// hasKeys returns the condition that the id columns still have their types. The server checks it before it casts an id. Without it, an id that
-// needs a widened column would overflow, and its feature would look deleted.
-func (t *Table) hasKeys(keys []string) string {
-	conditions := make([]string, len(keys))
-	for i, key := range keys {
-		column := "(SELECT " + pgquote.Ident(t.ID[i]) + " FROM " + pgquote.Table(t.Table) + " WHERE false)"
-		conditions[i] = "pg_catalog.pg_typeof(" + column + ") = " + pgquote.Literal(key) + "::pg_catalog.regtype"
-	}
-	return strings.Join(conditions, " AND ")
-}
-
-// match returns the condition under which a feature t has the key k.id.
-func match(keys []string) string {
-	if len(keys) == 1 {
-		return "t.id1 = k.id::" + keys[0]
-	}
-	all := fmt.Sprintf("pg_catalog.cardinality(k.id::text[]) = %d", len(keys))
-	for i, key := range keys {
-		all += fmt.Sprintf(" AND t.id%[1]d = (k.id::text[])[%[1]d]::%[2]s", i+1, key)
-	}
-	return all
-}
-
 // sql returns the statement for a batch. It is the same for geometries that are looked up and those that are given. Its
 // functions do not fail on SRIDs without a definition, on kinds that GEOS does not support, or on coordinates that are not
 // numbers. GEOS gets flat, which has the simple parts of collections and surfaces, as they are published. Validity is checked
@@ -90,7 +36,7 @@ func match(keys []string) string {
 //
 // It answers the first row, and further ones until their bytes reach $2. PostgreSQL takes one row at a time through all levels, and a setting
 // of the transaction carries the sum back to "admitted". A window function would unpack every geometry, also those beyond the limit.
-func (t *Table) sql(c catalog, checkValidity bool) string {
+func (t *Table) sql(c catalog, source string, checkValidity bool) string {
 	valid := "NULL::bool"
 	if checkValidity {
 		valid = c.postgis + ".ST_IsValid(flat)"
@@ -100,7 +46,7 @@ func (t *Table) sql(c catalog, checkValidity bool) string {
 		point = "ST_Centroid"
 	}
 	return strings.NewReplacer(
-		"{source}", c.source, "{gis}", c.postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
+		"{source}", source, "{gis}", c.postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
 		"{assume}", strconv.Itoa(t.AssumeSRID), "{max}", strconv.Itoa(t.maxBytes()), "{point}", point, "{valid}", valid,
 	).Replace(`
 SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
@@ -149,7 +95,7 @@ func (t *Table) maxLines() int64 { return 4 * int64(max(t.maxBytes(), 1<<20)) }
 // plainSQL returns the statement for one row whose geometry made the server refuse the other statement. It reads only whether
 // the feature exists, its version and its SRID.
 func (t *Table) plainSQL(c catalog) string {
-	return strings.NewReplacer("{source}", c.source, "{gis}", c.postgis).Replace(`
+	return strings.NewReplacer("{source}", c.oneByOne, "{gis}", c.postgis).Replace(`
 SELECT ord::int4, pg_catalog.pg_current_snapshot()::text,
        t.found, t.version, {gis}.ST_SRID(t.geom::{gis}.geometry), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals
   FROM {source}`)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
@@ -50,6 +51,8 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 			step(SQL, "CREATE INDEX ON %s (%s)", pgquote.Table(name), pgquote.Idents(o.Features.ID...)))
 	case err == nil:
 		return ok("geometry can be looked up")
+	case isLastingAnswer(err):
+		return found(Fail, "PostgreSQL refuses each "+oneLine(err), step(Do, "%s", fixLastingAnswer(err)))
 	case exitcode.Code(err) == exitcode.Unexpected: // no answer in time
 		return couldNotCheck("whether geometry can be looked up", err)
 	case t.rowSecurity:
@@ -67,6 +70,20 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 		return found(Fail, fmt.Sprintf("role %s may not use PostGIS", f.database.role), granting(missing)...)
 	}
 	return found(Fail, oneLine(err), fixFeature(i, o.Features, t, exitcode.Hint(err))...)
+}
+
+// isLastingAnswer reports whether the server has answered a look-up with an error that the bridge retries, but that does not pass by itself. Examples
+// are a missing library, and a materialized view that was never filled.
+func isLastingAnswer(err error) bool {
+	const systemError = "58"
+	return strings.HasPrefix(pgerr.Code(err), systemError) || pgerr.Is(err, pgerr.ObjectNotInPrerequisiteState, pgerr.FeatureNotSupported)
+}
+
+func fixLastingAnswer(err error) string {
+	if pgerr.Is(err, pgerr.UndefinedFile) {
+		return "let the server's administrator restore that file. If it is the library of an older PostGIS, a superuser can run ALTER EXTENSION postgis UPDATE instead"
+	}
+	return "correct that in PostgreSQL; the bridge then goes on by itself"
 }
 
 // fixFeature returns the fix for a missing version column. Any other error has to be resolved by hand, so its hint is

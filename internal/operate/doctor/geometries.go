@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -62,11 +62,11 @@ func (f *Facts) unusableGeometries(ctx context.Context, o *source.Outbox) (Findi
 }
 
 // judgeGeometries returns a warning, and true, if many geometries of a sample are unusable.
-func judgeGeometries(o *source.Outbox, sample []geometry.Feature) (Finding, bool) {
-	var unusable []*geometry.Feature
-	for i := range sample {
-		if source.IsUnusable(&sample[i]) {
-			unusable = append(unusable, &sample[i])
+func judgeGeometries(o *source.Outbox, sample []*lookup.Row) (Finding, bool) {
+	var unusable []*lookup.Row
+	for _, r := range sample {
+		if source.IsUnusable(r.Feature) {
+			unusable = append(unusable, r)
 		}
 	}
 	if len(unusable) < manyUnusable && 2*len(unusable) <= len(sample) {

@@ -58,3 +58,19 @@ func TestUnusableGeometriesAreReportedAndTheAdviceWorks(t *testing.T) {
 		})
 	}
 }
+
+func TestAMissingLibraryOfPostGISIsNamed(t *testing.T) {
+	t.Parallel()
+	pg := testkit.SharedPostgres(t)
+	s := newSetup(t, pg, testkit.NATS(t), "answers", pg.Database(t))
+	s.exec(`DROP TABLE outbox;
+		CREATE TABLE outbox (id bigserial PRIMARY KEY, feature_id text, feature_version int, event_type text, routing_key text,
+			schema_version text, created_at timestamptz);
+		CREATE TABLE parcels (id int PRIMARY KEY, version int, geom geometry)`)
+	s.set("outboxes[0].kind", "feature")
+	s.set("outboxes[0].feature.table", "answers.parcels")
+	s.set("outboxes[0].subject", "answers.{collection}.{h3}")
+
+	s.exec("UPDATE pg_proc SET probin = '$libdir/postgis-2.5' WHERE probin LIKE '%/postgis-3%'") // the same to the server as a file that is gone
+	s.find(s.runDoctor(), expected{check: "features", level: doctor.Fail, seen: "$libdir/postgis-2.5"})
+}

@@ -24,6 +24,7 @@ const (
 	ObjectInUse                  = "55006"
 	LockNotAvailable             = "55P03" // also after lock_timeout
 	QueryCanceled                = "57014" // also after statement_timeout
+	UndefinedFile                = "58P01"
 	InternalError                = "XX000"
 )
 

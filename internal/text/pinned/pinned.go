@@ -26,6 +26,8 @@ const TableAddedWhen = "it is added when "
 const (
 	// CommitWaits begins the problem of a look-up that waits until a commit is visible.
 	CommitWaits = "commit of xid"
+	// LookupLocked begins the problem of a look-up that waits for a lock.
+	LookupLocked = "geometry look-up: lock timeout"
 
 	// OpenSQL and OpenReplication begin the error of a connection to PostgreSQL.
 	OpenSQL         = "open SQL connection: "

@@ -19,6 +19,7 @@ func TestWordsAreThoseOfTheReleases(t *testing.T) {
 		{pinned.TableAddedWhen, "it is added when "},
 		{pinned.InboxReader, "tidegate inbox "},
 		{pinned.CommitWaits, "commit of xid"},
+		{pinned.LookupLocked, "geometry look-up: lock timeout"},
 		{pinned.OpenSQL, "open SQL connection: "},
 		{pinned.OpenReplication, "open replication connection: "},
 		{pinned.RefusedByPostgres, "check PostgreSQL: "},
