@@ -46,7 +46,7 @@ func (s *session) ask(ctx context.Context, rows []*Row, room int, exec func(cont
 		if errors.Is(context.Cause(ctx), errSilent) {
 			err = errSilent
 		}
-		return filled, classify(doing, err)
+		return filled, classifyResult(doing, result, err)
 	}
 	if filled == 0 {
 		return 0, fmt.Errorf("%s: %w", doing, cmp.Or(bad, errKeyChanged))

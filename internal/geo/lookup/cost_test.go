@@ -23,6 +23,9 @@ const (
 		INSERT INTO visits SELECT i FROM generate_series(%[1]d, %[2]d) i, generate_series(1, 2)`
 )
 
+// mostForAFeature is how many blocks one feature may need: in three indexes, two tables and TOAST, and for the planner.
+const mostForAFeature = 24
+
 // layerShapes are the queries of the views. The first stands for the table itself.
 var layerShapes = []string{
 	"",
@@ -54,7 +57,6 @@ func TestBlocksFollowTheFeatures(t *testing.T) {
 				size += 1000
 			}
 
-			const mostForAFeature = 24
 			if blocks := f.countAfterClose("pg_stat_get_blocks_fetched(oid)"); blocks > mostForAFeature*asked {
 				t.Errorf("%d blocks for %d features, %d at a time", blocks, asked, each)
 			}
@@ -114,15 +116,32 @@ func (f *fixture) countAfterClose(counter string) (n int) {
 	return n
 }
 
+func TestFeaturesBeyondTheRoomAreNotRead(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, layerColumns)
+	f.exec(layerSetup + "; ALTER TABLE features ADD PRIMARY KEY (id);" + fmt.Sprintf(addFeatures, 1, 300))
+	f.table.Properties = []string{"census"}
+	var rows []*lookup.Row
+	for id := range 300 {
+		rows = append(rows, f.row(fmt.Sprint(id+1), "1"))
+	}
+
+	n, err := f.lookup.Next(t.Context(), rows, 10_000)
+	if blocks := f.countAfterClose("pg_stat_get_blocks_fetched(oid)"); err != nil || n != 4 || blocks > n*mostForAFeature {
+		t.Errorf("%d blocks for %d features: %v", blocks, n, err)
+	}
+}
+
 // TestALayerWithoutAFittingIndexIsReadOnceForABatch takes the index away under a session.
 func TestALayerWithoutAFittingIndexIsReadOnceForABatch(t *testing.T) {
 	t.Parallel()
 	const size, each = 3000, 100
 	for name, change := range map[string]string{
-		"no index":                  "DROP INDEX by_id",
-		"the id is a later column":  "DROP INDEX by_id; CREATE INDEX ON features (md5(filler || id), (repeat(md5(id::text), 3)), id)",
-		"a view numbers its rows":   "CREATE OR REPLACE VIEW layer AS SELECT id, version, geom, census, row_number() OVER () AS n FROM features",
-		"a view counts by no index": "DROP INDEX visits_feature_idx; ANALYZE visits; CREATE OR REPLACE VIEW layer AS SELECT id, version, geom, census || n AS census FROM features LEFT JOIN (SELECT feature, count(*) AS n FROM visits GROUP BY 1) v ON feature = id",
+		"no index":                    "DROP INDEX by_id",
+		"the id is a later column":    "DROP INDEX by_id; CREATE INDEX ON features (md5(filler || id), (repeat(md5(id::text), 3)), id)",
+		"another table has the index": "DROP INDEX by_id; CREATE OR REPLACE VIEW layer AS SELECT id, version, geom, census FROM features JOIN (SELECT DISTINCT feature FROM visits) v ON feature = id",
+		"a view numbers its rows":     "CREATE OR REPLACE VIEW layer AS SELECT id, version, geom, census, row_number() OVER () AS n FROM features",
+		"a view counts by no index":   "DROP INDEX visits_feature_idx; ANALYZE visits; CREATE OR REPLACE VIEW layer AS SELECT id, version, geom, census || n AS census FROM features LEFT JOIN (SELECT feature, count(*) AS n FROM visits GROUP BY 1) v ON feature = id",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

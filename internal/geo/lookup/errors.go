@@ -38,7 +38,7 @@ func isValueError(err error) bool {
 	return errors.As(err, &caused)
 }
 
-// classify alone decides what an error means: *exitcode.Error ends the bridge, *valueError is caused by a value, and all other
+// classify decides what an error means: *exitcode.Error ends the bridge, *valueError is caused by a value, and all other
 // errors are transient.
 func classify(doing string, err error) error {
 	var pg *pgconn.PgError
@@ -68,6 +68,17 @@ func classify(doing string, err error) error {
 	default:
 		return &valueError{pg}
 	}
+}
+
+// classifyResult is classify for the error of a result. Two codes mean that the statement does not fit the schema, unless it has begun to run. Then a value has
+// caused them, such as a numeric NaN that a view casts to an integer, or text that is no ltree. PostgreSQL describes the columns just before it runs a statement.
+func classifyResult(doing string, result *pgconn.ResultReader, err error) error {
+	answer, answered := errors.AsType[*pgconn.PgError](err)
+	hasBegun := result.FieldDescriptions() != nil
+	if answered && hasBegun && pgerr.Is(err, pgerr.FeatureNotSupported, pgerr.SyntaxError) {
+		return &valueError{answer}
+	}
+	return classify(doing, err)
 }
 
 // adviseGrants replaces the hint of a denied look-up by the grants that the role lacks, if it lacks any. Other errors stay as they are.

@@ -14,60 +14,79 @@ import (
 // planLifetime is how long a session relies on what the planner has said about a layer. Meanwhile the layer may grow, or gain or lose an index.
 const planLifetime = 5 * time.Second
 
-// access says how a session reads a layer.
+// access is what the planner has said about a layer. Its costs are in the planner's units: 1 for reading the next block, and 4 for a block elsewhere.
 type access struct {
-	// byIndex means that an index finds each feature. Otherwise the layer is read once for a whole batch.
+	// byIndex means that an index is searched for the id.
 	byIndex bool
+	// waste is the cost of what a search for one id reads besides its feature. It is 0 for a table with a primary key.
+	waste float64
+	// whole is the cost of reading the layer once for a batch.
+	whole   float64
 	expires time.Time
 }
 
-// readsByIndex reports whether an index finds each feature of a layer. It asks the planner, because the catalog does not say that of a view.
-func (s *session) readsByIndex(ctx context.Context, l layer) (bool, error) {
-	known, began := s.access[l.Table], time.Now()
-	if began.Before(known.expires) {
-		return known.byIndex, nil
+// isCheaperTogether reports whether n ids had better be looked up with one read of the layer than one by one.
+func (a access) isCheaperTogether(n int) bool { return !a.byIndex || float64(n)*a.waste > a.whole }
+
+// accessTo returns how a layer can be read. It asks the planner, because the catalog does not say that of a view.
+func (s *session) accessTo(ctx context.Context, l layer) (access, error) {
+	a, began := s.access[l.Table], time.Now()
+	if began.Before(a.expires) {
+		return a, nil
 	}
 
-	plan, err := s.explain(ctx, l)
+	together, oneByOne, err := s.explain(ctx, l)
 	switch {
 	case err == nil:
-		known.byIndex = plan.searchesForID() && !plan.readsMuch()
+		a = access{byIndex: oneByOne.searchesForID(), waste: oneByOne.waste(), whole: together.TotalCost}
 	case !mayBeTimeout(err): // after a timeout or a value error, the look-up itself decides what happens
-		return false, err
+		return a, err
 	}
 
 	const shareOfPlanning = 100 // a table of many partitions is slow to plan
-	known.expires = began.Add(min(shareOfPlanning*time.Since(began), time.Minute) + s.planLifetime)
-	s.access[l.Table] = known
-	return known.byIndex, nil
+	a.expires = began.Add(min(shareOfPlanning*time.Since(began), time.Minute) + s.planLifetime)
+	s.access[l.Table] = a
+	return a, nil
 }
 
-// explain returns the plan for searching a layer by its indexes. Operators cost nothing in it, so that its costs are those of reading. It also lets the
+// explain returns the plans for the two ways to read a layer. Operators cost nothing in them, so their costs are those of reading. It also lets the
 // server plan the prepared statements again. A pooled session has none of ours.
-func (s *session) explain(ctx context.Context, l layer) (planNode, error) {
-	sql := "SET LOCAL enable_seqscan = off; SET LOCAL cpu_operator_cost = 0; EXPLAIN (FORMAT JSON) SELECT * FROM " + l.oneByOne("NULL", "0")
+func (s *session) explain(ctx context.Context, l layer) (together, oneByOne planNode, _ error) {
+	const explain = "EXPLAIN (FORMAT JSON) SELECT * FROM "
+	sql := []string{
+		"SET LOCAL cpu_operator_cost = 0",
+		"SET LOCAL enable_seqscan = on", explain + l.together("NULL"),
+		"SET LOCAL enable_seqscan = off", explain + l.oneByOne("NULL", "0"),
+	}
 	if !pgsession.Pooled(s.conn) {
-		sql = "DISCARD PLANS; " + sql
+		sql = append(sql, "DISCARD PLANS")
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	results, err := s.conn.Exec(ctx, sql).ReadAll()
+	results, err := s.conn.Exec(ctx, strings.Join(sql, "; ")).ReadAll()
 	if err != nil {
-		return planNode{}, classify("look up "+l.Table.Table, err)
+		return together, oneByOne, classify("look up "+l.Table.Table, err)
 	}
 
-	var plans [1]struct{ Plan planNode }
-	if err := json.Unmarshal(results[len(results)-1].Rows[0][0], &plans); err != nil {
-		return planNode{}, fmt.Errorf("read the plan for %s: %w", l.Table.Table, err)
+	var plans []planNode
+	for _, result := range results {
+		var explained [1]struct{ Plan planNode }
+		if len(result.Rows) == 1 && json.Unmarshal(result.Rows[0][0], &explained) == nil {
+			plans = append(plans, explained[0].Plan)
+		}
 	}
-	return plans[0].Plan, nil
+	if len(plans) != 2 {
+		return together, oneByOne, fmt.Errorf("look up %s: unexpected answer to EXPLAIN", l.Table.Table)
+	}
+	return plans[0], plans[1], nil
 }
 
 // planNode is a step of a plan, as EXPLAIN writes it.
 type planNode struct {
 	Relationship string  `json:"Parent Relationship"`
 	Relation     string  `json:"Relation Name"`
+	CTE          string  `json:"CTE Name"`
 	IndexCond    string  `json:"Index Cond"`
 	RecheckCond  string  `json:"Recheck Cond"`
 	StartupCost  float64 `json:"Startup Cost"`
@@ -81,33 +100,28 @@ func (n planNode) searchesForID() bool {
 	return strings.Contains(n.IndexCond, idsAlias) || slices.ContainsFunc(n.Plans, planNode.searchesForID)
 }
 
-// In the planner's units, reading the next block costs 1, and reading a block at another place costs 4.
-const (
-	// smallScan is what a scan may cost although it is repeated for each id, such as that of a short list which a view joins.
-	smallScan = 50
-	// costOfFoundRow is what a scan may cost in addition for each row that it finds by an index.
-	costOfFoundRow = 5
-)
+// A search in an index needs a block of the index, and a block of the table for each row that it finds.
+const costOfSearch, costOfFoundRow = 5, 5
 
-// readsMuch reports whether the plan has a scan that is too large to repeat for each id. That may be a table without an index, or an index whose
-// first column is not the id. Subqueries in expressions do not count, because they run no more often than when the layer is read for a whole batch.
-func (n planNode) readsMuch() bool {
-	cost, isScan := n.TotalCost-n.StartupCost, true
+// waste returns the cost of all scans of tables, beyond what finding their rows by an index would need. A table without an index causes it, and so
+// does an index whose first column is not the id. Subqueries in expressions do not count, because they run as often if the layer is read once.
+func (n planNode) waste() float64 {
+	own, below := n.TotalCost-n.StartupCost, 0.0
 	for _, child := range n.Plans {
 		switch child.Relationship {
 		case "InitPlan":
 		case "SubPlan":
-			cost -= n.Rows * child.TotalCost
+			own -= n.Rows * child.TotalCost
 		default:
-			if child.readsMuch() {
-				return true
-			}
-			isScan = n.Relation != ""
+			below += child.waste()
 		}
 	}
 
-	if n.IndexCond != "" || n.RecheckCond != "" {
-		cost -= n.Rows * costOfFoundRow
+	switch {
+	case n.IndexCond != "" || n.RecheckCond != "":
+		own -= costOfSearch + n.Rows*costOfFoundRow
+	case n.Relation == "" && n.CTE == "":
+		own = 0
 	}
-	return isScan && cost > smallScan
+	return max(own, 0) + below
 }

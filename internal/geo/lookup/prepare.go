@@ -15,7 +15,7 @@ type form struct {
 }
 
 // chooseForm returns the statement for rows of one statementKey, and tells the planner what suits it. A single row is always searched by
-// its id, so that an error is that of its own feature.
+// its id, so that PostgreSQL computes no other feature where it can avoid that.
 func (s *session) chooseForm(ctx context.Context, rows []*Row) (form, error) {
 	f := form{statementKey: rows[0].statementKey()}
 	c, described := s.catalogs[f.statementKey]
@@ -30,19 +30,19 @@ func (s *session) chooseForm(ctx context.Context, rows []*Row) (form, error) {
 		return f, nil
 	}
 
-	byIndex, err := s.readsByIndex(ctx, c.layer)
+	a, err := s.accessTo(ctx, c.layer)
 	if err != nil {
 		return f, err
 	}
-	f.together = !byIndex && len(rows) > 1
-	return f, s.avoidScans(ctx, byIndex)
+	f.together = len(rows) > 1 && a.isCheaperTogether(len(rows))
+	return f, s.avoidScans(ctx, a.byIndex && !f.together)
 }
 
 // text returns the SQL of a statement, with the validity check.
 func (s *session) text(f form) string {
 	c := s.catalogs[f.statementKey]
 	if f.together {
-		return f.table.sql(c, c.layer.together(), true)
+		return f.table.sql(c, c.layer.together("$1"), true)
 	}
 	return f.table.sql(c, c.oneByOne, true)
 }

@@ -63,20 +63,21 @@ func (s *session) hasImpossibleID(ctx context.Context, r *Row) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	sql := s.catalogs[r.statementKey()].layer.castSQL()
-	result := s.conn.ExecParams(ctx, sql, [][]byte{appendKeys(nil, []*Row{r})}, parameterTypes[:1], binaryFormat, nil).Read()
+	result := s.conn.ExecParams(ctx, sql, [][]byte{appendKeys(nil, []*Row{r})}, parameterTypes[:1], binaryFormat, nil)
+	done, err := result.Close()
 
 	doing := "look up " + r.Table.Table
-	if result.Err == nil && len(result.Rows) == 0 {
+	switch {
+	case err == nil && done.RowsAffected() == 0:
 		return false, fmt.Errorf("%s: %w", doing, errKeyChanged)
-	}
-	if result.Err == nil {
+	case err == nil:
 		return false, nil
 	}
-	if err := classify(doing, result.Err); !isValueError(err) {
+	if err = classifyResult(doing, result, err); !isValueError(err) {
 		return false, err
 	}
 	const dataException = "22"
-	return strings.HasPrefix(pgerr.Code(result.Err), dataException), nil
+	return strings.HasPrefix(pgerr.Code(err), dataException) || pgerr.Is(err, pgerr.SyntaxError), nil
 }
 
 // giveUp sets the status of a feature that was found, but whose geometry made PostGIS fail with cause.

@@ -22,6 +22,8 @@ func TestAFeatureIsMissingOnlyIfItIsAbsent(t *testing.T) {
 		f.exec(index)
 		for place, query := range map[string]string{
 			"property":  "SELECT id, version, geom, height::numeric FROM features",
+			"NaN":       "SELECT id, version, geom, replace(height, '12 m', 'NaN')::numeric::int AS height FROM features",
+			"query":     "SELECT id, version, geom, height::tsquery FROM features",
 			"version":   "SELECT id, height::int - 8 AS version, geom, height FROM features",
 			"geometry":  "SELECT id, version, ST_GeomFromText('POINT(' || id || ' ' || height || ')', 4326) AS geom, height FROM features",
 			"condition": "SELECT id, version, geom, height FROM features WHERE 1 / (id % 10) >= 0",

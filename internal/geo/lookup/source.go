@@ -36,11 +36,11 @@ func (l layer) oneByOne(ids, room string) string {
 
 // together returns the FROM item that reads the table once for all ids. The table is in an inner join, because PostgreSQL would compute the
 // columns below an outer join for every feature. A FULL JOIN adds the missing features, because PostgreSQL never runs it as a nested loop.
-func (l layer) together() string {
-	return fmt.Sprintf(`(SELECT ord, found, version, vals, geom FROM pg_catalog.generate_series(1, (SELECT pg_catalog.cardinality($1::text[]))::int8) AS ord
+func (l layer) together(ids string) string {
+	return fmt.Sprintf(`(SELECT ord, found, version, vals, geom FROM pg_catalog.generate_series(1, (SELECT pg_catalog.cardinality(%s::text[]))::int8) AS ord
           FULL JOIN (SELECT %s.ord, %s FROM %s JOIN %s AS layer ON %s OFFSET 0) AS t USING (ord)
           WHERE %s ORDER BY ord OFFSET 0) AS t`,
-		idsAlias, l.columns(), l.keys("$1"), pgquote.Table(l.Table.Table), l.match(), l.hasKeyTypes())
+		ids, idsAlias, l.columns(), l.keys(ids), pgquote.Table(l.Table.Table), l.match(), l.hasKeyTypes())
 }
 
 // castSQL returns a statement that only casts the ids. It reads no feature, and has no rows if the types of the id columns have changed.
@@ -49,7 +49,8 @@ func (l layer) castSQL() string {
 }
 
 // keys returns a FROM item with ord, and with the parts of each id as key1, key2 and so on. The parts are null if an id has too many or too few.
-// The subquery around the parameter hides the number of ids from the planner, so that one plan serves all batches.
+// The subquery around the parameter hides the number of ids from the planner, so that one plan serves all batches. Without the ORDER BY, PostgreSQL
+// would sort after the search, and so read all features before it answers the first.
 func (l layer) keys(ids string) string {
 	parts := make([]string, len(l.keyTypes))
 	for i, kind := range l.keyTypes {
@@ -59,7 +60,7 @@ func (l layer) keys(ids string) string {
 		}
 		parts[i] = fmt.Sprintf("(%s)::%s AS key%d", text, kind, i+1)
 	}
-	return fmt.Sprintf("(SELECT ord, %s FROM unnest((SELECT %s::text[])) WITH ORDINALITY AS %[3]s(id, ord) OFFSET 0) AS %[3]s",
+	return fmt.Sprintf("(SELECT ord, %s FROM unnest((SELECT %s::text[])) WITH ORDINALITY AS %[3]s(id, ord) ORDER BY ord OFFSET 0) AS %[3]s",
 		strings.Join(parts, ", "), ids, idsAlias)
 }
 

@@ -15,6 +15,7 @@ const (
 	CheckViolation               = "23514"
 	DeadlockDetected             = "40P01"
 	InsufficientPrivilege        = "42501"
+	SyntaxError                  = "42601"
 	UndefinedColumn              = "42703"
 	UndefinedObject              = "42704"
 	DuplicateObject              = "42710"
