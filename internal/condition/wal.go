@@ -103,7 +103,8 @@ func (f *Facts) archiver() []Finding {
 		return nil
 	}
 	return []Finding{warning("server", "the archiver of PostgreSQL fails, and retains "+units.Size(f.Server.Archiver.Retained)+" of WAL, which no limit bounds",
-		"read in the log of PostgreSQL why archiving fails, and correct that. On a managed database, tell the provider. Delete no WAL by hand")}
+		"read in the log of PostgreSQL why archiving fails, and correct that. If the log has no error, archive_command hangs or is empty. "+
+			"On a managed database, tell the provider. Delete no WAL by hand")}
 }
 
 // levelOfWAL judges a slot only by its WAL. If the report's own level is ok, its forecast does not count yet.

@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// Archiver describes a WAL archiver whose last attempt has failed. PostgreSQL keeps all WAL until it is archived, whatever limit is set.
+// Archiver describes a WAL archiver whose last attempt has failed, or that has stalled. PostgreSQL keeps all WAL until it is archived, whatever limit is set.
 type Archiver struct {
 	// Retained is at least one segment.
 	Retained Number `json:"retained_bytes"`

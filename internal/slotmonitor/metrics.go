@@ -153,7 +153,7 @@ func readAtDesc() *prometheus.Desc {
 }
 
 func archiverDesc() *prometheus.Desc {
-	const help = "WAL that PostgreSQL retains because the last attempt of its archiver has failed; otherwise 0. With polling, only the monitor exports it."
+	const help = "WAL that PostgreSQL retains because its archiver fails or has stalled; otherwise 0. With polling, only the monitor exports it."
 	return prometheus.NewDesc("tidegate_archiver_retained_bytes", help, nil, nil)
 }
 

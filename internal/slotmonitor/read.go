@@ -31,8 +31,10 @@ type View struct {
 	Keep Number
 	// ListsFiles means that the role may list the files of a slot.
 	ListsFiles bool
-	// Archiver is nil unless it fails.
+	// Archiver is nil unless PostgreSQL has counted its last attempt as failed.
 	Archiver *Archiver
+	// Archiving is nil on a standby, if archiving is off, and if the server does not show it.
+	Archiving *Archiving
 
 	// SynchronousStandbys is synchronous_standby_names.
 	SynchronousStandbys string
@@ -90,6 +92,7 @@ SELECT jsonb_build_object(
 	'started', pg_postmaster_start_time(),
 	'version', current_setting('server_version_num')::int,
 	'read_only', pg_is_in_recovery() OR current_setting('transaction_read_only')::bool,
+	'in_recovery', pg_is_in_recovery(),
 	'wal', CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0') ELSE pg_current_wal_lsn() END,
 	'keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
 	'wal_keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_keep_size'),
@@ -121,6 +124,7 @@ type viewRow struct {
 	// ListsFiles is null before PostgreSQL 15.
 	ListsFiles bool `json:"lists_files"`
 	Archives   bool `json:"archives"`
+	InRecovery bool `json:"in_recovery"`
 }
 
 // slotWithSender is a slot, and what pg_stat_activity shows of the session that holds it.
@@ -151,6 +155,11 @@ func ReadView(ctx context.Context, conn *pgx.Conn) (*View, error) {
 
 	if row.Archives {
 		if v.Archiver, err = readArchiver(ctx, conn, v.WAL); err != nil {
+			return nil, err
+		}
+	}
+	if row.Archives && !row.InRecovery {
+		if v.Archiving, err = readArchiving(ctx, conn, v); err != nil {
 			return nil, err
 		}
 	}

@@ -1,5 +1,7 @@
 package slotmonitor
 
+import "cmp"
+
 // Server is what retains WAL beside the configured slot.
 type Server struct {
 	// Standby means that this is not the server whose slot the bridge reads.
@@ -12,7 +14,7 @@ type Server struct {
 
 // serverOf returns the state of a server whose view has been remembered.
 func (w *watcher) serverOf(v *View) *Server {
-	server := &Server{Standby: v.Standby, Archiver: v.Archiver}
+	server := &Server{Standby: v.Standby, Archiver: cmp.Or(v.Archiver, w.archiving.stalled(v, w.Limits.WALLimit))}
 	for i := range v.Slots {
 		if s := &v.Slots[i]; s.Name != w.Slot && !s.Temporary {
 			server.OtherSlots = append(server.OtherSlots, w.rate(v, s.Name, nil))

@@ -132,6 +132,8 @@ type watcher struct {
 	server  string
 	last    *View
 	history map[string]*History
+	// archiving is the progress of the archiver over all looks.
+	archiving *Archiving
 	// opened holds when each open transaction was first seen.
 	opened  map[string]time.Time
 	counter backlogCounter
@@ -304,6 +306,8 @@ func (w *watcher) watched(v *View) []string {
 // remember records what a single look does not show: the history of each slot, and when a transaction with a hidden start was
 // first seen. It moves Since in v.Open back to that time. Afterwards, every slot of v has a history, which measure and spill rely on.
 func (w *watcher) remember(v *View) {
+	w.archiving = followArchiving(w.archiving, v)
+
 	for name := range w.history {
 		if v.Slot(name) == nil && !v.Standby { // The address may lead back to the primary.
 			delete(w.history, name)

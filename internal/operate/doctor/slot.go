@@ -116,6 +116,10 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	for _, other := range condition.OtherWAL(server, o.Limits) {
 		all = append(all, found(Warn, other.Reasons[0], step(Do, "%s", other.Hint)))
 	}
+	if v.HidesArchiverStall() {
+		const unseen = "whether WAL waits for the archiver: it has archived nothing since the server's start, and only pg_monitor may list the waiting segments"
+		all = append(all, couldNotCheck(unseen, nil, step(Do, "let an administrator grant pg_monitor to this role, or watch the server's disk")))
+	}
 	return all
 }
 
