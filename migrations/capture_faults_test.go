@@ -68,7 +68,7 @@ func TestCapturesThatCollideOrEndAreReported(t *testing.T) {
 	c := newCaptureTest(t, table)
 	towns := migrations.Capture{Table: "towns", Version: "rev"}
 	c.create(towns)
-	finds, _, err := detect.Outboxes(t.Context(), c.conn)
+	finds, _, err := detect.Outboxes(t.Context(), c.conn, nil)
 	if err != nil || finds[0].Feature.Table != "public.towns" || finds[0].Feature.Version != "rev" {
 		t.Errorf("init finds %+v, %v", finds, err)
 	}

@@ -2,12 +2,14 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // readLikeConfig makes the flags of cmd and its subcommands take durations and numbers in the forms of the configuration.
@@ -39,4 +41,40 @@ func (v configForm) Set(text string) error {
 		text = strconv.Itoa(n)
 	}
 	return v.Value.Set(text)
+}
+
+// sameCommand returns the running command for a shell, without some of its flags. URLs lose their passwords.
+func sameCommand(cmd *cobra.Command, without ...string) string {
+	command := cmd.CommandPath()
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !slices.Contains(without, f.Name) {
+			command += flagText(f)
+		}
+	})
+	return command
+}
+
+// flagText returns a flag as a shell needs it, after a space.
+func flagText(f *pflag.Flag) (text string) {
+	values := []string{f.Value.String()}
+	if list, isList := f.Value.(pflag.SliceValue); isList {
+		values = list.GetSlice()
+	}
+
+	for _, value := range values {
+		switch f.Name {
+		case "url", "postgres-url":
+			value, _ = config.WithoutPasswords(config.CleanPostgresURL(value))
+		case "nats-url":
+			value = config.WithoutNATSLogins(value)
+		}
+
+		text += " --" + f.Name
+		if f.NoOptDefVal == "" {
+			text += " " + shquote.Word(value)
+		} else if value != f.NoOptDefVal {
+			text += "=" + shquote.Word(value)
+		}
+	}
+	return text
 }

@@ -30,6 +30,7 @@ func newInitCmd(s *settings) *cobra.Command {
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
 		Long: "Writes a configuration file. With --url it searches a database for outbox tables, and guesses their mapping from their definitions\n" +
 			"and a sample of rows. It changes nothing in the database. If NATS is a cluster of three JetStream servers, a new stream gets three replicas.\n" +
+			"If the URL names schemas, with schema, currentSchema or search_path, it takes only their outboxes. --outbox and --table win over that.\n" +
 			"\n" +
 			"If nothing shows which rows are to be published, or what polling has to write, it asks. Without a terminal it writes the question\n" +
 			"and its answers into the file, which no command accepts until you have chosen one.\n" +
@@ -141,6 +142,7 @@ func (f *initFlags) options(cmd *cobra.Command) (setup.Options, error) {
 		Force:            f.force,
 		Annotated:        f.annotated,
 		URL:              config.CleanPostgresURL(url),
+		Schemas:          config.NamedSchemas(url),
 		SearchIsOptional: borrowed && !namesTables,
 		Outboxes:         f.outboxes,
 		Tables:           f.tables,
@@ -150,6 +152,7 @@ func (f *initFlags) options(cmd *cobra.Command) (setup.Options, error) {
 		Role:             f.role,
 		PasswordFile:     f.passwordFile,
 		Keys:             keys,
+		Command:          sameCommand(cmd),
 	}, nil
 }
 

@@ -29,6 +29,8 @@ const installPostGIS = "run CREATE EXTENSION postgis in this database as a super
 type migrateCmd struct {
 	settings *settings
 	url      string
+	// schemas are those that the database's URL names. target sets them.
+	schemas []string
 }
 
 func newMigrateCmd(s *settings) *cobra.Command {
@@ -38,6 +40,7 @@ func newMigrateCmd(s *settings) *cobra.Command {
 		Short: "Create the outbox tables",
 		Long: "Creates the tables public.outbox, public.features and public.feature_outbox, and the function tidegate.emit in a schema of its own.\n" +
 			"It adds missing columns to the outboxes of an earlier tidegate, and changes no other table that exists.\n" +
+			"It uses public also if the URL names another schema, and warns of that.\n" +
 			"\n" +
 			"The last two tables need the extension PostGIS. If it is missing, they are skipped and reported. If the configuration has an outbox of\n" +
 			"kind feature, that is an error.",
@@ -51,20 +54,33 @@ func newMigrateCmd(s *settings) *cobra.Command {
 // With --url it reads no file: only Postgres.URL is set, and spatial is false.
 func (m *migrateCmd) target(cmd *cobra.Command) (cfg *config.Config, spatial bool, err error) {
 	if cmd.Flags().Changed("url") {
+		m.schemas = config.NamedSchemas(m.url)
 		m.url = config.CleanPostgresURL(m.url)
 		if err := config.CheckPostgresURL(m.url); err != nil {
 			return nil, false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
 		}
 		return &config.Config{Postgres: config.Postgres{URL: m.url}}, false, nil
 	}
-	cfg, _, err = m.settings.load(cmd)
+	cfg, origins, err := m.settings.load(cmd)
 	if err != nil {
 		return nil, false, err
 	}
+	m.schemas = origins.NamedSchemas()
 	for _, o := range cfg.Outboxes {
 		spatial = spatial || o.Kind == "feature"
 	}
 	return cfg, spatial, nil
+}
+
+// warnOfSchema warns if the URL puts another schema before public. "$user", public is PostgreSQL's default, and needs no warning.
+func (m *migrateCmd) warnOfSchema() {
+	schemas := m.schemas
+	if len(schemas) > 1 && schemas[0] == config.UserSchema {
+		schemas = schemas[1:]
+	}
+	if len(schemas) > 0 && schemas[0] != "public" {
+		m.settings.errs.Warn("the URL names schema " + schemas[0] + ", but migrate always uses schema public for the outbox tables")
+	}
 }
 
 // loggedIn calls do with a URL that holds the current credentials, and again if they change meanwhile.
@@ -98,6 +114,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		m.warnOfSchema()
 
 		end := m.settings.working("applying migrations")
 		r, err := loggedIn(cmd.Context(), cfg, func(ctx context.Context, url string) (*migrations.Result, error) {
@@ -144,7 +161,11 @@ func (m *migrateCmd) printApplied(cmd *cobra.Command, r *migrations.Result, asJS
 	out.Facts("", facts)
 	if complete && cmd.Flags().Changed("url") && slices.Contains(migrationNames(r.Applied), "outbox") {
 		at, _ := config.WithoutPasswords(m.url)
-		out.Next("tidegate init --url " + shquote.Quoted(at))
+		next := "tidegate init --url " + shquote.Quoted(at)
+		if len(m.schemas) > 0 { // a search would skip the new outbox or, if the schema is no longer in the URL, take those of all schemas
+			next += " --outbox public.outbox"
+		}
+		out.Next(next)
 	}
 	return nil
 }
@@ -185,6 +206,7 @@ func (m *migrateCmd) newStatusCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		m.warnOfSchema()
 		list, err := loggedIn(cmd.Context(), cfg, migrations.List)
 		if err != nil {
 			return explainMigration(err)

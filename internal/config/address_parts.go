@@ -62,6 +62,11 @@ func WithoutPasswords(conn string) (rest string, found bool) {
 	return CleanPostgresURL(strings.TrimSpace(conn)), found
 }
 
+var natsLogin = regexp.MustCompile(`[^/,]*@`)
+
+// WithoutNATSLogins removes the users, passwords and tokens from a list of NATS servers.
+func WithoutNATSLogins(servers string) string { return natsLogin.ReplaceAllString(servers, "") }
+
 // splitAddress returns the settings of a URL or keyword string in their order, and whether all of the text is well-formed.
 // If it is not, the settings up to the malformed one are still returned. A URL always has a part host, which may be empty or a list, and includes
 // the ports.

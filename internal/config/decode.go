@@ -44,6 +44,9 @@ func (l *loader) set(path string, field reflect.Value) {
 	if given.raw == nil {
 		given = value{raw: key.Default, origin: "default"}
 	}
+	if path == "postgres.url" {
+		l.pastedURL, _ = given.raw.(string)
+	}
 	given.raw = normalize(key, path, given.raw)
 	l.values[path] = given
 

@@ -89,7 +89,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	if !cfg.credentials.ofOtherUser {
 		l.warnOfReplacedPassword(cfg.Postgres)
 	}
-	return cfg, &Origins{l.values, warnings, l.warnings}, nil
+	return cfg, &Origins{l.values, warnings, l.warnings, l.pastedURL}, nil
 }
 
 // FlagValues returns the values that the flags of AddFlags set, by the path of their key. Its error is of type Problems.
@@ -118,14 +118,15 @@ func newLoader() *loader {
 
 // loader is the state while a configuration is read.
 type loader struct {
-	keys     map[string]Key   // by path
-	values   map[string]value // by path: what the strongest source contains, or the default
-	items    map[string]int   // the lengths of the lists
-	source   int              // of the source that is being read: 1 the file, 2 the environment, 3 the flags
-	failed   map[string]bool  // paths that already have a problem
-	urls     []givenURL       // postgres.url before each stronger source was read
-	problems Problems
-	warnings []Problem // of values that may not mean what was intended
+	keys      map[string]Key   // by path
+	values    map[string]value // by path: what the strongest source contains, or the default
+	items     map[string]int   // the lengths of the lists
+	source    int              // of the source that is being read: 1 the file, 2 the environment, 3 the flags
+	failed    map[string]bool  // paths that already have a problem
+	urls      []givenURL       // postgres.url before each stronger source was read
+	pastedURL string           // postgres.url before it was converted
+	problems  Problems
+	warnings  []Problem // of values that may not mean what was intended
 }
 
 // value is what a source contains for a key.
@@ -146,10 +147,14 @@ func (l *loader) isFromFile(path string) bool {
 
 // Origins records where each value of a configuration came from.
 type Origins struct {
-	values   map[string]value
-	warnings []Problem // of deprecated keys
-	doubts   []Problem // loader.warnings
+	values    map[string]value
+	warnings  []Problem // of deprecated keys
+	doubts    []Problem // loader.warnings
+	pastedURL string
 }
+
+// NamedSchemas returns the schemas that postgres.url has named before it was converted.
+func (o *Origins) NamedSchemas() []string { return NamedSchemas(o.pastedURL) }
 
 // Warnings returns a problem for each deprecated key that was given. They do not make the configuration invalid.
 func (o *Origins) Warnings() []Problem { return o.warnings }

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // Find is a table that has the columns of an outbox.
@@ -41,6 +42,8 @@ type Find struct {
 	FormerSubject string
 	// Queue means that the table is a job queue, and was taken only because one of its queues is named outbox.
 	Queue bool
+	// OfOtherSchema means that the table is an outbox, and was skipped only because of its schema.
+	OfOtherSchema bool
 	// Inherited means that other tables inherit from it. Only polling reads their rows as its own.
 	Inherited bool
 	// NotPolled is why the table cannot be polled; "" if it can.
@@ -66,7 +69,9 @@ type Find struct {
 //
 // If tables are named, it looks only at those, and skips only one that lacks the necessary columns. An unknown or ambiguous name is an
 // *exitcode.Error. Rows that cannot be read are no error: the find gets a note.
-func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Find, skipped []Skipped, err error) {
+//
+// If no table is named and schemas is not empty, the outboxes of other schemas are skipped.
+func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...string) (finds []Find, skipped []Skipped, err error) {
 	all, err := read(ctx, conn)
 	if err == nil {
 		err = readPublished(ctx, conn, all)
@@ -91,6 +96,9 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 
 	if len(named) == 0 {
+		var others []Skipped
+		taken, others = withinSchemas(taken, schemas)
+		skipped = append(skipped, others...)
 		taken, queues = withoutQueues(taken)
 	}
 	for _, g := range queues {
@@ -109,6 +117,21 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
 	return finds, skipped, ctx.Err()
+}
+
+// withinSchemas separates the guesses in some schemas from the others, which may belong to another environment. Without schemas, all remain.
+func withinSchemas(taken []*guess, schemas []string) (rest []*guess, others []Skipped) {
+	for _, g := range taken {
+		schema, _, _ := strings.Cut(g.Table, ".")
+		if len(schemas) == 0 || slices.Contains(schemas, schema) {
+			rest = append(rest, g)
+			continue
+		}
+
+		g.OfOtherSchema = !g.isQueue()
+		others = append(others, Skipped{g.Find, "the URL does not name its schema (--outbox " + shquote.Word(g.Table) + " takes it anyway)"})
+	}
+	return rest, others
 }
 
 // resemblesOutbox reports whether a table that was not recognized is worth a mention.

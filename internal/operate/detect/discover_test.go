@@ -34,7 +34,7 @@ func search(t *testing.T, conn *pgx.Conn, sql string, named ...string) ([]detect
 	if _, err := conn.Exec(t.Context(), sql); err != nil {
 		t.Fatal(err)
 	}
-	finds, skipped, err := detect.Outboxes(t.Context(), conn, named...)
+	finds, skipped, err := detect.Outboxes(t.Context(), conn, nil, named...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func TestOutboxesOfTenantsAreToldApartAndChildrenAreNone(t *testing.T) {
 			created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 		CREATE TABLE south.outbox (LIKE north.outbox INCLUDING ALL, UNIQUE (aggregate_id, version));
 		CREATE TABLE north.outbox_1 () INHERITS (north.outbox); CREATE TABLE north.outbox_2 () INHERITS (north.outbox_1)`)
-	finds, _, err := detect.Outboxes(t.Context(), testkit.Connect(t, url))
+	finds, _, err := detect.Outboxes(t.Context(), testkit.Connect(t, url), nil)
 	if err != nil || len(finds) != 2 || !strings.Contains(detect.NeedPolling(finds), "inherit from north.outbox") {
 		t.Fatalf("%+v, %v", finds, err)
 	}

@@ -54,7 +54,8 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 	if f.Database != nil {
 		searchError = d.draftForDatabase(answers)
 	}
-	if searchError != nil && !o.SearchIsOptional {
+	mayUseDefault := o.SearchIsOptional && len(d.ofOtherSchemas()) == 0 // the default outbox may be one of these
+	if searchError != nil && !mayUseDefault {
 		return nil, searchError
 	}
 	if f.Database == nil || searchError != nil {
@@ -147,6 +148,9 @@ func (d *decision) draftForDatabase(answers Answers) error {
 	d.chooseOutboxes()
 	d.answer(answers)
 	if err := d.skipUnusable(); err != nil {
+		return err
+	}
+	if err := d.checkSchemas(); err != nil {
 		return err
 	}
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -61,14 +60,12 @@ func (d *decision) addPasswordFile() error {
 	return nil
 }
 
-var natsLogin = regexp.MustCompile(`[^/,]*@`)
-
 // keysWithoutSecrets returns Options.Keys as the file may have them, and a note for each secret that it has removed.
 func keysWithoutSecrets(o Options) (keys map[string]string, notes []string, err error) {
 	keys = maps.Clone(o.Keys)
 
-	if servers := keys["nats.url"]; natsLogin.MatchString(servers) {
-		keys["nats.url"] = natsLogin.ReplaceAllString(servers, "")
+	if servers := keys["nats.url"]; servers != config.WithoutNATSLogins(servers) {
+		keys["nats.url"] = config.WithoutNATSLogins(servers)
 		notes = append(notes, "The NATS login was left out: set nats.user and nats.password_file, or nats.token_file.")
 	}
 

@@ -1,6 +1,8 @@
 package setup
 
 import (
+	"slices"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -40,7 +42,12 @@ func (d *decision) nextWithoutOutbox(url string) string {
 		return "map public.outbox in the file, as docs/your-outbox.md#mapping shows: it needs a payload, and one column with a unique id. " +
 			"For another table, repeat this command with --force and --outbox NAME or --table NAME"
 	}
-	return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; " +
+
+	flags := "--force"
+	if schemas := d.facts.Database.Schemas; len(schemas) > 0 && !slices.Contains(schemas, "public") {
+		flags += " --outbox public.outbox"
+	}
+	return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with " + flags + "; " +
 		"or repeat it with --force and --outbox NAME or --table NAME"
 }
 

@@ -27,6 +27,8 @@ type Options struct {
 
 	// URL is the database to search. Without it, the draft is for the outbox that tidegate migrate creates.
 	URL string
+	// Schemas are those that the URL names, as config.NamedSchemas returns them. Only their outboxes are taken, unless the user names tables.
+	Schemas []string
 	// SearchIsOptional means that a draft is also wanted if the search fails, as if URL were empty.
 	SearchIsOptional bool
 	// Outboxes and Tables are the tables that the user has named.
@@ -38,6 +40,8 @@ type Options struct {
 	SourceName, Provider, Role, PasswordFile string
 	// Keys holds the keys that flags such as --nats-url set. They may contain secrets.
 	Keys map[string]string
+	// Command is the running command without its passwords, for advice.
+	Command string
 }
 
 // check refuses options that no fact can make right.

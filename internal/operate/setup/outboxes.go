@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // checkFinds fails if only tables were asked for and none can be published, or if an optional search has taken a job queue. Finding no outbox is
@@ -97,6 +98,33 @@ func (d *decision) skipUnusable() error {
 	default:
 		return refuse(first, "to read the table as it is, use --source-kind poll")
 	}
+}
+
+// ofOtherSchemas returns the outboxes that were skipped only because the URL does not name their schemas.
+func (d *decision) ofOtherSchemas() (tables []string) {
+	if d.facts.Database == nil {
+		return nil
+	}
+	for _, s := range d.facts.Database.Skipped {
+		if s.OfOtherSchema {
+			tables = append(tables, s.Table)
+		}
+	}
+	return tables
+}
+
+// checkSchemas fails if only other schemas than the URL's have an outbox. A file without outboxes would publish public.outbox, which may be
+// one of them.
+func (d *decision) checkSchemas() error {
+	others := d.ofOtherSchemas()
+	if len(d.outboxes) > 0 || len(others) == 0 {
+		return nil
+	}
+
+	problem := "no outbox was found in schema " + strings.Join(d.facts.Database.Schemas, ", ") + ", which the URL names; " +
+		"skipped in other schemas: " + screen.Shorten(strings.Join(others, ", "), 200)
+	hint := "if this bridge is to publish " + screen.Printable(others[0]) + ", run: " + d.options.Command + " --outbox " + shquote.Word(others[0])
+	return usage(screen.Printable(problem), hint)
 }
 
 // noteMissingOutbox adds a note if the draft has nothing to publish.

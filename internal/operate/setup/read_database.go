@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -32,6 +33,8 @@ type Database struct {
 	Signs    detect.Signs
 	Outboxes []detect.Find
 	Skipped  []detect.Skipped
+	// Schemas is Options.Schemas, with the name of the searching role in place of "$user".
+	Schemas []string
 	// ForeignSlots names the server's slots that a bridge of this database cannot read.
 	ForeignSlots []string
 	// OutboxNameTaken means that public.outbox exists, so tidegate migrate cannot create it.
@@ -80,7 +83,10 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	if wantsOnlyTables {
 		return db, nil
 	}
-	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, o.Outboxes...); err != nil {
+	if db.Schemas, err = resolveUserSchema(ctx, conn, o.Schemas); err != nil {
+		return nil, err
+	}
+	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, db.Schemas, o.Outboxes...); err != nil {
 		return nil, err
 	}
 
@@ -89,6 +95,20 @@ func search(ctx context.Context, o Options) (*Database, error) {
 		return nil, err
 	}
 	return db, nil
+}
+
+// resolveUserSchema returns the schemas with the name of the connected role in place of config.UserSchema.
+func resolveUserSchema(ctx context.Context, conn *pgx.Conn, schemas []string) ([]string, error) {
+	schemas = slices.Clone(schemas)
+	for i := range schemas {
+		if schemas[i] != config.UserSchema {
+			continue
+		}
+		if err := conn.QueryRow(ctx, "SELECT current_user::text").Scan(&schemas[i]); err != nil {
+			return nil, err
+		}
+	}
+	return schemas, nil
 }
 
 // connect connects without prepared statements, so that it also works through poolers.
