@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -21,6 +22,7 @@ func TestMain(m *testing.M) { testscript.Main(m, map[string]func(){"tidegate": m
 // $PLAIN are the URLs of two databases, with and without PostGIS.
 func TestScripts(t *testing.T) {
 	postgres := sync.OnceValue(func() *testkit.PG { return testkit.SharedPostgres(t) })
+	withNATS := []string{"script-postgres_snapshot", "script-postgres_due", "script-postgres_redeliver"}
 	testscript.Run(t, testscript.Params{
 		Dir:                 filepath.Join("testdata", "script"),
 		RequireExplicitExec: true,
@@ -30,7 +32,7 @@ func TestScripts(t *testing.T) {
 				env.Setenv("DATABASE", postgres().Database(t))
 				env.Setenv("PLAIN", postgres().PlainDatabase(t))
 			}
-			if name := filepath.Base(env.WorkDir); strings.HasPrefix(name, "script-postgres_parked") || name == "script-postgres_snapshot" || name == "script-postgres_due" {
+			if name := filepath.Base(env.WorkDir); strings.HasPrefix(name, "script-postgres_parked") || slices.Contains(withNATS, name) {
 				env.Setenv("TIDEGATE_POSTGRES_URL", env.Getenv("DATABASE"))
 				env.Setenv("TIDEGATE_NATS_URL", testkit.NATS(t).URL())
 			}

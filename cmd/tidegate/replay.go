@@ -42,7 +42,8 @@ func newReplayCmd(s *settings) *cobra.Command {
 			"select the rows instead. A stream that removes consumed messages needs one of them.\n" +
 			"\n" +
 			"With --redeliver the selected rows are published again even if the streams have them. Their Nats-Msg-Id then ends in ;replay= and the\n" +
-			"name of the run, so that consumers can tell them apart. Exit code 3 if rows cannot be published.",
+			"name of the run, so that consumers can tell them apart. Rows that your old relay had sent before the first start are only counted,\n" +
+			"unless --from-id names the first row. Exit code 3 if rows cannot be published.",
 		Example: "  tidegate replay --missing --follow\n" +
 			"  tidegate replay --dry-run\n" +
 			"  tidegate replay --redeliver --since 2h --rate 500\n" +
@@ -236,65 +237,4 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 	}
 	replay.NotExamined = done.NotExamined
 	return nil
-}
-
-// deliverAgain publishes the selected rows once more, even if the streams have them.
-// A dry run only counts them. Parked, waiting and discarded rows are left out.
-func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
-	out := f.settings.out
-	if f.dryRun {
-		end := f.settings.working("counting rows")
-		n, parked, err := v.Count(ctx, window)
-		end()
-		if err != nil {
-			return err
-		}
-		if *f.json {
-			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "parked": parked, "left_out": f.leftOut})
-		}
-		if n+parked == 0 {
-			f.printNoMatch(out, "nothing would be published")
-			f.printLeftOut()
-			return nil
-		}
-		out.Verdict(screen.Plain, "", units.Rows(n)+" would be published again. Nothing was changed.")
-		printCaveats(out, f.noLeft)
-		f.printParked(parked)
-		f.printLeftOut()
-		out.Next("this command without --dry-run publishes " + units.Agree(n, "it", "them"))
-		return nil
-	}
-
-	run := time.Now().UTC().Format("20060102T150405.000Z")
-	end := f.settings.working("publishing")
-	done, err := v.Redeliver(ctx, verify.Redelivery{Window: window, Unordered: f.unordered, Run: run, Rate: f.rate, OnPublished: f.showPublished})
-	end()
-	if err != nil {
-		return err
-	}
-	if *f.json {
-		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked, "left_out": f.leftOut}); err != nil {
-			return err
-		}
-	}
-
-	if done.Given+done.Parked == 0 {
-		f.printNoMatch(out, "nothing was published")
-		f.printLeftOut()
-		return nil
-	}
-	out.Verdict(screen.Good, "", "Published "+units.Rows(done.Rows)+" again.")
-	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)
-	printCaveats(out, f.noLeft)
-	f.printParked(done.Parked)
-	printRefused(out, done.Refused)
-	f.printLeftOut()
-	return f.settings.conclude(refusedRowsError(done))
-}
-
-// printParked says how many of the selected rows a redelivery leaves out.
-func (f *replayFlags) printParked(n int64) {
-	if n > 0 {
-		f.settings.out.Say("Left out %s: parked, waiting or discarded.", units.Rows(n))
-	}
 }

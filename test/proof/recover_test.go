@@ -202,7 +202,7 @@ func TestARedeliveryRepeatsOnlyThePublishedRowsOfItsWindow(t *testing.T) {
 	s.must(err)
 	defer v.Close()
 	window := missing.Window{Since: time.Now().Add(-time.Hour), Until: time.Now().Add(-time.Hour / 2), Aggregate: "order/a"}
-	if rows, parked, err := v.Count(t.Context(), window); rows != 2 || parked != 1 {
+	if rows, parked, err := v.Count(t.Context(), verify.Redelivery{Window: window}); rows != 2 || parked != 1 {
 		t.Errorf("the window has %d rows and %d parked ones, want 2 and 1: %v", rows, parked, err)
 	}
 	_, err = v.Redeliver(t.Context(), verify.Redelivery{Window: missing.Window{Aggregate: "order/b"}, Run: "monday"})

@@ -22,6 +22,8 @@ type Redelivery struct {
 	Run         string // name of this redelivery, at the end of the message ids
 	Rate        float64
 	OnPublished func(Published)
+	// OnDoneBefore is called for each outbox of which rows are left out because the old relay had sent them. It may be nil.
+	OnDoneBefore func(missing.DoneBefore)
 }
 
 // Redeliver publishes the rows of a window again, in the order of the tables, under message ids of their own and marked
@@ -45,9 +47,9 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 	return j.done, err
 }
 
-// Count counts the rows of a window that Redeliver would publish, and those that it would leave out.
-func (v *Verifier) Count(ctx context.Context, w missing.Window) (n, parked int64, err error) {
-	for _, err := range v.chosen(ctx, Redelivery{Window: w}, &parked) {
+// Count counts the rows that Redeliver would publish, and the parked ones that it would leave out. It uses only Window and OnDoneBefore.
+func (v *Verifier) Count(ctx context.Context, r Redelivery) (n, parked int64, err error) {
+	for _, err := range v.chosen(ctx, r, &parked) {
 		if err != nil {
 			return n, parked, errorpolicy.ToExit(err)
 		}
@@ -105,6 +107,14 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 		if err != nil {
 			return err
 		}
+		doneBefore, err := missing.CountDoneBefore(ctx, tx, side, r.Window)
+		if err != nil {
+			return err
+		}
+		if doneBefore.Rows > 0 && r.OnDoneBefore != nil {
+			r.OnDoneBefore(doneBefore)
+		}
+
 		err = missing.EachKey(ctx, tx, side, r.Window, func(key string) error {
 			if isParked(o.Table.Name, key) {
 				*parked++

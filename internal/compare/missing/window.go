@@ -20,6 +20,8 @@ type Window struct {
 	Since, Until time.Time
 	// FromID and ToID name the first and the last selected row, in the table's order.
 	FromID, ToID string
+	// Unordered allows FromID and ToID in a table whose order is only guessed.
+	Unordered bool
 	// Table, if set, leaves out the rows of other tables.
 	Table string
 	// Aggregate, if set, leaves out the rows of other aggregates. Its form is type/id.
@@ -97,6 +99,9 @@ func (t *table) readFilter(ctx context.Context, tx pgx.Tx, w Window) (filter, er
 		if end.id == "" {
 			continue
 		}
+		if !t.ordered && !w.Unordered {
+			return filter{}, &WindowError{t.Table.Name, "no column defines their order", "select them by time"}
+		}
 		orderValues, err := t.readWindowEnd(ctx, tx, end.id)
 		if err != nil {
 			return filter{}, err
@@ -120,9 +125,6 @@ func (t *table) readFilter(ctx context.Context, tx pgx.Tx, w Window) (filter, er
 
 // readWindowEnd returns the values of the order columns in the row that FromID or ToID names.
 func (t *table) readWindowEnd(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
-	if !t.ordered {
-		return nil, &WindowError{t.Table.Name, "no column defines their order", "select them by time"}
-	}
 	orderValues, err := t.readOrderValues(ctx, tx, id, "")
 	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
 		return nil, &WindowError{t.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time. With several outboxes, write schema.table:id"}
@@ -153,7 +155,7 @@ func CheckWindow(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) err
 }
 
 // EachKey calls each with the keys (event.AppendKey) of the rows in a window, in the table's order. It leaves out the rows that are pending
-// or another relay's, and reads no stream.
+// or another relay's, and reads no stream. CountDoneBefore counts the other relay's rows.
 func EachKey(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each func(key string) error) error {
 	t, err := openTable(ctx, tx, of, w)
 	if err == nil {
