@@ -267,7 +267,7 @@ spec:
             group by (namespace, job) (tidegate:publishing:group)
               and tidegate:parked_rows:max > 0
               and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
-              unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record|foreign"})
+              unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record|foreign|mark"})
   
         # The rows that are parked, or wait behind one. With polling, the latter are only counted as unpublished.
         - record: tidegate:held_rows:max

@@ -166,6 +166,9 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	if locked, err := p.lockTable(ctx, t); !locked {
 		return 0, false, inPostgres(ctx, err)
 	}
+	if intact, err := p.checkMarks(ctx, t); !intact {
+		return 0, false, inPostgres(ctx, err)
+	}
 	if err := p.checkIndex(ctx, t); err != nil {
 		return 0, false, inPostgres(ctx, err)
 	}
@@ -206,6 +209,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	var failed error
 	if len(b.rows) > 0 {
 		p.lull.end(time.Now())
+		p.recordMarking(ctx, t)
 		failed = p.publish(ctx, b)
 	}
 	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the stream record knows the range

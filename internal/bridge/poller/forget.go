@@ -45,14 +45,20 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 
 // finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
 // as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now. A call that marks rows still
-// returns false, and the next one finds them gone. The result is false too while the table is locked, or its mapping is not agreed.
+// returns false, and the next one finds them gone. The result is false too while the table is locked or has lost its marks, or its mapping is not agreed.
 func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
+	if p.waitsForMarks(t) {
+		return false, nil
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
 	if err := p.begin(ctx, yieldSoon); err != nil {
 		return false, err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {
+		return false, err
+	}
+	if intact, err := p.checkMarks(ctx, t); !intact { // a mark on a discarded row would look as if the marks were back
 		return false, err
 	}
 	parts, err := p.lockAll(ctx, t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -26,8 +27,10 @@ import (
 // have stopped, and the mapping may be replaced.
 type mappingRecord struct {
 	// Mapping is "" if there is none yet, or if its replacement is incomplete.
-	Mapping          string `json:"mapping"`
-	Asked            bool   `json:"asked,omitempty"`
+	Mapping string `json:"mapping"`
+	Asked   bool   `json:"asked,omitempty"`
+	// Mark outlasts a change of Mapping: see checkMarks. It is no part of Mapping, which pollers of earlier releases compare.
+	Mark             polled.SeenMark `json:"mark,omitzero"`
 	kvrecord.Version `json:"-"`
 }
 
@@ -39,6 +42,8 @@ type agreement struct {
 	// asked is the last revision at which this poller has found Asked set, or has set it.
 	asked   uint64
 	askedAt time.Time
+	// seenMark is the record's Mark, as last read or written.
+	seenMark polled.SeenMark
 }
 
 // answerWithin, plus twice poll.max_delay, is how long Asked must stay set before the mapping is replaced.
@@ -56,6 +61,7 @@ func (p *Poller) getMapping(ctx context.Context, t *table) (mappingRecord, error
 	r, version, err := readKey(ctx, p.res.Conn, p.mappingKey(t))
 	r.Version = version
 	t.agreed = r.Mapping == t.mapping
+	t.seenMark = r.Mark
 	return r, err
 }
 
@@ -95,7 +101,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		// Nobody wants another mapping.
 	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
 		// This clears Asked, or writes a first record for which nothing has to be adapted.
-		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, Version: r.Version})
+		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Version: r.Version})
 	case !p.first:
 		// Only the first poller of an instance asks for a mapping, or replaces one.
 	case r.Mapping == "", t.isUnanswered(r.Revision, answerWithin+2*p.res.Config.Poll.MaxDelay):
@@ -132,7 +138,7 @@ func (a *agreement) isUnanswered(revision uint64, timeout time.Duration) bool {
 }
 
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
-// batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping.
+// batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping. over is the version that getMapping has just read.
 func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
 	if err := p.begin(ctx, yieldSoon); err != nil {
 		return err
@@ -149,7 +155,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	if parts, err := p.lockAll(ctx, t); err != nil || len(parts) < partitions {
 		return err
 	}
-	r := mappingRecord{Version: over}
+	r := mappingRecord{Mark: t.seenMark, Version: over}
 	if err := p.putMapping(ctx, t, &r); err != nil {
 		return err
 	}

@@ -273,7 +273,7 @@ func (p *Poller) mayPoll(t *table) bool {
 	if !t.agreed || t.paused || p.full.waits(t) {
 		return false
 	}
-	if t.clash.Load() != nil {
+	if t.clash.Load() != nil || p.waitsForMarks(t) {
 		return false
 	}
 	// Only one poller reads a paged table, because each would have to skip the blocked rows for itself.

@@ -33,6 +33,8 @@ type table struct {
 	findsPending bool
 	// mapping describes how this poller reads the table. All instances must agree on it: see mapping.go.
 	mapping string
+	// mark is the mark's column when the table was last locked or, before that, opened.
+	mark outboxsql.MarkIdentity
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	// paused is set while the table waits for a damaged record.
@@ -56,6 +58,10 @@ type table struct {
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
 func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error) {
+	mark, err := o.Spec().ReadMarkIdentity(ctx, p.sql, "") // first, so that lockTable notices a column that is replaced in between
+	if err != nil {
+		return nil, fmt.Errorf("read the mark's column of %s: %w", o.Table.Name, err)
+	}
 	opened, mild, err := polled.Open(ctx, p.sql, o)
 	if err != nil {
 		return nil, err
@@ -70,7 +76,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 	}
 	return &table{
 		Outbox: o, described: opened.Described, sql: opened.SQL, findsPending: opened.FindsPending, indexAt: time.Now(), mapping: opened.SQL.Mapping(),
-		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(),
+		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(), mark: mark,
 	}, nil
 }
 
@@ -128,4 +134,6 @@ type progress struct {
 	behindSince atomic.Pointer[time.Time]
 	// clash is nil unless the outbox is stopped because of a foreign table.
 	clash atomic.Pointer[clash]
+	// searchAt is nil unless the outbox is stopped because its marks are lost. It is when the table is searched for marks again.
+	searchAt atomic.Pointer[time.Time]
 }

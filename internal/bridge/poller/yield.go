@@ -31,10 +31,16 @@ func retryIfAltered(err error) error {
 
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
 // another session is in the way, it ends the transaction and returns false, so that other outboxes continue. The transaction
-// must have begun with yieldSoon.
+// must have begun with yieldSoon. It also sets t.mark, which cannot change while the locks are held.
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
-	err := p.sql.PgConn().Exec(ctx, t.described.Lock()).Close()
+	mark, err := t.described.ReadMarkIdentity(ctx, p.sql, t.described.Lock())
+	if mark.Replaces(t.mark) { // the new column may have another type, so the next session describes the table again
+		return false, fmt.Errorf("column %s was replaced: %w", mark.Name, errorpolicy.ErrOutboxChanged)
+	}
 	locked, why := err == nil, ""
+	if locked {
+		t.mark = mark
+	}
 	if pgsession.IsLockTimeout(err) {
 		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
 		_, err = p.sql.Exec(ctx, "rollback")

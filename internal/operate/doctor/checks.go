@@ -194,7 +194,7 @@ func tableChecks() []check {
 			checkPublication,
 		},
 		{
-			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, the index of unpublished rows, foreign tables that read partitions, and whether a slot may publish the same table",
+			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, whether a migration has lost the marks, the index of unpublished rows, foreign tables that read partitions, and whether a slot may publish the same table",
 			"`tidegate run` needs privileges and columns to start, and an index of its own to be fast; rows that a slot publishes too are stored twice",
 			[]need{withPolling(), sql, server},
 			checkPolling,

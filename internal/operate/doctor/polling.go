@@ -7,10 +7,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
@@ -32,7 +34,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}
 
-	described, _, problems, err := polled.Examine(ctx, f.sql, o)
+	described, access, problems, err := polled.Examine(ctx, f.sql, o)
 	if isTimeout(err) {
 		return one(couldNotCheck("whether it can be polled", err))
 	}
@@ -47,6 +49,9 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 			level = Warn
 		}
 		all = append(all, found(level, p.Seen, t.makePollable(i, p)...))
+	}
+	if access.Reads && !access.RowSecurity {
+		all = append(f.lostMarks(ctx, described), all...) // first, because it explains the missing privilege and index
 	}
 	if Failed(all) == 0 {
 		all = append(all, f.foreignTables(ctx, described)...)
@@ -83,6 +88,46 @@ func (t *tableFacts) makePollable(i int, p *polled.Problem) (fix []Step) {
 		fix = append(fix, aside("or %s", p.Or))
 	}
 	return fix
+}
+
+// lostMarks returns a finding if the bridge stops the outbox because its mark was dropped and added again. Other checks report a NATS
+// that does not answer.
+func (f *Facts) lostMarks(ctx context.Context, t *outboxsql.Table) []Finding {
+	if f.natsErr != nil || t.MarkColumn() == "" {
+		return nil
+	}
+	const question = "whether its mark was dropped and added again"
+	record := records.MappingRecord[struct {
+		Mapping string
+		Mark    polled.SeenMark
+	}](f.config.Source.Name, t.Name)
+	var seen polled.SeenMark
+	err := f.refusals.ask(ctx, func(ctx context.Context) error {
+		stored, _, err := record.Read(ctx, f.nats)
+		seen = stored.Mark
+		return err
+	})
+	if err != nil {
+		return one(couldNotCheck(question, err))
+	}
+	now, err := t.ReadMarkIdentity(ctx, f.sql, "")
+	if err != nil {
+		return one(couldNotCheck(question, err))
+	}
+	if !seen.MayBeLost(now) {
+		return nil
+	}
+
+	lost, err := polled.CheckMarks(ctx, f.sql, t)
+	if err != nil {
+		return one(couldNotCheck("whether its new column "+now.Name+" has the marks of the former one", err))
+	}
+	if lost == nil {
+		return nil
+	}
+	finding := found(Fail, lost.Seen, step(Do, "%s", lost.Remark).withSQL(lost.SQL), step(Do, "or, %s: %s", polled.Republish, kvrecord.DeleteCommand(record.Key)))
+	finding.Why = "the bridge stops this outbox until you decide, and goes on with the others"
+	return one(finding)
 }
 
 // foreignTables returns a finding if the outbox has a foreign table that reads a table with partitions, or may do so.

@@ -16,7 +16,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemForeign, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -28,6 +28,7 @@ const (
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
 	ProblemForeign    = "foreign"
+	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks of the former one
 	ProblemRecord     = "record"
 	ProblemGeometry   = "geometry"
 	ProblemCapture    = "capture"

@@ -1,0 +1,123 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+)
+
+// A migration that drops the mark and adds it again makes all rows pending. So the mapping record says which column is the mark, and
+// whether that column has marked a row. An outbox stops if the column is a new one, the former one had marked rows, and no row is marked now.
+const (
+	// searchTimeout limits the search for a marked row, which may read the whole table.
+	searchTimeout = "statement_timeout = '10s'"
+	// A stopped outbox is searched again after searchEvery, or after searchPause times as long as the last search took, if that is later.
+	searchEvery = 2 * time.Second
+	searchPause = 10
+)
+
+// checkMarks reports whether the rows that look pending may be published. If not, it stops the outbox and ends the transaction.
+// It follows lockTable, and sends nothing while the mark is the recorded column.
+func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
+	if t.mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
+		if _, err := p.getMapping(ctx, t); err != nil {
+			return false, err
+		}
+	}
+
+	if t.seenMark.MayBeLost(t.mark) {
+		began := time.Now()
+		lost, err := p.searchMarks(ctx, t)
+		if err != nil {
+			return false, fmt.Errorf("search for a marked row: %w", err)
+		}
+		if lost != nil {
+			p.stopForMarks(t, lost, max(searchEvery, searchPause*time.Since(began)))
+			_, err = p.sql.Exec(ctx, "rollback")
+			return false, err
+		}
+	}
+
+	if t.agreed && t.mark != t.seenMark.MarkIdentity {
+		seen := polled.SeenMark{MarkIdentity: t.mark}
+		if t.described.MarkColumn() != "" {
+			if seen.HadDone, err = t.described.MayHaveDone(ctx, p.sql); err != nil {
+				return false, fmt.Errorf("look for marked rows: %w", err)
+			}
+		}
+		p.recordMark(ctx, t, seen)
+	}
+
+	if p.first {
+		p.showLostMarks(t, "")
+		if t.searchAt.Swap(nil) != nil {
+			p.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+		}
+	}
+	return true, nil
+}
+
+// searchMarks is polled.CheckMarks with a time limit. The transaction keeps its locks and its settings.
+func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
+	if err := p.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
+		return nil, err
+	}
+	lost, err := polled.CheckMarks(ctx, p.sql, t.described)
+	if outboxsql.TimedOut(err) {
+		lost, err = polled.UncheckedMarks(t.described), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return lost, p.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
+}
+
+// stopForMarks stops an outbox and reports why. The first poller looks at it again after a pause.
+func (p *Poller) stopForMarks(t *table, lost *polled.LostMarks, pause time.Duration) {
+	hint := lost.Hint(kvrecord.DeleteCommand(p.mappingKey(t).Key))
+	p.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+lost.Seen+"; "+hint)
+	if t.searchAt.Swap(new(time.Now().Add(pause))) == nil {
+		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", lost.Seen, "hint", hint)
+	}
+}
+
+// showLostMarks reports why an outbox is stopped. An empty reason ends the report.
+func (p *Poller) showLostMarks(t *table, why string) {
+	p.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
+}
+
+// waitsForMarks reports whether the outbox is stopped, and it is not this poller's turn to look at it again.
+func (p *Poller) waitsForMarks(t *table) bool {
+	at := t.searchAt.Load()
+	return at != nil && (!p.first || time.Now().Before(*at))
+}
+
+// recordMarking records that the mark's column has marked rows, unless that is recorded. A batch calls it before it publishes, so that
+// no crash leaves marks without the record.
+func (p *Poller) recordMarking(ctx context.Context, t *table) {
+	if t.described.Marks && !t.seenMark.HadDone {
+		p.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.mark, HadDone: true})
+	}
+}
+
+// recordMark stores seen in the mapping record. The caller holds the table's lock, so the column is still the mark. A failure stops no
+// batch, because a full bucket gets room only through batches. The next batch tries again.
+func (p *Poller) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
+	err := p.mappingKey(t).Change(ctx, p.res.Conn, func(r mappingRecord) mappingRecord {
+		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone // another poller has begun to mark rows
+		if r.Mapping == t.mapping && !saysMore {
+			r.Mark = seen
+		}
+		return r
+	})
+	if err != nil {
+		p.res.Log.Debug("cannot record the column of the mark", "table", t.Table.Name, "error", err)
+		return
+	}
+	t.seenMark = seen
+}

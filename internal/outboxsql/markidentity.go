@@ -1,0 +1,63 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// MarkIdentity tells the mark's column from a later column with the same name. It is zero if there is no mark. It is stored as JSON.
+type MarkIdentity struct {
+	// Table is the OID of the outbox.
+	Table uint32 `json:"table"`
+	Name  string `json:"name"`
+	// Number is the column's attnum, which PostgreSQL never uses again in that table.
+	Number int16 `json:"number"`
+}
+
+// Replaces reports whether m is another column than former, with the same name and in the same table. A table that was created again,
+// as by a restore, is another table.
+func (m MarkIdentity) Replaces(former MarkIdentity) bool {
+	return m.Table == former.Table && m.Name == former.Name && m.Number != former.Number
+}
+
+// ReadMarkIdentity reads the identity of the mark from the catalog. It is zero if the table or the column does not exist.
+// The statement before, which may be "", runs first in the same round trip.
+func (s Spec) ReadMarkIdentity(ctx context.Context, conn *pgx.Conn, before string) (m MarkIdentity, err error) {
+	if s.MarkColumn() == "" {
+		return m, conn.PgConn().Exec(ctx, before).Close()
+	}
+	schema, name, _ := strings.Cut(s.Name, ".")
+	table := "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = " + Literal(schema) +
+		" AND c.relname = " + Literal(name) + ")"
+	query := "SELECT attrelid, attnum FROM pg_attribute WHERE attrelid = " + table + " AND attname = " + Literal(s.MarkColumn())
+	results, err := conn.PgConn().Exec(ctx, before+"; "+query).ReadAll()
+	if err != nil {
+		return m, err
+	}
+
+	for _, row := range results[len(results)-1].Rows {
+		m.Name = s.MarkColumn()
+		_, err = fmt.Sscan(string(row[0])+" "+string(row[1]), &m.Table, &m.Number)
+	}
+	return m, err
+}
+
+// MayHaveDone reports whether the table has a row that is marked as published. It reads few rows, and is true if those are not all.
+func (t *Table) MayHaveDone(ctx context.Context, q Querier) (may bool, err error) {
+	const sample = "1000"
+	query := "SELECT count(*) = " + sample + " OR bool_or(s.done) IS TRUE FROM (SELECT " + t.Done() + " AS done" + t.From() + " LIMIT " + sample + ") AS s"
+	err = q.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&may)
+	return may, err
+}
+
+// CountUnlessDone counts our rows, up to most. It returns 0 if one of them is marked as published. It may read the whole table.
+func (t *Table) CountUnlessDone(ctx context.Context, q Querier, most int) (rows int, err error) {
+	query := "SELECT count(*) FROM (SELECT" + t.From() + " WHERE " + t.Ours() + " LIMIT " + strconv.Itoa(most) + ") AS s" +
+		" WHERE NOT EXISTS (SELECT" + t.From() + " WHERE " + t.Done() + ")"
+	err = q.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&rows)
+	return rows, err
+}
