@@ -46,7 +46,7 @@ var reports = map[string]report{
 	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown, needsWhy: true},
 	health.ProblemLock:       {title: "An outbox is locked, so its rows wait", kind: RowsWait, hint: pgsession.UnlockAdvice},
 	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
-	health.ProblemMark:       {title: "An outbox is stopped, because its marks are lost", kind: RowsWait, hint: asShown, needsWhy: true},
+	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},
 	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},

@@ -38,6 +38,8 @@ type Problem struct {
 	denied bool
 	// ungranted is set if the role may neither read nor write the table, as after a reset that has created it again.
 	ungranted bool
+	// readOnly is set if the role may read the table, but not mark or delete its rows.
+	readOnly bool
 }
 
 // Hint returns the fix as text.
@@ -80,18 +82,30 @@ type Table struct {
 
 // Open prepares the statements for an outbox, and returns its mild problems. It returns an *exitcode.Error if the table cannot be polled.
 func Open(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t Table, mild []*Problem, err error) {
+	return open(ctx, sql, o, false)
+}
+
+// OpenReadOnly is Open, but accepts a role that may not mark or delete rows.
+func OpenReadOnly(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t Table, mild []*Problem, err error) {
+	return open(ctx, sql, o, true)
+}
+
+func open(ctx context.Context, sql *pgx.Conn, o *source.Outbox, readOnly bool) (t Table, mild []*Problem, err error) {
 	described, access, problems, err := Examine(ctx, sql, o)
 	if err != nil {
 		return t, nil, err
 	}
 	for _, problem := range problems {
-		if !problem.Mild {
+		switch {
+		case problem.Mild:
+			mild = append(mild, problem)
+		case !readOnly || !problem.readOnly:
 			return t, nil, problem.refusal(o.Table.Name)
 		}
 	}
 	t = Table{Name: o.Table.Name, Described: described, SQL: described.Polling(access.Indexed), FindsPending: access.FindsPending}
 	t.Behind = slotmonitor.Unknown()
-	return t, problems, nil
+	return t, mild, nil
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one
@@ -138,7 +152,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		}
 		found = append(found, &Problem{
 			Seen: "role " + a.Role + " may not read and " + Finishes(t.Marks) + " its rows", Grants: grants,
-			denied: true, ungranted: !a.Reads && !a.Writes,
+			denied: true, ungranted: !a.Reads && !a.Writes, readOnly: a.Reads,
 		})
 	}
 	if a.RowSecurity {

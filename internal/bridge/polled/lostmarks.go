@@ -70,6 +70,7 @@ func lostMarks(t *outboxsql.Table, effect string) *LostMarks {
 	if len(t.Only) > 0 {
 		lost.SQL += " WHERE " + t.Ours()
 	}
+	lost.SQL += ";"
 	return lost
 }
 
@@ -77,7 +78,7 @@ func lostMarks(t *outboxsql.Table, effect string) *LostMarks {
 func (l *LostMarks) Hint(deleteRecord string) string {
 	remark := l.Remark + "."
 	if l.SQL != "" {
-		remark = l.Remark + ": " + l.SQL + ";"
+		remark = l.Remark + ": " + l.SQL
 	}
 	return remark + " Or, " + Republish + ": " + deleteRecord
 }

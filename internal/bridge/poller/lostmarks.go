@@ -6,8 +6,11 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
@@ -20,6 +23,16 @@ const (
 	searchEvery = 2 * time.Second
 	searchPause = 10
 )
+
+// errMarkReplaced ends a session, so that the next one describes the table again. The new column may have another type.
+var errMarkReplaced = fmt.Errorf("the column of the mark was replaced: %w", errorpolicy.ErrOutboxChanged)
+
+// markStop describes an outbox that is stopped because the column of its mark was replaced.
+type markStop struct {
+	hint string
+	// until is when the first poller looks at the table again.
+	until time.Time
+}
 
 // checkMarks reports whether the rows that look pending may be published. If not, it stops the outbox and ends the transaction.
 // It follows lockTable, and sends nothing while the mark is the recorded column.
@@ -37,7 +50,8 @@ func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err err
 			return false, fmt.Errorf("search for a marked row: %w", err)
 		}
 		if lost != nil {
-			p.stopForMarks(t, lost, max(searchEvery, searchPause*time.Since(began)))
+			hint := lost.Hint(kvrecord.DeleteCommand(p.mappingKey(t).Key))
+			p.stopForMarks(t, lost.Seen, hint, max(searchEvery, searchPause*time.Since(began)))
 			_, err = p.sql.Exec(ctx, "rollback")
 			return false, err
 		}
@@ -55,7 +69,7 @@ func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err err
 
 	if p.first {
 		p.showLostMarks(t, "")
-		if t.searchAt.Swap(nil) != nil {
+		if t.markStop.Swap(nil) != nil {
 			p.res.Log.Info("outbox is polled again", "table", t.Table.Name)
 		}
 	}
@@ -77,12 +91,37 @@ func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, 
 	return lost, p.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
 }
 
+// stopIfGrantWasDropped ends the transaction in which the server has denied the table's lock. A privilege on a column is dropped with the
+// column. If that explains the denial, it stops only this outbox and returns nil. Otherwise it returns an error, which ends the session.
+func (p *Poller) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
+	mark, err := t.described.ReadMarkIdentity(ctx, p.sql, "ROLLBACK")
+	if err != nil || !p.replacesRecordedMark(ctx, t.Outbox, mark) {
+		return denial
+	}
+	if mark.Replaces(t.mark) {
+		return errMarkReplaced
+	}
+
+	grants, err := privilege.Missing(ctx, p.sql.PgConn(), t.described.ToFinish())
+	if err != nil || len(grants) == 0 {
+		return denial
+	}
+	seen := "column " + mark.Name + " was replaced by a new column of that name, and the role may not " + polled.Finishes(t.described.Marks) + " rows"
+	p.stopForMarks(t, seen, privilege.Describe(grants), searchEvery)
+	return nil
+}
+
+// replacesRecordedMark reports whether mark has replaced the column in the mapping record. It is false if the record cannot be read.
+func (p *Poller) replacesRecordedMark(ctx context.Context, o *source.Outbox, mark outboxsql.MarkIdentity) bool {
+	r, _, err := readKey(ctx, p.res.Conn, p.mappingKey(&table{Outbox: o}))
+	return err == nil && mark.Replaces(r.Mark.MarkIdentity)
+}
+
 // stopForMarks stops an outbox and reports why. The first poller looks at it again after a pause.
-func (p *Poller) stopForMarks(t *table, lost *polled.LostMarks, pause time.Duration) {
-	hint := lost.Hint(kvrecord.DeleteCommand(p.mappingKey(t).Key))
-	p.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+lost.Seen+"; "+hint)
-	if t.searchAt.Swap(new(time.Now().Add(pause))) == nil {
-		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", lost.Seen, "hint", hint)
+func (p *Poller) stopForMarks(t *table, seen, hint string, pause time.Duration) {
+	p.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+hint)
+	if was := t.markStop.Swap(&markStop{hint: hint, until: time.Now().Add(pause)}); was == nil || was.hint != hint {
+		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", hint)
 	}
 }
 
@@ -93,8 +132,8 @@ func (p *Poller) showLostMarks(t *table, why string) {
 
 // waitsForMarks reports whether the outbox is stopped, and it is not this poller's turn to look at it again.
 func (p *Poller) waitsForMarks(t *table) bool {
-	at := t.searchAt.Load()
-	return at != nil && (!p.first || time.Now().Before(*at))
+	stop := t.markStop.Load()
+	return stop != nil && (!p.first || time.Now().Before(stop.until))
 }
 
 // recordMarking records that the mark's column has marked rows, unless that is recorded. A batch calls it before it publishes, so that

@@ -63,6 +63,9 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 		return nil, fmt.Errorf("read the mark's column of %s: %w", o.Table.Name, err)
 	}
 	opened, mild, err := polled.Open(ctx, p.sql, o)
+	if err != nil && p.replacesRecordedMark(ctx, o, mark) { // lockTable stops only this outbox if the privilege went with the former column
+		opened, mild, err = polled.OpenReadOnly(ctx, p.sql, o)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -134,6 +137,6 @@ type progress struct {
 	behindSince atomic.Pointer[time.Time]
 	// clash is nil unless the outbox is stopped because of a foreign table.
 	clash atomic.Pointer[clash]
-	// searchAt is nil unless the outbox is stopped because its marks are lost. It is when the table is searched for marks again.
-	searchAt atomic.Pointer[time.Time]
+	// markStop is nil unless the outbox is stopped because the column of its mark was replaced.
+	markStop atomic.Pointer[markStop]
 }

@@ -30,12 +30,15 @@ func retryIfAltered(err error) error {
 }
 
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
-// another session is in the way, it ends the transaction and returns false, so that other outboxes continue. The transaction
+// another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue. The transaction
 // must have begun with yieldSoon. It also sets t.mark, which cannot change while the locks are held.
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 	mark, err := t.described.ReadMarkIdentity(ctx, p.sql, t.described.Lock())
-	if mark.Replaces(t.mark) { // the new column may have another type, so the next session describes the table again
-		return false, fmt.Errorf("column %s was replaced: %w", mark.Name, errorpolicy.ErrOutboxChanged)
+	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
+		return false, p.stopIfGrantWasDropped(ctx, t, err)
+	}
+	if mark.Replaces(t.mark) {
+		return false, errMarkReplaced
 	}
 	locked, why := err == nil, ""
 	if locked {

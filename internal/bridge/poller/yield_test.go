@@ -1,9 +1,13 @@
 package poller_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -76,4 +80,43 @@ func TestBatchThatPostgresHoldsUpDoesNotBlameNATS(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The bridge has the privileges of tidegate init, so it loses the right to mark with the column.
+func TestRecreatedMarkStopsOnlyItsOutbox(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	testkit.Exec(t, e.URL, "CREATE TABLE other (LIKE outbox INCLUDING DEFAULTS)")
+	config := strings.Replace(pollConfig, "outboxes: [", "outboxes: [{table: public.other, kind: event, stream: OUTBOX}, ", 1)
+	e.grant(config)
+	e.role.Expect("permission denied for table outbox")
+	e.Insert("a", 1, 10)
+	b := e.start(config)
+	e.wantUnpublished("")
+
+	awaitStop := func(reason string) {
+		testkit.Eventually(t, time.Minute, func() bool {
+			return slices.ContainsFunc(b.Status().Bridge.Degraded, func(p health.Problem) bool { return strings.Contains(p.Why, reason) })
+		}, "the bridge reports %q", reason)
+	}
+	testkit.Exec(t, e.URL, "ALTER TABLE outbox DROP published_at, ADD published_at timestamptz")
+	awaitStop("GRANT UPDATE (published_at)")
+	testkit.Exec(t, e.URL, `INSERT INTO other (seq, aggregate_type, aggregate_id, event_type, payload) VALUES (1, 'boat', 'b', 'e', '{}')`)
+	testkit.Eventually(t, time.Minute, func() bool {
+		return testkit.Value[bool](t, e.URL, "SELECT NOT EXISTS (SELECT FROM other WHERE published_at IS NULL)")
+	}, "the other outbox is published")
+
+	e.grant(config)
+	awaitStop("no mark is left")
+	findings, err := doctor.Run(t.Context(), e.load(config), doctor.Options{})
+	noError(t, err)
+	if !slices.ContainsFunc(findings, func(f doctor.Finding) bool {
+		return f.Level == doctor.Fail && strings.Contains(f.Seen, "no mark is left")
+	}) {
+		t.Errorf("doctor finds %v", findings)
+	}
+
+	testkit.Exec(t, e.URL, "UPDATE outbox SET published_at = now()")
+	e.Insert("a", 2, 10)
+	e.WantEvents("a", "1 2")
 }

@@ -28,7 +28,7 @@ const (
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
 	ProblemForeign    = "foreign"
-	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks of the former one
+	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemRecord     = "record"
 	ProblemGeometry   = "geometry"
 	ProblemCapture    = "capture"
