@@ -50,6 +50,8 @@ type Access struct {
 	FindsPending bool
 	// CreateIndex holds the statements that create the index.
 	CreateIndex []string
+	// CommentIndex may follow CreateIndex. It is "" if PostgreSQL chooses the name, or if the index makes no migration fail.
+	CommentIndex string
 	// AddIndex holds statements that create the index at any later time: they let PostgreSQL choose the name, and do not wait long for a lock.
 	AddIndex []string
 }
@@ -93,6 +95,9 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	a.AddIndex = slices.Clone(a.CreateIndex)
 	if !a.Indexed || len(children) == 0 {
 		a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+		if !nameTaken && (id.Column != "" || t.MarkColumn() != "") {
+			a.CommentIndex = "COMMENT ON INDEX " + ident(schema) + "." + ident(t.indexName()) + " IS " + Literal(indexComment)
+		}
 		add := t.createIndex(keys, !partitioned, false)
 		if partitioned {
 			add = withLockTimeout(add)

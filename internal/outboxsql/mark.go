@@ -141,6 +141,9 @@ func NotOfType(err error) bool {
 // firstUserOID is the lowest OID of a type that is not built in.
 const firstUserOID = 16384
 
+// HasCustomMarkType reports whether the type of the mark is not built in, as with an enum.
+func (t *Table) HasCustomMarkType() bool { return t.TypeOf(t.MarkColumn()) >= firstUserOID }
+
 // Ours returns the condition of outboxes[].only. Like the other conditions it may be NULL: negate it with IS NOT TRUE.
 func (t *Table) Ours() string {
 	var terms []string

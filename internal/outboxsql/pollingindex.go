@@ -5,10 +5,14 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 )
 
 // smallBytes is the size up to which a table is indexed without CONCURRENTLY, which blocks its writers for a moment.
 const smallBytes = "16777216"
+
+// indexComment tells the person whose migration fails what to do.
+const indexComment = "tidegate polls with this index. Caution: " + sqlcaution.IndexBlocksTypes + ". tidegate doctor prints the statement."
 
 // PollingIndex returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
 // none. id is the column of the aggregate's id, and order the one that orders the rows.
@@ -112,6 +116,8 @@ func (s Spec) IndexBlock() string {
   unfit text[] := '{}';
   cond text;
   plan jsonb;
+  others oid[] := ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = tbl);
+  created regclass;
 BEGIN
   ` + proving + `;
   FOR cond IN ` + s.conditionsOf("tbl") + ` LOOP
@@ -131,6 +137,9 @@ BEGIN
     EXECUTE format('CREATE INDEX %s ON %s (%s%s)%s', idx, tbl,
       CASE WHEN agg IS NOT NULL THEN format('(` + partition(hash("%I", "%L")) + `), ', agg, nul) END,
       ` + keys + `, pending);
+    FOR created IN SELECT indexrelid FROM pg_index WHERE indrelid = tbl AND indexrelid <> ALL (others) AND (agg IS NOT NULL OR pending <> '') LOOP
+      EXECUTE format('COMMENT ON INDEX %s IS %L', created, ` + Literal(indexComment) + `);
+    END LOOP;
   END IF;
 END`
 }

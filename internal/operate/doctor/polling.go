@@ -48,6 +48,9 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 		if p.Mild {
 			level = Warn
 		}
+		if p.Mild && access.CommentIndex != "" { // the only mild problem is the missing index
+			p.SQL = append(p.SQL, access.CommentIndex)
+		}
 		all = append(all, found(level, p.Seen, t.makePollable(i, p)...))
 	}
 	if access.Reads && !access.RowSecurity {
@@ -61,10 +64,13 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 		return all
 	}
 
+	pollable := ok("it can be polled")
 	if o.Spec().Deletes {
-		return one(ok("it can be polled; with poll.published: delete, events that NATS loses cannot be published again"))
+		pollable = ok("it can be polled; with poll.published: delete, events that NATS loses cannot be published again")
 	}
-	return one(ok("it can be polled"))
+	pollable.Seen += "; drop its index of unpublished rows before a migration changes the type of the mark or the aggregate id, and create it again afterwards"
+	pollable.notable = described.HasCustomMarkType() // ORMs replace an enum to change one of its values
+	return one(pollable)
 }
 
 // makePollable returns the fix for a problem of outbox i. A new column is only the second choice for a framework's table.

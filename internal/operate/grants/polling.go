@@ -32,7 +32,9 @@ func (s *script) polling() {
 	s.maintenance()
 
 	s.section("3. The indexes of unpublished rows. Without one, every batch reads the whole table. Creating it here blocks writes for a moment,",
-		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.")
+		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.",
+		"Such an index can make a change of the type of the mark or the aggregate id fail, as when an enum is replaced. Drop the index before",
+		"that migration, and run this again afterwards. The bridge can keep running.")
 	for i := range s.cfg.Outboxes {
 		s.do("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
 	}

@@ -175,7 +175,7 @@ END`, pgquote.Literal(s.role))
 func (s *script) publication() {
 	s.section("3. The publication. It must exist before the slot, which the bridge creates itself. The role that runs this must own the tables and have",
 		"CREATE on the database. It publishes inserts only: otherwise PostgreSQL would refuse the application's updates and deletes on a",
-		"table without a replica identity.")
+		"table without a replica identity. PostgreSQL refuses SET UNLOGGED for a table in a publication.")
 	s.publish(s.cfg.Slot.Publication, s.outboxes, slot.CreatePublicationSQL, "")
 }
 
@@ -186,7 +186,8 @@ func (s *script) featuresPublication() {
 		return
 	}
 	s.comment("The publication of the feature tables' changes (outboxes[].geometry: wal). It includes updates and deletes, so every table and every",
-		"partition needs a replica identity, such as a primary key. Otherwise the script stops, as the application's own changes would fail.")
+		"partition needs a replica identity, such as a primary key. Otherwise the script stops, as the application's own changes would fail.",
+		"They also fail after a migration has dropped that key, until it adds another.")
 	name := s.cfg.Slot.FeaturesPublication
 	quoted := each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) })
 	s.do(`DECLARE

@@ -18,7 +18,8 @@ func (s *script) tables() {
 	s.section("The publication of tables. It has no column lists, which would make the application's UPDATE fail. Each table gets REPLICA IDENTITY",
 		"FULL: updates and deletes then write the old row to the WAL. From PostgreSQL 18 on, a table gets it only if its key is not enough, as with",
 		"a geometry or a filter. A change of the identity needs a brief exclusive lock. If the table is busy for 2 s, the script stops and leaves it",
-		"unchanged. Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.")
+		"unchanged. Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.",
+		"Updates and deletes fail after a migration has dropped a key that is the identity, or with FULL, has added a virtual generated column.")
 	s.privileged(`BEGIN
   IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = %[1]s) THEN
     CREATE PUBLICATION %[2]s WITH (publish_via_partition_root = true);

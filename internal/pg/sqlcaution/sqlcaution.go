@@ -9,6 +9,10 @@ import (
 // names matches quoted identifiers, which may look like keywords.
 var names = regexp.MustCompile(`"[^"]*"`)
 
+// IndexBlocksTypes is the caution for an index with an expression or a condition. PostgreSQL stores those with the types of their columns,
+// and cannot always build the index again for another type.
+const IndexBlocksTypes = "the index can make a change of its columns' types fail, as when an enum is replaced: drop the index before such a migration, and create it again afterwards"
+
 var effects = []struct {
 	statement *regexp.Regexp
 	effect    string
@@ -18,6 +22,7 @@ var effects = []struct {
 		"it blocks reads and writes while it goes through the whole table",
 	},
 	{regexp.MustCompile(`CREATE INDEX (ON|"")`), "it blocks writes while it builds the index"},
+	{regexp.MustCompile(`CREATE INDEX [^;]*(hashtextextended\(| WHERE )`), IndexBlocksTypes},
 	{regexp.MustCompile(`ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL(;|$)`), "writes that break the new constraint will fail"},
 	{regexp.MustCompile(`ALTER TABLE [^;]* ADD (COLUMN |[a-z"])`), "SELECT * and COPY get one more column"},
 	{regexp.MustCompile(`ADD GENERATED ALWAYS`), "an INSERT directly into a partition or child table can then fail"},
