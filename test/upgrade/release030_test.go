@@ -3,6 +3,7 @@ package upgrade_test
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -295,7 +296,7 @@ func TestDueRowsOfRelease030Continue(t *testing.T) {
 	s.setOwnerSeen("poll", longAgo)
 	s.checkShown(today, f)
 	mappingRecord := record{"tidegate_parked", "poll." + source + ".mapping.*"}
-	mapping := s.entry(mappingRecord)
+	wantSameMapping := s.watchMapping(mappingRecord)
 
 	// Only the notes show that the unmarked rows are stored. A new row goes before one of them, and that one has another time.
 	s.exec("UPDATE serial_outbox SET due_at = due_at + '1 day' WHERE event_type = 'unmarked_dated'")
@@ -317,8 +318,30 @@ func TestDueRowsOfRelease030Continue(t *testing.T) {
 	s.exec("UPDATE serial_outbox SET due_at = now() WHERE event_type = 'future'")
 	awaitPending("")
 	s.awaitEventTypes(retried, "undated early late large waiting future")
-	if now := s.entry(mappingRecord); now.Sequence != mapping.Sequence {
-		t.Errorf("the mapping %s was replaced by %s", mapping.Data, now.Data)
+	wantSameMapping()
+}
+
+// watchMapping returns a check that no write has changed a mapping record, even for a moment, except in the field that describes the mark's column.
+func (s *system) watchMapping(r record) (check func()) {
+	s.Helper()
+	withoutMark := func(data []byte) (fields map[string]any) {
+		must(s, json.Unmarshal(data, &fields))
+		delete(fields, "mark")
+		return fields
+	}
+	stored := s.entry(r)
+	writes, err := s.js.Conn().SubscribeSync(stored.Subject)
+	must(s, err)
+	must(s, s.js.Conn().Flush())
+
+	return func() {
+		s.Helper()
+		must(s, s.js.Conn().Flush())
+		for write, err := writes.NextMsg(0); err == nil; write, err = writes.NextMsg(0) {
+			if !reflect.DeepEqual(withoutMark(write.Data), withoutMark(stored.Data)) {
+				s.Errorf("the mapping %s was replaced by %s", stored.Data, write.Data)
+			}
+		}
 	}
 }
 
