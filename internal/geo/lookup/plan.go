@@ -49,14 +49,16 @@ func (s *session) accessTo(ctx context.Context, l layer) (access, error) {
 	return a, nil
 }
 
-// explain returns the plans for the two ways to read a layer. Operators cost nothing in them, so their costs are those of reading. It also lets the
-// server plan the prepared statements again. A pooled session has none of ours.
+// explain returns the plans for the two ways to read a layer. Operators cost nothing in them, so their costs are those of reading. The second plan has
+// bitmap scans, which show the costs of an index and of its table separately.
+//
+// It also lets the server plan the prepared statements again. A pooled session has none of ours.
 func (s *session) explain(ctx context.Context, l layer) (together, oneByOne planNode, _ error) {
 	const explain = "EXPLAIN (FORMAT JSON) SELECT * FROM "
 	sql := []string{
 		"SET LOCAL cpu_operator_cost = 0",
 		"SET LOCAL enable_seqscan = on", explain + l.together("NULL"),
-		"SET LOCAL enable_seqscan = off", explain + l.oneByOne("NULL", "0"),
+		"SET LOCAL enable_seqscan = off", "SET LOCAL enable_indexscan = off", explain + l.oneByOne("NULL", "0"),
 	}
 	if !pgsession.Pooled(s.conn) {
 		sql = append(sql, "DISCARD PLANS")
@@ -84,11 +86,12 @@ func (s *session) explain(ctx context.Context, l layer) (together, oneByOne plan
 
 // planNode is a step of a plan, as EXPLAIN writes it.
 type planNode struct {
-	Relationship string  `json:"Parent Relationship"`
-	Relation     string  `json:"Relation Name"`
-	CTE          string  `json:"CTE Name"`
-	IndexCond    string  `json:"Index Cond"`
-	RecheckCond  string  `json:"Recheck Cond"`
+	Relationship string `json:"Parent Relationship"`
+	Relation     string `json:"Relation Name"`
+	CTE          string `json:"CTE Name"`
+	IndexCond    string `json:"Index Cond"`
+	RecheckCond  string `json:"Recheck Cond"`
+	Filter       string
 	StartupCost  float64 `json:"Startup Cost"`
 	TotalCost    float64 `json:"Total Cost"`
 	Rows         float64 `json:"Plan Rows"`
@@ -118,6 +121,8 @@ func (n planNode) waste() float64 {
 	}
 
 	switch {
+	case n.RecheckCond != "" && !strings.Contains(n.Filter, idsAlias): // all rows that the index has found belong to the feature
+		own = 0
 	case n.IndexCond != "" || n.RecheckCond != "":
 		own -= costOfSearch + n.Rows*costOfFoundRow
 	case n.Relation == "" && n.CTE == "":
