@@ -58,11 +58,11 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	case t.rowSecurity:
 		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
 			seeEverything(f.database.role))
-	case t.exists && !t.granted():
+	case len(t.missing) > 0:
 		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), granting(t.missing)...)
 	case errkind.NoPostGIS.Is(err):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
-	case !t.exists:
+	case !t.exists && len(t.columns) == 0: // a view has only columns
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))
 	}
 
@@ -86,10 +86,10 @@ func fixLastingAnswer(err error) string {
 	return "correct that in PostgreSQL; the bridge then goes on by itself"
 }
 
-// fixFeature returns the fix for a missing version column. Any other error has to be resolved by hand, so its hint is
+// fixFeature returns the fix for a table without the version column. Any other error has to be resolved by hand, so its hint is
 // returned.
 func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
-	if l.Version != "" && !t.has(l.Version) {
+	if t.exists && l.Version != "" && !t.has(l.Version) {
 		return []Step{
 			step(Do, "if a column holds the version, set outboxes[%d].feature.version to it; otherwise add one", i),
 			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", pgquote.Table(l.Table), pgquote.Ident(l.Version)),

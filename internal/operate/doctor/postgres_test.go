@@ -340,6 +340,9 @@ func featureCases() []fixCase {
 			name: "features not readable", spatial: true, do: func(s *setup) { feature(s, features) },
 			want: expected{check: "features", level: doctor.Fail, seen: "may not read"},
 		},
+		{name: "view of features not readable", spatial: true, do: func(s *setup) {
+			feature(s, "CREATE VIEW features AS SELECT 1 AS id, 1 AS version, NULL::geometry AS geom")
+		}, want: expected{check: "features", level: doctor.Fail, seen: "may not read"}},
 		{name: "features without a previous place", spatial: true, do: func(s *setup) {
 			s.exec("GRANT SELECT ON features TO " + feature(s, features))
 		}, want: expected{check: "previous-place", level: doctor.Warn, seen: "where a feature was"}},
