@@ -2,9 +2,7 @@ package outboxsql
 
 import (
 	"context"
-	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -22,28 +20,6 @@ type MarkIdentity struct {
 // as by a restore, is another table.
 func (m MarkIdentity) Replaces(former MarkIdentity) bool {
 	return m.Table == former.Table && m.Name == former.Name && m.Number != former.Number
-}
-
-// ReadMarkIdentity reads the identity of the mark from the catalog. It is zero if the table or the column does not exist.
-// The statement before, which may be "", runs first in the same round trip.
-func (s Spec) ReadMarkIdentity(ctx context.Context, conn *pgx.Conn, before string) (m MarkIdentity, err error) {
-	if s.MarkColumn() == "" {
-		return m, conn.PgConn().Exec(ctx, before).Close()
-	}
-	schema, name, _ := strings.Cut(s.Name, ".")
-	table := "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = " + Literal(schema) +
-		" AND c.relname = " + Literal(name) + ")"
-	query := "SELECT attrelid, attnum FROM pg_attribute WHERE attrelid = " + table + " AND attname = " + Literal(s.MarkColumn())
-	results, err := conn.PgConn().Exec(ctx, before+"; "+query).ReadAll()
-	if err != nil {
-		return m, err
-	}
-
-	for _, row := range results[len(results)-1].Rows {
-		m.Name = s.MarkColumn()
-		_, err = fmt.Sscan(string(row[0])+" "+string(row[1]), &m.Table, &m.Number)
-	}
-	return m, err
 }
 
 // MayHaveDone reports whether the table has a row that is marked as published. It reads few rows, and is true if those are not all.

@@ -37,13 +37,13 @@ type markStop struct {
 // checkMarks reports whether the rows that look pending may be published. If not, it stops the outbox and ends the transaction.
 // It follows lockTable, and sends nothing while the mark is the recorded column.
 func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
-	if t.mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
+	if t.layout.Mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
 		if _, err := p.getMapping(ctx, t); err != nil {
 			return false, err
 		}
 	}
 
-	if t.seenMark.MayBeLost(t.mark) {
+	if t.seenMark.MayBeLost(t.layout.Mark) {
 		began := time.Now()
 		lost, err := p.searchMarks(ctx, t)
 		if err != nil {
@@ -57,8 +57,8 @@ func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err err
 		}
 	}
 
-	if t.agreed && t.mark != t.seenMark.MarkIdentity {
-		seen := polled.SeenMark{MarkIdentity: t.mark}
+	if t.agreed && t.layout.Mark != t.seenMark.MarkIdentity {
+		seen := polled.SeenMark{MarkIdentity: t.layout.Mark}
 		if t.described.MarkColumn() != "" {
 			if seen.HadDone, err = t.described.MayHaveDone(ctx, p.sql); err != nil {
 				return false, fmt.Errorf("look for marked rows: %w", err)
@@ -94,11 +94,11 @@ func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, 
 // stopIfGrantWasDropped ends the transaction in which the server has denied the table's lock. A privilege on a column is dropped with the
 // column. If that explains the denial, it stops only this outbox and returns nil. Otherwise it returns an error, which ends the session.
 func (p *Poller) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
-	mark, err := t.described.ReadMarkIdentity(ctx, p.sql, "ROLLBACK")
-	if err != nil || !p.replacesRecordedMark(ctx, t.Outbox, mark) {
+	layout, err := t.described.ReadLayout(ctx, p.sql, "ROLLBACK")
+	if err != nil || !p.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
 		return denial
 	}
-	if mark.Replaces(t.mark) {
+	if layout.Mark.Replaces(t.layout.Mark) {
 		return errMarkReplaced
 	}
 
@@ -106,7 +106,7 @@ func (p *Poller) stopIfGrantWasDropped(ctx context.Context, t *table, denial err
 	if err != nil || len(grants) == 0 {
 		return denial
 	}
-	seen := "column " + mark.Name + " was replaced by a new column of that name, and the role may not " + polled.Finishes(t.described.Marks) + " rows"
+	seen := "column " + layout.Mark.Name + " was replaced by a new column of that name, and the role may not " + polled.Finishes(t.described.Marks) + " rows"
 	p.stopForMarks(t, seen, privilege.Describe(grants), searchEvery)
 	return nil
 }
@@ -140,7 +140,7 @@ func (p *Poller) waitsForMarks(t *table) bool {
 // no crash leaves marks without the record.
 func (p *Poller) recordMarking(ctx context.Context, t *table) {
 	if t.described.Marks && !t.seenMark.HadDone {
-		p.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.mark, HadDone: true})
+		p.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
 	}
 }
 

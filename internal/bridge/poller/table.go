@@ -33,8 +33,8 @@ type table struct {
 	findsPending bool
 	// mapping describes how this poller reads the table. All instances must agree on it: see mapping.go.
 	mapping string
-	// mark is the mark's column when the table was last locked or, before that, opened.
-	mark outboxsql.MarkIdentity
+	// layout describes the columns when the table was last locked or, before that, opened.
+	layout outboxsql.Layout
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	// paused is set while the table waits for a damaged record.
@@ -58,12 +58,12 @@ type table struct {
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
 func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error) {
-	mark, err := o.Spec().ReadMarkIdentity(ctx, p.sql, "") // first, so that lockTable notices a column that is replaced in between
+	layout, err := o.Spec().ReadLayout(ctx, p.sql, "") // first, so that lockTable notices a column that is changed in between
 	if err != nil {
-		return nil, fmt.Errorf("read the mark's column of %s: %w", o.Table.Name, err)
+		return nil, fmt.Errorf("read the columns of %s: %w", o.Table.Name, err)
 	}
 	opened, mild, err := polled.Open(ctx, p.sql, o)
-	if err != nil && p.replacesRecordedMark(ctx, o, mark) { // lockTable stops only this outbox if the privilege went with the former column
+	if err != nil && p.replacesRecordedMark(ctx, o, layout.Mark) { // lockTable stops only this outbox if the privilege went with the former column
 		opened, mild, err = polled.OpenReadOnly(ctx, p.sql, o)
 	}
 	if err != nil {
@@ -79,7 +79,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 	}
 	return &table{
 		Outbox: o, described: opened.Described, sql: opened.SQL, findsPending: opened.FindsPending, indexAt: time.Now(), mapping: opened.SQL.Mapping(),
-		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(), mark: mark,
+		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(), layout: layout,
 	}, nil
 }
 

@@ -31,18 +31,22 @@ func retryIfAltered(err error) error {
 
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
 // another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue. The transaction
-// must have begun with yieldSoon. It also sets t.mark, which cannot change while the locks are held.
+// must have begun with yieldSoon. It also sets t.layout, which cannot change while the locks are held.
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
-	mark, err := t.described.ReadMarkIdentity(ctx, p.sql, t.described.Lock())
+	layout, err := t.described.ReadLayout(ctx, p.sql, t.described.Lock())
 	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
 		return false, p.stopIfGrantWasDropped(ctx, t, err)
 	}
-	if mark.Replaces(t.mark) {
-		return false, errMarkReplaced
+	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the statement that locks may not fit a new type of the mark
+		layout, _ = t.described.ReadLayout(ctx, p.sql, "ROLLBACK")
 	}
+	if changed := t.changeTo(layout); changed != nil {
+		return false, changed
+	}
+
 	locked, why := err == nil, ""
 	if locked {
-		t.mark = mark
+		t.layout = layout
 	}
 	if pgsession.IsLockTimeout(err) {
 		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
@@ -52,6 +56,18 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 		p.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
 	}
 	return locked, err
+}
+
+// changeTo returns an error that ends the session if a column has changed since t.layout, and otherwise nil. Statements and messages
+// depend on the columns, so the next session describes the table again.
+func (t *table) changeTo(now outboxsql.Layout) error {
+	if now.Mark.Replaces(t.layout.Mark) {
+		return errMarkReplaced
+	}
+	if column := now.Retyped(t.layout); column != "" {
+		return fmt.Errorf("column %s has another type: %w", column, errorpolicy.ErrOutboxChanged)
+	}
+	return nil
 }
 
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,

@@ -116,17 +116,17 @@ func (f *Facts) lostMarks(ctx context.Context, t *outboxsql.Table) []Finding {
 	if err != nil {
 		return one(couldNotCheck(question, err))
 	}
-	now, err := t.ReadMarkIdentity(ctx, f.sql, "")
+	layout, err := t.ReadLayout(ctx, f.sql, "")
 	if err != nil {
 		return one(couldNotCheck(question, err))
 	}
-	if !seen.MayBeLost(now) {
+	if !seen.MayBeLost(layout.Mark) {
 		return nil
 	}
 
 	lost, err := polled.CheckMarks(ctx, f.sql, t)
 	if err != nil {
-		return one(couldNotCheck("whether its new column "+now.Name+" has the marks of the former one", err))
+		return one(couldNotCheck("whether its new column "+layout.Mark.Name+" has the marks of the former one", err))
 	}
 	if lost == nil {
 		return nil
