@@ -142,9 +142,9 @@ faults-each: programs
 faults-commands: programs
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) $(GOTEST) -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible|AFullTMPDIR' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: programs ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
+chaos: programs ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|orm|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
 	$(if $(filter-out patroni%,$(ONLY)),,@scripts/setup.sh patroni)
-	$(if $(filter own hosted mapped shared due tables patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
+	$(if $(filter own hosted mapped shared due tables orm patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
 		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos $(GOTEST) -timeout 150m -parallel 6 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 vulnerabilities: ## look up known vulnerabilities of the code that the program calls

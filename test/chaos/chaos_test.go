@@ -52,6 +52,7 @@ type variant struct {
 	due        bool
 	tables     bool
 	migrations bool
+	orm        bool
 	seed       uint64
 }
 
@@ -69,6 +70,8 @@ func (v variant) name() string {
 		profile = "tables"
 	} else if v.migrations {
 		profile = "migrations"
+	} else if v.orm {
+		profile = "orm"
 	}
 	return fmt.Sprintf("%s-%s-%d", profile, v.kind, v.seed)
 }

@@ -42,7 +42,7 @@ func (s *migrations) repair() {
 	s.paused.Lock()
 	defer s.paused.Unlock()
 	until(s.difference)
-	s.restored = false
+	s.mayExit = false
 	s.note("the consumers equal the tables")
 }
 

@@ -321,7 +321,7 @@ func (s *migrations) restore(r *relation) {
 	if whole {
 		s.writer.End()
 		s.exec("DO 'BEGIN LOCK outbox IN SHARE MODE; END'") // waits for a commit that its client no longer waits for
-		s.restored = true
+		s.mayExit = true
 	} else {
 		args = append(args, "--table", r.name+"*")
 	}

@@ -39,13 +39,13 @@ type migrations struct {
 	names     int     // how many names were made
 	journal   strings.Builder
 
-	process  *testkit.Process // the bridge; nil while it is stopped
-	listen   string           // its HTTP address
-	restored bool             // the whole database was restored, so the bridge may exit until that is repaired
-	writer   *load.Writer
-	paused   sync.RWMutex // keeps the application from editing the tables
-	stream   *mirror.Stream
-	begun    atomic.Int64 // copies
+	process *testkit.Process // the bridge; nil while it is stopped
+	listen  string           // its HTTP address
+	mayExit bool             // the bridge may exit with a fix, as after a restore of the whole database
+	writer  *load.Writer
+	paused  sync.RWMutex // keeps the application from editing the tables
+	stream  *mirror.Stream
+	begun   atomic.Int64 // copies
 }
 
 func TestTablesSurviveMigrations(t *testing.T) {
@@ -56,19 +56,19 @@ func TestTablesSurviveMigrations(t *testing.T) {
 		part.Run(v.name(), func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(v.seed, 0))
-			plan := drawPlan(t, random)
+			plan := drawPlan(t, random, slices.Sorted(maps.Keys(migrationSteps)), batches*batchSteps)
 			newMigrations(t, v, random, slices.Contains(plan, "crash")).run(plan)
 		})
 	}
 }
 
-// drawPlan returns the kinds of a run's steps. STEPS names the kinds to draw from, or with a minus those to leave out.
-func drawPlan(t *testing.T, random *rand.Rand) (plan []string) {
+// drawPlan returns the kinds of a run's steps, out of all kinds. STEPS names the kinds to draw from, or with a minus those to leave out.
+func drawPlan(t *testing.T, random *rand.Rand, all []string, steps int) (plan []string) {
 	var kinds, without []string
 	for word := range strings.FieldsFuncSeq(os.Getenv("STEPS"), func(r rune) bool { return r == ',' }) {
 		kind, minus := strings.CutPrefix(word, "-")
-		if migrationSteps[kind] == nil {
-			t.Fatalf("STEPS: %q is none of %v", kind, slices.Sorted(maps.Keys(migrationSteps)))
+		if !slices.Contains(all, kind) {
+			t.Fatalf("STEPS: %q is none of %v", kind, all)
 		} else if minus {
 			without = append(without, kind)
 		} else {
@@ -76,15 +76,15 @@ func drawPlan(t *testing.T, random *rand.Rand) (plan []string) {
 		}
 	}
 	if kinds == nil {
-		kinds = slices.Sorted(maps.Keys(migrationSteps))
+		kinds = slices.Clone(all)
 	}
 	kinds = slices.DeleteFunc(kinds, func(kind string) bool { return slices.Contains(without, kind) })
-	for len(plan) < batches*batchSteps {
+	for len(plan) < steps {
 		for _, i := range random.Perm(len(kinds)) {
 			plan = append(plan, kinds[i])
 		}
 	}
-	return plan[:batches*batchSteps]
+	return plan[:steps]
 }
 
 // postgresOf returns the folder of the PostgreSQL that a seed runs on.
@@ -175,7 +175,7 @@ func (s *migrations) migrate(kind string, r *relation) {
 	migrationSteps[kind](s, r)
 	s.edit(r.name, 20)
 	s.startBridge()
-	if s.restored {
+	if s.mayExit {
 		s.repair()
 	}
 	s.awaitOutbox()
@@ -204,7 +204,9 @@ func (s *migrations) stopBridge() {
 	if s.process == nil {
 		return
 	}
-	if s.exited() || s.process.PID()%2 == 0 || !strings.Contains(s.process.Log(), `"msg":"streaming"`) {
+	log := s.process.Log()
+	hasBegun := strings.Contains(log, `"msg":"streaming"`) || strings.Contains(log, `"msg":"polling"`)
+	if s.exited() || s.process.PID()%2 == 0 || !hasBegun {
 		s.note("bridge %d is killed", s.process.PID())
 		s.process.Kill(s.t)
 	} else {
@@ -214,12 +216,12 @@ func (s *migrations) stopBridge() {
 	s.process = nil
 }
 
-// exited reports whether the bridge has ended by itself. That stops the outbox, so the test fails unless the database was restored.
+// exited reports whether the bridge has ended by itself. That stops the outbox, so the test fails unless mayExit is set.
 func (s *migrations) exited() bool {
 	if s.process == nil || s.process.Running() {
 		return false
 	}
-	if !s.restored {
+	if !s.mayExit {
 		s.t.Fatalf("the bridge has exited with code %d: %s", s.process.Wait(s.t, patience), lastWords(s.process))
 	}
 	return true

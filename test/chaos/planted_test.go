@@ -153,3 +153,28 @@ func TestOracleOfMigrationsFails(t *testing.T) {
 		})
 	}
 }
+
+func TestOracleOfMigratedOutboxesFails(t *testing.T) {
+	s := planted.New(t)
+	testkit.Exec(t, s.URL, "CREATE TABLE ledger AS SELECT n, 'edits' AS outbox, '1' AS aggregate FROM generate_series(1, 2) AS n")
+	edit := func(id, version int, status string) *nats.Msg {
+		const body = `{"event_version": %d, "geometry_status": %q, "geometry": {"coordinates": [1, 52]}, "properties": {"name": "building 1"}}`
+		m := planted.With(planted.Row(1), "Nats-Msg-Id", fmt.Sprint("app/public.edits/", id))
+		m.Data = fmt.Appendf(nil, body, version, status)
+		return planted.With(m, event.HeaderAggregateID, "1")
+	}
+	first, second := edit(1, 1, "ok"), edit(2, 2, "ok")
+	for reason, messages := range map[string][]*nats.Msg{
+		"":                  {first, second},
+		"1 events are miss": {first},
+		"duplicates 1":      {first, second, edit(3, 2, "ok")},
+		"extra 1":           {first, second, edit(3, -1, "ok")},
+		"out of order 1":    {second, first},
+		"does not describe": {first, edit(2, 2, "missing")},
+	} {
+		s.Store(t, env.Stream, messages...)
+		testkit.CheckOracle(t, reason, func(t testing.TB) {
+			(&ormApp{migrations: &migrations{system: &system{System: s.System, t: t}, stream: mirror.NewStream(s.JS, env.Stream)}}).compare()
+		})
+	}
+}
