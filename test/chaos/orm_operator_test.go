@@ -121,8 +121,20 @@ func (s *ormApp) followHint(text string) {
 	}
 	for _, command := range []string{"verify --repair", "parked retry --all"} {
 		if strings.Contains(text, "tidegate "+command) {
+			command += s.withoutFinishedRows(command, text)
 			out, err := s.tidegate(strings.Fields(command)...)
 			s.note("  fix: tidegate %s: %v\n%s", command, err, out)
 		}
 	}
+}
+
+// withoutFinishedRows returns the flag that a hint advises for a repair, if verify lists the former relay's rows. Those have the ids 1 to 20.
+func (s *ormApp) withoutFinishedRows(command, hint string) string {
+	if command != "verify --repair" || !strings.Contains(hint, "--from-id") {
+		return ""
+	}
+	if out, _ := s.tidegate("verify"); strings.Contains(out, "missing: public.events:1\n") {
+		return " --from-id public.events:21"
+	}
+	return ""
 }

@@ -87,7 +87,9 @@ func (s *ormApp) addColumnAgain() []string {
 	if s.random.IntN(2) == 0 {
 		return dropAndAdd(s.someOutbox(), "note", "jsonb")
 	}
-	return dropAndAdd(s.someOutbox(), "created_at", "timestamptz NOT NULL DEFAULT CURRENT_TIMESTAMP")
+	outbox := s.someOutbox()
+	s.isRedated = s.isRedated || outbox == "events"
+	return dropAndAdd(outbox, "created_at", "timestamptz NOT NULL DEFAULT CURRENT_TIMESTAMP")
 }
 
 // retypeMark keeps the state of each row. An enum and a text change places, or a time and a boolean, as with change_column of Rails.

@@ -20,6 +20,8 @@ type ormApp struct {
 	*migrations
 	mark   string // how the rows of events show that they are finished: a key of ormMarks
 	isView bool   // the layer is a view of the table buildings, and not that table itself
+	// isRedated is set once the finished rows have a new created_at. Nothing then shows that they are the former relay's.
+	isRedated bool
 }
 
 func TestOutboxesSurviveMigrations(t *testing.T) {
@@ -75,15 +77,17 @@ func (s *ormApp) run(plan []string) {
 	s.compare()
 }
 
-// verify checks that tidegate itself misses no row. With a slot, a new mark makes the finished rows pending, and they are then to be reported.
+// verify checks that tidegate itself misses no row. The finished rows are to be reported once they are redated, or with a slot, once a new mark has
+// made them pending.
 func (s *ormApp) verify(hasNewMark bool) {
 	if s.kind == "poll" && s.mark == "none" { // no row is left to compare
 		return
 	}
 	out, err := s.tidegate("verify")
-	if s.kind == "wal" && s.mark != "none" && hasNewMark {
+	arePending := s.kind == "wal" && hasNewMark
+	if s.mark != "none" && (arePending || s.isRedated) {
 		if !strings.Contains(out, "20 rows are missing") {
-			s.t.Errorf("the finished rows are pending again, but: %v\n%s", err, out)
+			s.t.Errorf("the finished rows cannot be recognized, but: %v\n%s", err, out)
 		}
 	} else if err != nil {
 		s.t.Errorf("every event is stored, but: %v\n%s", err, out)

@@ -65,7 +65,8 @@ func lostMarks(t *outboxsql.Table, effect string) *LostMarks {
 	}
 
 	lost.Remark += ". If you cannot tell which they are, mark all rows with the following statement. " +
-		"Then run tidegate verify --repair, which publishes those that the stream lacks, marked as late"
+		"Then tidegate verify lists the rows that the stream lacks, and tidegate verify --repair publishes them, marked as late. " +
+		"If the list has rows of a former relay, add --from-id with the first row after them"
 	lost.SQL = t.Finish()
 	if len(t.Only) > 0 {
 		lost.SQL += " WHERE " + t.Ours()
