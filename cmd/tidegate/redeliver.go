@@ -52,7 +52,10 @@ func (r *redelivery) count(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		return r.printResult(map[string]any{"rows": n, "parked": parked})
+		return printJSON(r.cmd.OutOrStdout(), map[string]any{
+			"rows": n, "parked": parked,
+			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
+		})
 	}
 
 	if n+parked+r.doneBefore() == 0 {
@@ -84,7 +87,11 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		if err := r.printResult(map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked}); err != nil {
+		err := printJSON(r.cmd.OutOrStdout(), map[string]any{
+			"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked,
+			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -104,14 +111,6 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 	printRefused(out, done.Refused)
 	r.printLeftOut()
 	return r.settings.conclude(refusedRowsError(done))
-}
-
-// printResult prints the result as JSON, with what was left out.
-func (r *redelivery) printResult(result map[string]any) error {
-	result["left_out"] = r.leftOut
-	result["done_before"] = r.doneBefore()
-	result["done_before_outboxes"] = r.oldRelay
-	return printJSON(r.cmd.OutOrStdout(), result)
 }
 
 // printParked says how many of the selected rows are left out because they are parked.

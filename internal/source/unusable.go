@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
 // IsUnusable reports whether a feature has a geometry that gives its event neither a shape nor a place.
@@ -13,14 +12,13 @@ func IsUnusable(f *geometry.Feature) bool {
 	return f.Status == geometry.StatusInvalidCoordinates || f.Status == geometry.StatusUnsupported
 }
 
-// WhyUnusable returns why a geometry of the outbox is unusable, and what corrects that.
-func (o *Outbox) WhyUnusable(r *lookup.Row) (cause, fix string) {
-	if r.SQLState != "" { // the server's message may quote the feature's data
-		return fmt.Sprintf("PostgreSQL fails to read their features (SQLSTATE %s)", r.SQLState),
+// WhyUnusable returns why a geometry of the outbox is unusable, and what corrects that. sqlState is that of its lookup.Row.
+func (o *Outbox) WhyUnusable(f *geometry.Feature, sqlState string) (cause, fix string) {
+	if sqlState != "" { // the server's message may quote the feature's data
+		return fmt.Sprintf("PostgreSQL fails to read their features (SQLSTATE %s)", sqlState),
 			"select such a feature from " + o.Features.Table + " to see the error, and correct its data or the view"
 	}
 
-	f := r.Feature
 	srid := cmp.Or(int(f.SourceSRID), o.Features.AssumeSRID)
 	offEarth := f.Status == geometry.StatusInvalidCoordinates
 

@@ -150,8 +150,13 @@ func (r *Row) FinishLookups() *geometry.Feature {
 	return feature
 }
 
-// LookedUp returns the look-up of the row's present geometry. It is valid during Builder.Observe.
-func (r *Row) LookedUp() *lookup.Row { return &r.geo.lookup }
+// LookupSQLState returns the SQLSTATE with which PostgreSQL has failed to read the row's feature, or "". It is valid during Builder.Observe.
+func (r *Row) LookupSQLState() string {
+	if r.geo == nil {
+		return ""
+	}
+	return r.geo.lookup.SQLState
+}
 
 // observe passes the geometry of a built row to Observe.
 func (b *Builder) observe(r *Row) {

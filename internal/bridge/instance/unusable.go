@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -40,7 +39,7 @@ func (u *unusableRun) observe(r *Resources, row *inflight.Row, f *geometry.Featu
 			u.features = append(u.features, id)
 		}
 		if len(u.features) == unusableToWarn {
-			u.warn(r, row.Outbox, row.LookedUp())
+			u.warn(r, row.Outbox, f, row.LookupSQLState())
 		}
 	case f.HasPoint && len(u.features) > 0:
 		u.usable++
@@ -50,19 +49,19 @@ func (u *unusableRun) observe(r *Resources, row *inflight.Row, f *geometry.Featu
 	}
 }
 
-func (u *unusableRun) warn(r *Resources, o *source.Outbox, example *lookup.Row) {
+func (u *unusableRun) warn(r *Resources, o *source.Outbox, f *geometry.Feature, sqlState string) {
 	table := o.Table.Name
 	if u.expiry == nil {
 		u.expiry = time.AfterFunc(unusableExpiry, func() { showUnusable(r.Health, table, "") })
 	}
 	u.expiry.Reset(unusableExpiry)
 
-	cause, fix := o.WhyUnusable(example)
+	cause, fix := o.WhyUnusable(f, sqlState)
 	showUnusable(r.Health, table, fmt.Sprintf("geometries of %s are unusable: %s; %s", o.Features.Table, cause, fix))
 	if time.Since(u.logged) >= unusableLogInterval {
 		u.logged = time.Now()
 		r.Log.Warn("geometries are unusable; events are published without them",
-			"table", o.Features.Table, "geometry_status", string(example.Feature.Status), "cause", cause, "hint", fix)
+			"table", o.Features.Table, "geometry_status", string(f.Status), "cause", cause, "hint", fix)
 	}
 }
 

@@ -73,7 +73,7 @@ func judgeGeometries(o *source.Outbox, sample []*lookup.Row) (Finding, bool) {
 		return Finding{}, false
 	}
 
-	cause, fix := o.WhyUnusable(unusable[0])
+	cause, fix := o.WhyUnusable(unusable[0].Feature, unusable[0].SQLState)
 	warning := found(Warn, fmt.Sprintf("geometries are unusable (%d of %d checked): %s", len(unusable), len(sample), cause), step(Do, "%s", fix))
 	warning.Why = "their events have no geometry, and reach the consumers of an area only if the application writes routing_key"
 	return warning, true
