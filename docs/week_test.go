@@ -45,6 +45,7 @@ func TestFirstWeekNeedsNoSuperuser(t *testing.T) {
 			w.replaceLostSlot()
 			w.deleteOldRows()
 			w.startAfresh()
+			w.uninstall()
 		})
 	}
 }

@@ -74,14 +74,16 @@ func newRecoverCmd(s *settings) *cobra.Command {
 // r.Plan.
 func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *config.Config, o recovery.Options, yes bool) (err error) {
 	var r *recovery.Recovery
+	text := &planText{out: s.out, yes: yes}
 	o.Progress = s.showProgress
 	o.OnDone = func(step incident.Step, done *recovery.Result) { printStep(s.out, r, step, done) }
 	o.OnPlan = func() {
 		s.out.Say("That has shown more, so the plan changes.")
-		printPlan(s.out, r, yes)
+		text.printVerdict(r)
+		text.printDetails(r)
 	}
 	o.OnlyPlan = !yes
-	o.OnWhole = func(why string) { printWhyWhole(s.out, why) }
+	o.OnWhole = text.noteWhyWhole
 	o.OnFlow = func() { s.out.Done(flowsAgain) }
 	o.OnMore = func(more recovery.More) { printMore(s.out, r, more) }
 
@@ -90,7 +92,14 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 		return err
 	}
 	defer r.Close()
-	printPlan(s.out, r, yes)
+
+	text.printVerdict(r)
+	if !yes && !s.json {
+		err = concludePlan(s, r)
+		text.printDetails(r)
+		return err
+	}
+	text.printDetails(r)
 
 	var done recovery.Result
 	if yes {
@@ -110,13 +119,25 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 		}{cfg.Source.Name, r.Plan, r.Compared, done})
 	case r.State.Unused:
 		s.out.Next("tidegate run")
-	case yes && !r.Blocked() && len(r.Steps) > 0:
+	case !r.Blocked() && len(r.Steps) > 0:
 		printOutcome(s.out, r, left)
-	case len(r.Steps) > 0 && left == nil:
-		s.out.Next("tidegate recover --yes carries out these steps")
 	}
 	return cmp.Or(err, s.conclude(left))
 }
+
+// concludePlan prints the next step for a plan that is only shown, and returns the error that carries the exit code.
+func concludePlan(s *settings, r *recovery.Recovery) error {
+	left := recoveryExitError(r.Plan, &recovery.Result{})
+	switch {
+	case r.State.Unused:
+		s.out.Next("tidegate run")
+	case len(r.Steps) > 0 && left == nil:
+		s.out.Next(carryOutPlan)
+	}
+	return s.conclude(left)
+}
+
+const carryOutPlan = "tidegate recover --yes carries out the steps of this plan"
 
 const dismissDeleted = "tidegate recover --yes --dismiss ends the report of the deleted rows"
 
@@ -140,7 +161,7 @@ func recoveryExitError(p *incident.Plan, done *recovery.Result) error {
 	case p.KeepsDeleted() && len(p.Steps) == 0:
 		return stillDeleted
 	case !done.Done && len(p.Happened) > 0:
-		return found("nothing was changed", "tidegate recover --yes carries out these steps")
+		return found("nothing was changed", carryOutPlan)
 	}
 	for i := range done.Verified {
 		if c := &done.Verified[i]; c.Missing > 0 {

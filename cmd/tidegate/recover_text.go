@@ -15,43 +15,84 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
-// printPlan prints what has happened, and what that costs. If the plan is going to be carried out, its steps are printed when they are done.
-func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
+// planText prints the plans of one recovery. Of a plan that replaces an earlier one, it prints only what is new.
+type planText struct {
+	out *screen.Screen
+	yes bool // the plan is going to be carried out, so its steps are printed when they are done
+
+	hasVerdict bool
+	whyWhole   string   // waits for the verdict
+	printed    []string // incidents, numbers and caveats
+}
+
+// isNew reports whether a sentence is not printed yet, and notes it as printed.
+func (t *planText) isNew(sentence string) bool {
+	if slices.Contains(t.printed, sentence) {
+		return false
+	}
+	t.printed = append(t.printed, sentence)
+	return true
+}
+
+// printVerdict prints what has happened, and how many rows are missing.
+func (t *planText) printVerdict(r *recovery.Recovery) {
 	switch {
 	case r.State.Unused:
-		out.Verdict(screen.Good, "", "There is nothing to recover: no bridge has run for this source yet.")
+		t.out.Verdict(screen.Good, "", "There is nothing to recover: no bridge has run for this source yet.")
 	case len(r.Happened) > 0:
 	case r.State.Counted:
-		printNoIncident(out, r.Compared)
+		printNoIncident(t.out, r.Compared)
 	default:
-		out.Verdict(screen.Plain, "", "No incident was found, but not all rows are compared yet.")
+		t.out.Verdict(screen.Plain, "", "No incident was found, but not all rows are compared yet.")
 	}
 	for _, i := range r.Happened {
-		out.Verdict(screen.Bad, "", sentence(i.What))
-	}
-	for _, o := range r.State.Outboxes {
-		if n := o.Missing + o.Doubtful; n > 0 && r.State.Counted {
-			out.Say("Stream %s lacks %s of %s.", o.Stream, units.Rows(n), o.Table)
+		if t.isNew(i.What) {
+			t.out.Verdict(screen.Bad, "", sentence(i.What))
 		}
 	}
-	printAllCosts(out, r.Plan, &r.State)
+	for _, o := range r.State.Outboxes {
+		n := o.Missing + o.Doubtful
+		lack := fmt.Sprintf("Stream %s lacks %s of %s.", o.Stream, units.Rows(n), o.Table)
+		if n > 0 && r.State.Counted && t.isNew(lack) {
+			t.out.Say("%s", lack)
+		}
+	}
+	t.hasVerdict = true
+}
+
+// printDetails prints the costs and the steps.
+func (t *planText) printDetails(r *recovery.Recovery) {
+	if t.whyWhole != "" {
+		t.noteWhyWhole(t.whyWhole)
+	}
+	printAllCosts(t.out, r.Plan, &r.State, t.isNew)
+
 	switch {
 	case len(r.Steps) == 0:
-	case yes && !r.Blocked():
-		out.HeadingOfDone("Steps:")
+	case t.yes && !r.Blocked():
+		t.out.HeadingOfDone("Steps:")
 	default:
-		printSteps(out, "Nothing was changed. Recovery steps:", r.Steps)
+		printSteps(t.out, "Nothing was changed. Recovery steps:", r.Steps)
 		if slices.ContainsFunc(r.Happened, mayBeReset) {
-			out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
+			t.out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
 		}
 	}
 }
 
-const flowsAgain = "New events flow again. A bridge that you start now takes over when this command ends"
+// noteWhyWhole says why new events wait for the comparison of all rows. Before the verdict, it leaves that to printDetails.
+func (t *planText) noteWhyWhole(why string) {
+	if !t.hasVerdict {
+		t.whyWhole = why
+	} else if t.isNew(why) {
+		printWhyWhole(t.out, why)
+	}
+}
 
 func printWhyWhole(out *screen.Screen, why string) {
 	out.Say("All rows are compared before new events flow, because %s.", why)
 }
+
+const flowsAgain = "New events flow again. A bridge that you start now takes over when this command ends"
 
 // printMore prints what a step has added to the plan.
 func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
@@ -70,15 +111,21 @@ func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 		}
 	}
 	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
-	printAllCosts(out, &costs, &r.State)
+	printAllCosts(out, &costs, &r.State, func(string) bool { return true }) // these are further rows, even if their number is the same
 	out.HeadingOfDone("Further steps:")
 }
 
-func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State) {
+// printAllCosts prints those caveats of a plan that are wanted.
+func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State, wanted func(line string) bool) {
+	printCosts := func(heading string, costs []incident.Cost) {
+		unwanted := func(caveat string) bool { return !wanted(heading + caveat) }
+		printList(out, heading, slices.DeleteFunc(incident.Caveats(costs), unwanted))
+	}
+
 	losses, checks := p.Losses(s)
-	printCosts(out, "Not restored:", losses)
-	printCosts(out, "To check:", checks)
-	printCosts(out, "May arrive twice:", p.Twice)
+	printCosts("Not restored:", losses)
+	printCosts("To check:", checks)
+	printCosts("May arrive twice:", p.Twice)
 }
 
 // mayBeReset reports whether an ORM's reset of the database causes such an incident.
@@ -122,15 +169,6 @@ func whyNotCompared(c *missing.Counts) string {
 		return ""
 	}
 	return " (left out: " + strings.Join(reasons, ", ") + ")"
-}
-
-func printCosts(out *screen.Screen, heading string, costs []incident.Cost) {
-	if len(costs) > 0 {
-		out.Heading(heading)
-	}
-	for _, caveat := range incident.Caveats(costs) {
-		out.Item("-", caveat)
-	}
 }
 
 func printSteps(out *screen.Screen, heading string, steps []incident.Step) {

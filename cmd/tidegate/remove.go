@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func newRemoveCmd(s *settings) *cobra.Command {
@@ -87,11 +88,11 @@ func newRemoveCmd(s *settings) *cobra.Command {
 			return err
 		}
 
+		printRemovalVerdict(s.out, &r.Plan, acts)
+		s.out.Next(nextOfRemoval(&r.Plan, *yes, acts))
+		err = s.conclude(removalExitError(&r.Plan, *yes, acts))
 		printRemoval(s.out, &r.Plan, acts)
-		if !*yes && (len(r.Steps) > 0 || scope.reset) {
-			s.out.Next(nextOfRemoval(&r.Plan))
-		}
-		return s.conclude(removalExitError(&r.Plan, *yes, acts))
+		return err
 	}
 	return cmd
 }
@@ -123,15 +124,30 @@ func (f removalScope) read(ctx context.Context, cfg *config.Config, log *slog.Lo
 	return remove.ReadReset(ctx, cfg, log, url)
 }
 
-func nextOfRemoval(p *remove.Plan) string {
-	if len(p.Risks) > 0 && p.SetUp != nil {
+// nextOfRemoval returns the next step, or "" if there is none or removalExitError has it.
+func nextOfRemoval(p *remove.Plan, yes, acted bool) string {
+	isReset := p.SetUp != nil
+	switch {
+	case !yes && (len(p.Steps) > 0 || isReset):
+		return adviseOnPlan(p)
+	case !isReset || !acted || len(openSteps(p)) > 0:
+		return ""
+	case p.SetUp.Unfit:
+		return "tidegate doctor"
+	}
+	return "start the bridge with tidegate run, and then the consumers"
+}
+
+// adviseOnPlan says how a plan is carried out.
+func adviseOnPlan(p *remove.Plan) string {
+	switch {
+	case len(p.Risks) == 0:
+		return "repeat this command with --yes " + p.Source
+	case p.SetUp != nil:
 		return "if this is production, or events matter, use tidegate recover. If both servers are for development, run this command with --yes " + p.Source + " --force"
 	}
-	if len(p.Risks) > 0 {
-		return "if this is production, or events matter, use tidegate recover" + incident.AfterReset +
-			". Otherwise tidegate remove --help says how to accept the risks"
-	}
-	return "repeat this command with --yes " + p.Source
+	return "to uninstall, resolve the risks, or accept them as tidegate remove --help says. To go on publishing after an incident, use tidegate recover" +
+		incident.AfterReset
 }
 
 // removalExitError returns the error that carries the exit code. acted means that the plan was applied, so yes without it means that risks were
@@ -139,12 +155,10 @@ func nextOfRemoval(p *remove.Plan) string {
 func removalExitError(p *remove.Plan, yes, acted bool) error {
 	switch {
 	case yes && !acted:
-		return usage("remove: nothing was removed, because the plan has risks", nextOfRemoval(p))
+		return usage("remove: nothing was removed, because the plan has risks", adviseOnPlan(p))
 	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
 		hint := `do the steps marked "you" as an administrator`
-		if p.SetUp == nil {
-			hint += incident.AfterReset
-		} else {
+		if p.SetUp != nil {
 			hint += ", and then repeat this command"
 		}
 		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: hint}
@@ -152,62 +166,89 @@ func removalExitError(p *remove.Plan, yes, acted bool) error {
 	return nil
 }
 
-// printRemoval prints the plan or, if acted is set, what is left of it. The steps that are done were printed as they ended.
-func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
-	open := slices.DeleteFunc(slices.Clone(p.Steps), func(s remove.Step) bool { return s.Done })
-	risky := !acted && len(p.Risks) > 0
+func openSteps(p *remove.Plan) []remove.Step {
+	return slices.DeleteFunc(slices.Clone(p.Steps), func(s remove.Step) bool { return s.Done })
+}
+
+func printRemovalVerdict(out *screen.Screen, p *remove.Plan, acted bool) {
+	open := len(openSteps(p))
 	switch {
-	case p.SetUp != nil && acted && len(open) == 0:
+	case p.SetUp != nil && acted && open == 0:
 		out.Verdict(screen.Good, "", "Source "+p.Source+" is reset, and role "+p.SetUp.Role+" has its access.")
 	case len(p.Steps) == 0:
 		out.Verdict(screen.Good, "", "Nothing to remove: source "+p.Source+" has no slot and no records.")
-		printServers(out, p.SetUp)
-	case len(open) == 0:
+	case open == 0:
 		out.Verdict(screen.Good, "", "Source "+p.Source+" is removed.")
+	case acted:
+		out.Verdict(screen.Doubtful, "", "The removal is not complete: "+units.Count(open, "step needs", "steps need")+" you.")
+	default:
+		out.Verdict(screen.Plain, "", fmt.Sprintf("Nothing was changed. This is the plan for source %s. It has %s and %s.",
+			p.Source, units.Count(open, "step", "steps"), units.Count(len(p.Risks), "risk", "risks")))
+	}
+}
+
+// printRemoval prints the plan or, if acted is set, what is left of it. The steps that are done were printed as they ended.
+func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
+	open := openSteps(p)
+	if !acted {
+		printServers(out, p.SetUp)
+	}
+	switch {
+	case len(open) == 0:
 	case acted:
 		out.Heading("Still to remove, with more rights than the bridge has:")
 	default:
-		out.Verdict(screen.Plain, "", "Nothing was changed. This is the plan for source "+p.Source+".")
-		printServers(out, p.SetUp)
 		printList(out, "Risks:", p.Risks)
 		out.Heading("To remove:")
 	}
-
+	risky := !acted && len(p.Risks) > 0
 	for _, step := range open {
-		switch {
-		case !step.ByHand || risky: // a command to copy would bypass --force
-			out.Item("-", step.What)
-		case step.SQL != "":
-			out.Item("-", "you: "+step.What)
-			out.Exact(screen.Plain, "      ", pgquote.Printable(step.SQL)+";")
-		default:
-			out.Item("-", "you: "+step.What)
-			out.Exact(screen.Plain, "      ", step.Command)
-		}
+		printRemovalStep(out, step, risky)
+	}
+
+	isUninstalling := p.SetUp == nil && (acted || len(p.Steps) == 0)
+	if isUninstalling {
+		printUninstall(out, p.Statements)
+		printList(out, "If you start afresh instead:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
+		printList(out, "Kept:", p.Kept)
+		return
 	}
 
 	if p.SetUp != nil && !acted {
 		printList(out, "To set up:", []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
 	}
 	printList(out, "Kept:", p.Kept)
-	if !acted || p.SetUp != nil {
-		printList(out, "At a new start:", p.NextStart)
-		switch {
-		case !acted || len(open) > 0:
-		case p.SetUp.Unfit:
-			out.Next("tidegate doctor")
-		default:
-			out.Next("start the bridge with tidegate run, and then the consumers")
-		}
+	printList(out, "At a new start:", p.NextStart)
+}
+
+func printRemovalStep(out *screen.Screen, step remove.Step, risky bool) {
+	if !step.ByHand || risky { // a command to copy would bypass --force
+		out.Item("-", step.What)
 		return
 	}
 
-	printList(out, "To start afresh:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
-	if len(p.Uninstall) > 0 {
-		out.Heading("To uninstall, also drop the role:")
+	what := "you: " + step.What
+	if step.Owner != "" {
+		what += ", as role " + step.Owner
 	}
-	for _, sql := range p.Uninstall {
-		out.Exact(screen.Plain, "      ", pgquote.Printable(sql)+";")
+	out.Item("-", what)
+	if step.SQL != "" {
+		out.Exact(screen.Plain, "      ", pgquote.Printable(step.SQL)+";")
+	} else {
+		out.Exact(screen.Plain, "      ", step.Command)
+	}
+}
+
+// printUninstall prints statements, each below the role that may run it.
+func printUninstall(out *screen.Screen, statements []remove.Statement) {
+	if len(statements) > 0 {
+		out.Heading("To uninstall, also run this SQL, in this order:")
+	}
+	for i, s := range statements {
+		if i == 0 || s.Who != statements[i-1].Who {
+			out.Item("-", "as "+s.Who)
+		}
+		out.Exact(screen.Plain, "      ", pgquote.Printable(s.SQL)+";")
 	}
 }
 

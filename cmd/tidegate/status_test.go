@@ -185,7 +185,8 @@ func TestStatusReportsOnlyMeasuredValues(t *testing.T) {
 		line   string
 		not    string
 	}{
-		"two measurements": {func(*slotmonitor.Report) {}, "growth 2 KiB/s over 1s slot", "1 KiB/s"},
+		"two measurements": {func(*slotmonitor.Report) {}, "retained WAL", "/s"},
+		"half a minute":    {func(r *slotmonitor.Report) { r.Watched = 30 }, "growth 2 KiB/s over 30s slot", "1 KiB/s"},
 		"one measurement":  {func(r *slotmonitor.Report) { r.Growth5m, r.Growth1h = slotmonitor.Unknown(), slotmonitor.Unknown() }, "retained WAL", "/s"},
 		"half an hour":     {func(r *slotmonitor.Report) { r.Watched, r.ETA = 1800, 90 }, "growth 2 KiB/s over 5m00s, 1 KiB/s over 30m00s; full in 1m30s", "not in sight"},
 		"a lost slot":      {func(r *slotmonitor.Report) { r.Level, r.WALStatus = slotmonitor.Lost, "lost" }, "slot s, lost", "retained"},

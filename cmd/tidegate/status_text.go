@@ -184,9 +184,11 @@ func slotText(r *slotmonitor.Report) string {
 }
 
 // growthText returns growth rates, each with the time over which it was measured. That is shorter than the window at first. It returns ""
-// unless the slot is in trouble, because the retained WAL of a healthy one rises and falls all the time.
+// unless the slot is in trouble, because the retained WAL of a healthy one rises and falls all the time. WAL is written in bursts, so it also
+// returns "" for the second that tidegate status measures by itself.
 func growthText(r *slotmonitor.Report) string {
-	if r.Level == slotmonitor.OK || !r.Growth5m.Known() {
+	const leastWatched = 10 * time.Second
+	if r.Level == slotmonitor.OK || !r.Growth5m.Known() || r.Watched.Duration() < leastWatched {
 		return ""
 	}
 	text := fmt.Sprintf("%s/s over %s", units.Size(r.Growth5m), units.Span(min(r.Watched.Duration(), 5*time.Minute)))

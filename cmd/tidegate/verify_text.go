@@ -192,7 +192,7 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 	add("parked", c.Parked, "tidegate parked lists "+them(c.Parked)+", and says what to do; --state discarded lists the others")
 	add("unpublished", c.Unpublished, "the bridge has not published "+them(c.Unpublished)+" yet: tidegate status shows why")
 	add("not due", c.NotDue, units.Agree(c.NotDue, "it waits for its", "they wait for their")+" time, which is in the column of outboxes[].due")
-	add("late", c.Late, "marked Tidegate-Late: newer events may have come first")
+	add("late", c.Late, describeLate(c))
 	add("redelivered", c.Redelivered, "published again on request, by replay --redeliver")
 	add("superseded", c.Superseded, "the stream keeps only the newest messages of a subject")
 	add("older", c.Older-c.UnknownAge, "older than the stream's first message, so not checked; --all checks "+them(c.Older-c.UnknownAge))
@@ -203,6 +203,15 @@ func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
 	add("row deleted", c.BeforeTable, "messages that are older than the table's oldest row, so not checked")
 	add("without id", c.WithoutID, units.Agree(c.WithoutID, "its id is NULL, so it", "their id is NULL, so they")+" cannot be published")
 	return facts
+}
+
+// describeLate explains the number of late messages. The verdict counts only those of a repair or a replay, so it names both parts.
+func describeLate(c *missing.Counts) string {
+	const note = "marked Tidegate-Late: newer events may have come first"
+	if released := c.Late - c.Republished; released > 0 && c.Republished > 0 {
+		return fmt.Sprintf("%d from a repair or a replay, and %d from parked rows; %s", c.Republished, released, note)
+	}
+	return note
 }
 
 // printCaveats prints costs as sentences.

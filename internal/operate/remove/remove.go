@@ -33,9 +33,11 @@ type Plan struct {
 	Steps  []Step   `json:"steps"`
 	Risks  []string `json:"risks"` // each needs --force
 	Kept   []string `json:"kept"`
-	// Uninstall drops the roles that serve only this source. A new start needs them, so it is never run.
+	// Uninstall drops the roles that serve only this source, and the publications of a polling one. A new start may need them, so it is never run.
 	Uninstall []string `json:"uninstall_sql"`
 	NextStart []string `json:"next_start"` // what a new start of the source will find
+	// Statements is Uninstall with the roles that may run it.
+	Statements []Statement `json:"-"`
 	// SetUp is nil unless the plan is that of a reset.
 	SetUp *SetUp `json:"set_up,omitempty"`
 }
@@ -61,6 +63,7 @@ type Step struct {
 	Command string `json:"command,omitempty"`
 	ByHand  bool   `json:"by_hand"` // the configured role or NATS user may not do it
 	Done    bool   `json:"done"`
+	Owner   string `json:"-"` // the role that may run SQL, if only one may
 
 	run              func(context.Context) error
 	dropsPublication bool
@@ -103,7 +106,8 @@ type Removal struct {
 func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []string) (*Removal, error) {
 	r := &Removal{streams: streams}
 	return r.read(ctx, cfg, log,
-		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords, r.planRoles)
+		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords,
+		r.listKept, r.planUnreadPublications, r.planRoles)
 }
 
 // ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,

@@ -55,11 +55,9 @@ func (r *Removal) planSlot(ctx context.Context) error {
 		return nil
 	}
 
-	rows, _ := r.sql.Query(ctx, "SELECT pubname, pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = ANY($1) ORDER BY 1",
-		[]string{c.Publication, c.FeaturesPublication, c.TablesPublication}) // CollectRows returns the error
-	publications, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publication])
+	publications, err := r.readPublications(ctx)
 	if err != nil {
-		return fmt.Errorf("read the publications: %w", err)
+		return err
 	}
 
 	switch {
@@ -91,13 +89,34 @@ func (r *Removal) planSlot(ctx context.Context) error {
 }
 
 func (r *Removal) dropPublication(conn *pgx.Conn, p publication) {
-	r.addSQL(conn, "publication "+p.Name, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(p.Name), p.Owned)
-	r.Steps[len(r.Steps)-1].dropsPublication = true
+	r.addSQL(conn, "publication "+p.Name, p.dropSQL(), p.Owned)
+	step := &r.Steps[len(r.Steps)-1]
+	step.dropsPublication = true
+	step.Owner = p.Owner
 }
 
 type publication struct {
 	Name  string
-	Owned bool
+	Owned bool // by the role of the connection
+	Owner string
+}
+
+func (p publication) dropSQL() string { return "DROP PUBLICATION IF EXISTS " + pgquote.Ident(p.Name) }
+
+func (r *Removal) publicationNames() []string {
+	c := r.source.Config.Slot
+	return []string{c.Publication, c.FeaturesPublication, c.TablesPublication}
+}
+
+// readPublications returns those of the configured publications that exist.
+func (r *Removal) readPublications(ctx context.Context) ([]publication, error) {
+	const query = "SELECT pubname, pg_has_role(pubowner, 'USAGE'), pg_get_userbyid(pubowner) FROM pg_publication WHERE pubname = ANY($1) ORDER BY 1"
+	rows, _ := r.sql.Query(ctx, query, r.publicationNames()) // CollectRows returns the error
+	publications, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publication])
+	if err != nil {
+		return nil, fmt.Errorf("read the publications: %w", err)
+	}
+	return publications, nil
 }
 
 // planDrop adds the step that drops the slot. It is ByHand if neither the bridge's role nor the administrator of a reset may replicate.

@@ -1,0 +1,63 @@
+package remove
+
+import (
+	"context"
+	"slices"
+)
+
+// Statement is SQL that the user runs to finish an uninstall.
+type Statement struct {
+	Who string // may run it, such as "role app" or "a superuser"
+	SQL string
+}
+
+func (r *Removal) addToUninstall(statements ...Statement) {
+	r.Statements = append(r.Statements, statements...)
+	for _, s := range statements {
+		r.Uninstall = append(r.Uninstall, s.SQL)
+	}
+}
+
+// sharer returns a clause that says what else may use the roles and publications of the source, or "".
+func (r *Removal) sharer() string {
+	reader := slices.IndexFunc(r.others, func(o other) bool { return o.mayRead(r.here.OID) })
+	switch {
+	case r.otherSlot != "":
+		return "the database also has slot " + r.otherSlot
+	case reader >= 0:
+		return "source " + r.others[reader].Source + " may read this database too"
+	case r.ownerDoubt != "":
+		return "nothing proves that the source belongs to this database"
+	}
+	return ""
+}
+
+// planUnreadPublications leaves the publications of a polling source to their owners. tidegate init --sql has created them if a slot was tried first.
+func (r *Removal) planUnreadPublications(ctx context.Context) error {
+	if r.usesSlot() || r.sharer() != "" {
+		return nil
+	}
+	publications, err := r.readPublications(ctx)
+	for _, p := range publications {
+		r.addToUninstall(Statement{Who: "role " + p.Owner, SQL: p.dropSQL()})
+	}
+	return err
+}
+
+// listKept says what every removal leaves.
+func (r *Removal) listKept(ctx context.Context) error {
+	r.keep("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events")
+	if r.source.Polls() {
+		r.keep("tidegate monitor, if one runs. Stop it, or it alerts because the bridge is gone")
+		return nil
+	}
+
+	r.keep("tidegate monitor, if one runs. Stop it, or it reports the removed slot as lost")
+	for _, o := range r.source.Kept() {
+		if t, _ := o.Fitting(ctx, r.sql); t != nil && t.Has(t.MarkColumn()) { // a table that is gone has no rows to warn of
+			r.keep("the rows of %s that the slot has published. A slot does not set %s, so they still look pending to a former relay, which would send them again",
+				o.Table.Name, t.MarkColumn())
+		}
+	}
+	return ctx.Err()
+}
