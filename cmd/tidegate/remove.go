@@ -157,9 +157,11 @@ func removalExitError(p *remove.Plan, yes, acted bool) error {
 	case yes && !acted:
 		return usage("remove: nothing was removed, because the plan has risks", adviseOnPlan(p))
 	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
-		hint := `do the steps marked "you" as an administrator`
+		hint := `do the steps marked "you"`
 		if p.SetUp != nil {
-			hint += ", and then repeat this command"
+			hint += " as an administrator, and then repeat this command"
+		} else if len(p.Statements) > 0 {
+			hint += ". To uninstall, then run the further SQL"
 		}
 		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: hint}
 	}
@@ -208,7 +210,7 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 
 	isUninstalling := p.SetUp == nil && (acted || len(p.Steps) == 0)
 	if isUninstalling {
-		printUninstall(out, p.Statements)
+		printUninstall(out, p)
 		printList(out, "If you start afresh instead:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
 		printList(out, "Kept:", p.Kept)
 		return
@@ -239,13 +241,17 @@ func printRemovalStep(out *screen.Screen, step remove.Step, risky bool) {
 	}
 }
 
-// printUninstall prints statements, each below the role that may run it.
-func printUninstall(out *screen.Screen, statements []remove.Statement) {
-	if len(statements) > 0 {
+// printUninstall prints the statements of an uninstall, each below the role that may run it.
+func printUninstall(out *screen.Screen, p *remove.Plan) {
+	switch {
+	case len(p.Statements) == 0:
+	case p.Unproven:
+		out.Heading("To uninstall, first check that no other environment publishes from this database. Then run this SQL, in this order:")
+	default:
 		out.Heading("To uninstall, also run this SQL, in this order:")
 	}
-	for i, s := range statements {
-		if i == 0 || s.Who != statements[i-1].Who {
+	for i, s := range p.Statements {
+		if i == 0 || s.Who != p.Statements[i-1].Who {
 			out.Item("-", "as "+s.Who)
 		}
 		out.Exact(screen.Plain, "      ", pgquote.Printable(s.SQL)+";")

@@ -187,7 +187,7 @@ func slotText(r *slotmonitor.Report) string {
 // unless the slot is in trouble, because the retained WAL of a healthy one rises and falls all the time. WAL is written in bursts, so it also
 // returns "" for the second that tidegate status measures by itself.
 func growthText(r *slotmonitor.Report) string {
-	const leastWatched = 10 * time.Second
+	const leastWatched = 30 * time.Second
 	if r.Level == slotmonitor.OK || !r.Growth5m.Known() || r.Watched.Duration() < leastWatched {
 		return ""
 	}

@@ -38,6 +38,8 @@ type Plan struct {
 	NextStart []string `json:"next_start"` // what a new start of the source will find
 	// Statements is Uninstall with the roles that may run it.
 	Statements []Statement `json:"-"`
+	// Unproven is set if no record shows that Statements concern this environment. Uninstall is then empty, because scripts run it unread.
+	Unproven bool `json:"-"`
 	// SetUp is nil unless the plan is that of a reset.
 	SetUp *SetUp `json:"set_up,omitempty"`
 }

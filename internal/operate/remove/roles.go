@@ -97,35 +97,46 @@ func (r *Removal) planRoles(ctx context.Context) error {
 		tables = append(tables, outbox, layer)
 	}
 
+	var revokes, drops []Statement
 	for _, role := range []string{bridge, bridge + "_maintain"} {
 		maintains := role != bridge
-		if err := r.planRole(ctx, role, tables, maintains); err != nil {
+		statements, err := r.planRole(ctx, role, tables, maintains)
+		if err != nil {
 			return fmt.Errorf("read the privileges of role %s: %w", role, err)
 		}
+		if last := len(statements) - 1; last >= 0 {
+			revokes = append(revokes, statements[:last]...)
+			drops = append(drops, statements[last])
+		}
 	}
+
+	slices.SortStableFunc(revokes, func(a, b Statement) int { return strings.Compare(a.Who, b.Who) }) // so the user logs in once as each role
+	r.addToUninstall(slices.Concat(revokes, drops)...)
 	return nil
 }
 
-func (r *Removal) planRole(ctx context.Context, role string, tables []string, maintains bool) error {
+// planRole returns the statements that revoke a role's privileges, and last the one that drops it. It returns none if the role stays or does not exist.
+func (r *Removal) planRole(ctx context.Context, role string, tables []string, maintains bool) ([]Statement, error) {
 	rows, _ := r.sql.Query(ctx, dropRole, role, tables, r.publicationNames(), maintains) // CollectRows returns the error
 	statements, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Statement])
 	if err != nil || len(statements) == 0 {
-		return err
+		return nil, err
 	}
 	rows, _ = r.sql.Query(ctx, otherUses, role, tables, r.publicationNames(), maintains, r.sessionName(""))
 	uses, err := pgx.CollectRows(rows, pgx.RowTo[string])
-
-	switch sharer := r.sharer(); {
-	case err != nil:
-		return err
-	case len(uses) > 0:
-		r.keep("role %s, which may have other uses: it %s", role, listUses(uses))
-	case sharer != "":
-		r.keep("role %s, which may have other uses: %s", role, sharer)
-	default:
-		r.addToUninstall(statements...)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+
+	why := r.sharer()
+	if len(uses) > 0 {
+		why = "it " + listUses(uses)
+	}
+	if why != "" {
+		r.keep("role %s, which may have other uses: %s", role, why)
+		return nil, nil
+	}
+	return statements, nil
 }
 
 // listUses joins the first few uses, and counts the others.

@@ -1,8 +1,12 @@
 package remove
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // Statement is SQL that the user runs to finish an uninstall.
@@ -13,6 +17,10 @@ type Statement struct {
 
 func (r *Removal) addToUninstall(statements ...Statement) {
 	r.Statements = append(r.Statements, statements...)
+	if r.ownerDoubt != "" {
+		r.Unproven = true
+		return
+	}
 	for _, s := range statements {
 		r.Uninstall = append(r.Uninstall, s.SQL)
 	}
@@ -26,10 +34,15 @@ func (r *Removal) sharer() string {
 		return "the database also has slot " + r.otherSlot
 	case reader >= 0:
 		return "source " + r.others[reader].Source + " may read this database too"
-	case r.ownerDoubt != "":
+	case r.ownerDoubt != "" && !r.seemsRemoved():
 		return "nothing proves that the source belongs to this database"
 	}
 	return ""
+}
+
+// seemsRemoved reports whether the source has no record and nothing that tidegate could remove, as after an earlier removal.
+func (r *Removal) seemsRemoved() bool {
+	return r.checkpoint == nil && r.last.Started.IsZero() && !r.needsProof()
 }
 
 // planUnreadPublications leaves the publications of a polling source to their owners. tidegate init --sql has created them if a slot was tried first.
@@ -53,11 +66,15 @@ func (r *Removal) listKept(ctx context.Context) error {
 	}
 
 	r.keep("tidegate monitor, if one runs. Stop it, or it reports the removed slot as lost")
+	var withMark []string
 	for _, o := range r.source.Kept() {
-		if t, _ := o.Fitting(ctx, r.sql); t != nil && t.Has(t.MarkColumn()) { // a table that is gone has no rows to warn of
-			r.keep("the rows of %s that the slot has published. A slot does not set %s, so they still look pending to a former relay, which would send them again",
-				o.Table.Name, t.MarkColumn())
+		if t, _ := o.Fitting(ctx, r.sql); t != nil && t.Has(cmp.Or(t.MarkColumn(), outboxsql.PublishedAt)) { // a table that is gone has no rows to warn of
+			withMark = append(withMark, o.Table.Name)
 		}
+	}
+	if len(withMark) > 0 {
+		r.keep("the rows of %s that the slot has published. A slot marks no row, so they still look pending to a former relay, which would send them again",
+			strings.Join(withMark, ", "))
 	}
 	return ctx.Err()
 }

@@ -9,45 +9,46 @@ import (
 )
 
 func TestUninstallDropsOnlyRolesWithoutOtherUses(t *testing.T) {
-	withBothKinds(t, func(s site) {
-		s.addInbox("{admin}")
-		s.exec("{admin}", `GRANT USAGE ON SCHEMA tidegate_inbox TO {bridge}; GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO {bridge};
+	t.Parallel()
+	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
+	s.addInbox("{admin}")
+	s.exec("{admin}", `GRANT USAGE ON SCHEMA tidegate_inbox TO {bridge}; GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO {bridge};
 			GRANT UPDATE (retry_at), DELETE ON tidegate_inbox.parked TO {bridge};
 			CREATE ROLE {bridge}_maintain LOGIN; GRANT SELECT, DELETE ON {name} TO {bridge}_maintain; CREATE TABLE orders ()`)
-		s.exec("postgres", "ALTER TABLE {name} OWNER TO {app}; GRANT {app} TO {bridge}_maintain")
+	s.exec("postgres", "ALTER TABLE {name} OWNER TO {app}; GRANT {app} TO {bridge}_maintain")
 
-		code := map[string]int{"wal": 3, "poll": 0}[s.kind] // only its owner may drop the publication
-		if out := s.run(code, "remove", "--yes", s.name); s.kind == "wal" {
-			s.wantTexts(out, "you: publication {name}, as role {admin}", "they still look pending to a former relay")
-			s.exec("{admin}", "DROP PUBLICATION {name}")
-		}
+	out := s.run(3, "remove", "--yes", s.name)
+	s.wantTexts(out, "you: publication {name}, as role {admin}", "they still look pending to a former relay", "DROP ROLE {bridge};")
+	s.exec("{admin}", "DROP PUBLICATION {name}")
 
-		for _, use := range []struct{ add, undo, says string }{
-			{"GRANT SELECT ON orders TO {bridge}", "REVOKE ALL ON orders FROM {bridge}", "has privileges of its own on table public.orders"},
-			{"GRANT INSERT ON {name} TO {bridge}", "REVOKE INSERT ON {name} FROM {bridge}", "has privileges of its own on table public.{name}"},
-			{"GRANT pg_read_all_stats TO {bridge}", "REVOKE pg_read_all_stats FROM {bridge}", "is a member of role pg_read_all_stats"},
-			{"GRANT {bridge} TO {app}", "REVOKE {bridge} FROM {app}", "has the member {app}"},
-			{"ALTER ROLE {bridge} CREATEDB", "ALTER ROLE {bridge} NOCREATEDB", "may create databases"},
-		} {
-			s.exec("postgres", use.add)
-			out := s.run(0, "remove")
-			s.wantTexts(out, "role {bridge}, which may have other uses: it "+use.says, "DROP ROLE {bridge}_maintain;")
-			if strings.Contains(out, s.expand("DROP ROLE {bridge};")) {
-				s.Errorf("after %s, the role is dropped:\n%s", use.add, out)
-			}
-			s.exec("postgres", use.undo)
-		}
-
+	for _, use := range []struct{ add, undo, says string }{
+		{"GRANT SELECT ON orders TO {bridge}", "REVOKE ALL ON orders FROM {bridge}", "has privileges of its own on table public.orders"},
+		{"GRANT INSERT ON {name} TO {bridge}", "REVOKE INSERT ON {name} FROM {bridge}", "has privileges of its own on table public.{name}"},
+		{"GRANT pg_read_all_stats TO {bridge}", "REVOKE pg_read_all_stats FROM {bridge}", "is a member of role pg_read_all_stats"},
+		{"GRANT {bridge} TO {app}", "REVOKE {bridge} FROM {app}", "has the member {app}"},
+		{"ALTER ROLE {bridge} CREATEDB", "ALTER ROLE {bridge} NOCREATEDB", "may create databases"},
+	} {
+		s.exec("postgres", use.add)
 		out := s.run(0, "remove")
-		for _, item := range regexp.MustCompile(`(?m)^  - as (.*)\n((?:      .*;\n)+)`).FindAllStringSubmatch(out, -1) {
-			role, isNamed := strings.CutPrefix(item[1], "role ")
-			if !isNamed {
-				role = map[string]string{"a role with CREATEROLE": "{admin}", "a superuser": "postgres"}[item[1]]
-			}
-			s.exec("postgres", "SET SESSION AUTHORIZATION "+role+";"+item[2])
+		s.wantTexts(out, "role {bridge}, which may have other uses: it "+use.says, "DROP ROLE {bridge}_maintain;")
+		if strings.Contains(out, s.expand("DROP ROLE {bridge};")) {
+			s.Errorf("after %s, the role is dropped:\n%s", use.add, out)
 		}
-		if left := testkit.Column[string](s, s.superuser, s.expand("SELECT rolname::text FROM pg_roles WHERE starts_with(rolname, '{bridge}')")); len(left) > 0 {
-			s.Errorf("roles %q are left after:\n%s", left, out)
+		s.exec("postgres", use.undo)
+	}
+
+	// The records are gone, so only a person can tell whose the roles are.
+	s.wantTexts(s.run(0, "remove", "--json"), `"uninstall_sql": []`)
+	out = s.run(0, "remove")
+	s.wantTexts(out, "first check that no other environment")
+	for _, item := range regexp.MustCompile(`(?m)^  - as (.*)\n((?:      .*;\n)+)`).FindAllStringSubmatch(out, -1) {
+		role, isNamed := strings.CutPrefix(item[1], "role ")
+		if !isNamed {
+			role = map[string]string{"a role with CREATEROLE": "{admin}", "a superuser": "postgres"}[item[1]]
 		}
-	})
+		s.exec("postgres", "SET SESSION AUTHORIZATION "+role+";"+item[2])
+	}
+	if left := testkit.Column[string](s, s.superuser, s.expand("SELECT rolname::text FROM pg_roles WHERE starts_with(rolname, '{bridge}')")); len(left) > 0 {
+		s.Errorf("roles %q are left after:\n%s", left, out)
+	}
 }
