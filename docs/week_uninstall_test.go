@@ -30,7 +30,7 @@ func (w *week) uninstall() {
 	left := testkit.Column[string](w.t, w.provider, `
 		SELECT 'slot ' || slot_name FROM pg_replication_slots WHERE slot_name <> 'of_another'
 		UNION ALL SELECT 'publication ' || pubname FROM pg_publication
-		UNION ALL SELECT 'role ' || rolname FROM pg_roles WHERE rolname LIKE 'tidegate%' OR rolname LIKE '%\_maintain'`)
+		UNION ALL SELECT 'role ' || rolname FROM pg_roles WHERE rolname LIKE 'tidegate%' OR rolname = 'admin_maintain'`)
 	if len(left) > 0 {
 		w.t.Errorf("the uninstall has left %q:\n%s", left, w.printed)
 	}

@@ -18,7 +18,7 @@ import (
 // Before PostgreSQL 15, pg_shdepend has a row without an object for each built-in role, such as postgres.
 const dependencies = `
 WITH me AS (SELECT * FROM pg_roles WHERE rolname = $1),
-tables AS (
+tables AS NOT MATERIALIZED (
     SELECT c.oid, c.relowner, nspname || '.' || relname = ANY($2) AS configured,
            nspname = 'tidegate_inbox' OR relname = 'spatial_ref_sys' OR (nspname, relname) = ('tidegate', 'parked') AS auxiliary
       FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p', 'v', 'm', 'f')),
