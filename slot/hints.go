@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
@@ -85,8 +86,8 @@ func withNames(fix string, connect *pgconn.ConnectError) string {
 		return fix
 	}
 
-	role := connect.Config.User
-	database := cmp.Or(connect.Config.Database, role)
+	role := pgrole.OfConfig(connect.Config)
+	database := cmp.Or(connect.Config.Database, connect.Config.User)
 	return strings.NewReplacer("<role>", pgquote.Ident(role), "<database>", pgquote.Ident(database)).Replace(fix)
 }
 

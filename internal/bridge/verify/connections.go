@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -49,7 +50,7 @@ func raiseLimit(ctx context.Context, cfg *config.Config, err error, by int) stri
 	var kind, name, query string
 	switch refusal.Routine {
 	case "InitializeSessionUserId":
-		kind, name = "ROLE", attempt.Config.User
+		kind, name = "ROLE", pgrole.OfConfig(attempt.Config)
 		query = "SELECT rolconnlimit FROM pg_roles WHERE rolname = $1"
 	case "CheckMyDatabase":
 		kind, name = "DATABASE", cmp.Or(attempt.Config.Database, attempt.Config.User)

@@ -23,7 +23,7 @@ func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(co
 	if g.evidence == nil {
 		table, err := evidence.Open(ctx, conn, g.Table)
 		if err != nil {
-			g.note("Its guesses were not checked: " + err.Error())
+			g.noteFailure("Its guesses were not checked", err)
 			return
 		}
 		g.evidence = table

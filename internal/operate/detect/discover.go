@@ -62,6 +62,9 @@ type Find struct {
 	lacksAggregate      bool     // no column has the aggregate's type, or none its id
 	hasPositionTable    bool     // a note names the table in which its relay keeps its position
 	keeps               bool     // see keepsEvents
+
+	// failures has those Notes that report an error of the search. The file does not get them.
+	failures []string
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name.
@@ -237,3 +240,9 @@ func (g *guess) asEvent(requested bool) bool {
 }
 
 func (f *Find) note(text string) { f.Notes = append(f.Notes, sqlcaution.Append(text)) }
+
+// noteFailure notes what an error has kept the search from doing.
+func (f *Find) noteFailure(consequence string, err error) {
+	f.note(consequence + ": " + err.Error())
+	f.failures = append(f.failures, f.Notes[len(f.Notes)-1])
+}

@@ -34,13 +34,19 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	if columns := markColumns(finds); !polls && columns != nil {
 		d.Notes = append(d.Notes, "A slot never sets "+list(columns)+": for the lag, watch the metric outbox_oldest_unpublished_age_seconds instead.")
 	}
+	d.Notes = append(d.Notes, TakeOverNotes(finds, polls)...)
+	return d
+}
+
+// TakeOverNotes returns those notes of Draft that say what to do about another relay before the first start.
+func TakeOverNotes(finds []Find, polls bool) (notes []string) {
 	if slices.ContainsFunc(finds, func(f Find) bool { return !f.Own }) {
-		d.Notes = append(d.Notes, stopOldRelay(polls))
+		notes = append(notes, stopOldRelay(polls))
 	}
 	if tables := mayHaveSentRows(finds); tables != nil {
-		d.Notes = append(d.Notes, leaveOutSentRows(tables, polls))
+		notes = append(notes, leaveOutSentRows(tables, polls))
 	}
-	return d
+	return notes
 }
 
 // setSnapshot decides what the first start does with existing rows. It publishes them, unless a table's rows have no order.
@@ -144,12 +150,13 @@ func (f *Find) Existing() string {
 
 // item returns the outbox as an item of the configuration's list.
 func (f *Find) item() config.DraftItem {
-	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: f.Notes, Questions: f.Questions}
+	lasting := slices.DeleteFunc(slices.Clone(f.Notes), func(note string) bool { return slices.Contains(f.failures, note) })
+	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: lasting, Questions: f.Questions}
 	if f.Kind != "event" {
 		item.Values["kind"] = f.Kind
 	}
 	if f.mayLackDone() {
-		item.Notes = append(slices.Clone(f.Notes), "Nothing shows which value means that a row is published. Until published.done is set, tidegate maintain "+
+		item.Notes = append(lasting, "Nothing shows which value means that a row is published. Until published.done is set, tidegate maintain "+
 			"keeps the rows that another relay has finished, because they may have failed.")
 	}
 	return item

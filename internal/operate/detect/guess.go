@@ -111,6 +111,6 @@ func (g *guess) noteLimitations() {
 	g.HasRows = len(g.sample(g.id, 1)) > 0 // a failed read sets t.readErr
 	if t.readErr != nil {
 		g.HasRows = t.HasRows
-		g.note("Its rows could not be read, so only the catalog was used: " + t.readErr.Error())
+		g.noteFailure("Its rows could not be read, so only the catalog was used", t.readErr)
 	}
 }

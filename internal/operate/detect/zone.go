@@ -202,7 +202,7 @@ func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
 	d, err := Times{Table: g.Table, Due: g.Due, Created: g.created.name()}.Doubt(ctx, conn)
 	switch {
 	case err != nil:
-		g.note("Its time zone was not checked: " + err.Error())
+		g.noteFailure("Its time zone was not checked", err)
 	case d == nil:
 	case d.Zone != "":
 		g.Keys["time_zone"] = d.Zone

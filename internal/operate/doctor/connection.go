@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -184,7 +185,7 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 	case pg.Code == "28000" && strings.Contains(pg.Message, "no pg_hba.conf entry"):
 		return []Step{step(HBA, "%s", hbaLine(pg.Message, at)), reload()}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "not permitted to log in"):
-		return []Step{step(SQL, "ALTER ROLE %s LOGIN", pgquote.Ident(at.User))}
+		return []Step{step(SQL, "ALTER ROLE %s LOGIN", pgquote.Ident(pgrole.OfConfig(&at.Config)))}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "does not exist"):
 		script := "tidegate init --sql" + grants.RoleFlag(url)
 		if f.provider != "" && f.provider != selfHosted {
@@ -192,13 +193,13 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 		}
 		return []Step{step(Do, "run the SQL that this command prints, which creates the role"), step(Command, "%s", script)}
 	case pg.Code == pgerr.InsufficientPrivilege && strings.Contains(pg.Message, "permission denied for database"):
-		return []Step{as("the database's owner"), step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
+		return []Step{as("the database's owner"), step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(pgrole.OfConfig(&at.Config)))}
 	case pg.Code == pgerr.InsufficientPrivilege:
-		return f.letReplicate(at.User)
+		return f.letReplicate(pgrole.OfConfig(&at.Config))
 	case pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders"):
 		return f.orPoll(f.setting("max_wal_senders", "20", true)...)
 	case pg.Code == "53300" && strings.Contains(pg.Message, "connections for role"):
-		return []Step{as("an administrator"), step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", pgquote.Ident(at.User))}
+		return []Step{as("an administrator"), step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", pgquote.Ident(pgrole.OfConfig(&at.Config)))}
 	}
 	return []Step{step(Do, "%s", slot.Explain(err))}
 }
@@ -219,7 +220,7 @@ func hbaLine(message string, at *pgx.ConnConfig) string {
 	if at.TLSConfig != nil {
 		kind = "hostssl"
 	}
-	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, pgquote.Ident(at.Database), pgquote.Ident(at.User), refusedNetwork(message))
+	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, pgquote.Ident(at.Database), pgquote.Ident(pgrole.OfConfig(&at.Config)), refusedNetwork(message))
 }
 
 // refusedNetwork returns the address in the server's message in CIDR notation. Without one, it returns all IPv4 addresses.

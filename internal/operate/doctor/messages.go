@@ -13,7 +13,8 @@ import (
 // checkMessages checks who may write logical messages to the WAL. The bridge's heartbeat is such a message.
 func checkMessages(ctx context.Context, f *Facts) []Finding {
 	const query = `SELECT p.oid::regprocedure::text, has_function_privilege(p.oid, 'EXECUTE'), p.proacl IS NULL
-		OR EXISTS (SELECT FROM aclexplode(p.proacl) AS a WHERE a.grantee = 0 AND a.privilege_type = 'EXECUTE')
+		OR EXISTS (SELECT FROM aclexplode(p.proacl) AS a WHERE a.grantee = 0 AND a.privilege_type = 'EXECUTE'),
+		current_setting('server_version_num')::int >= 160000
 		FROM pg_proc AS p WHERE p.proname = 'pg_logical_emit_message' AND p.pronamespace = 'pg_catalog'::regnamespace ORDER BY 1`
 	rows, err := f.sql.Query(ctx, query)
 	if err != nil {
@@ -24,9 +25,10 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 		functions       []string // one for text and one for bytea
 		name            string
 		allowed, public bool
+		limitsSize      bool // the server refuses a message that it could not read back
 		ours, anybody   = true, false
 	)
-	_, err = pgx.ForEachRow(rows, []any{&name, &allowed, &public}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&name, &allowed, &public, &limitsSize}, func() error {
 		functions = append(functions, name)
 		ours = ours && allowed
 		anybody = anybody || public
@@ -41,7 +43,11 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 	asSuperuser := as("a superuser, or else through your provider")
 	switch {
 	case !ours:
-		return one(found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), asSuperuser, grant))
+		finding := found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), asSuperuser, grant)
+		finding.Why = "the bridge needs the function for its heartbeat"
+		return one(finding)
+	case anybody && limitsSize:
+		return one(ok("every role may write logical messages; from PostgreSQL 16 on, an oversized one is refused"))
 	case anybody && f.provider != selfHosted:
 		return one(ok("every role may write logical messages, and this service does not allow changing that"))
 	case anybody:

@@ -36,9 +36,8 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	features := f.tables[o.Features.Table]
 	canSay := ok("its events can say where a feature was")
 
-	// Triggers also write events for a TRUNCATE, whose rows are not in the WAL.
 	oldRowInWAL := features != nil && features.identity == "f"
-	if f.config.Outboxes[i].Geometry == "wal" && oldRowInWAL && !captured {
+	if f.canTakePlaceFromWAL(i, captured) && oldRowInWAL {
 		return canSay
 	}
 
@@ -47,7 +46,11 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	case !hasPlace && t.has("previous_place"): // the configuration has unmapped it
 		return ok("its column previous_place is not used")
 	case !hasPlace && t.outbox.Binding.Field("previous_routing_key").Column == "":
-		return found(Warn, "no column says where a feature was, so one that moves or is deleted sends no message to its old area", f.fixPlace(ctx, i, o, captured)...)
+		cause := "no column says where a feature was"
+		if f.canTakePlaceFromWAL(i, captured) {
+			cause = "the WAL does not say where a feature was"
+		}
+		return found(Warn, cause+", so one that moves or is deleted sends no message to its old area", f.fixPlace(ctx, i, o, captured)...)
 	case !t.readable(): // the check reads reports that
 		return canSay
 	}

@@ -17,8 +17,19 @@ import (
 
 const placeGuide = "docs/maps.md#where-a-feature-was-before"
 
+// canTakePlaceFromWAL reports whether REPLICA IDENTITY FULL is all that outbox i needs to say where a feature was.
+// Capture triggers also write events for a TRUNCATE, whose rows are not in the WAL.
+func (f *Facts) canTakePlaceFromWAL(i int, captured bool) bool {
+	return f.config.Outboxes[i].Geometry == "wal" && !captured
+}
+
 // fixPlace returns the steps after which the events of outbox i say where a feature was.
 func (f *Facts) fixPlace(ctx context.Context, i int, o *source.Outbox, captured bool) (fix []Step) {
+	if f.canTakePlaceFromWAL(i, captured) {
+		return []Step{step(Do, "run this for the table and for each partition. Every update then writes the old row to the WAL too (%s)", placeGuide).
+			withSQL(fullIdentitySQL(o.Features.Table))}
+	}
+
 	t := f.tables[o.Table.Name]
 	alter := "ALTER TABLE " + t.outbox.Quoted()
 	addPlace := alter + " ADD previous_place float8[]"
@@ -100,5 +111,9 @@ func placeSQL(f config.Feature, byCentroid bool) string {
 func orPlaceFromWAL(outbox int, features string) Step {
 	return aside("or take the place from the WAL, which needs no code. Every update then writes the old row to the WAL too, and an event that a repair or "+
 		"a replay publishes has no previous place. Set outboxes[%d].geometry: wal, run the output of tidegate init --sql, and restart the bridge. "+
-		"Before that, run this for the table and for each partition", outbox).withSQL("ALTER TABLE " + pgquote.Table(features) + " REPLICA IDENTITY FULL;")
+		"Before that, run this for the table and for each partition", outbox).withSQL(fullIdentitySQL(features))
+}
+
+func fullIdentitySQL(table string) string {
+	return "ALTER TABLE " + pgquote.Table(table) + " REPLICA IDENTITY FULL;"
 }

@@ -32,6 +32,19 @@ func (f *Facts) retention(ctx context.Context, o *source.Outbox, t *tableFacts) 
 	return all
 }
 
+// fixPartitionRights returns the steps after which tidegate maintain may change partitions.
+func fixPartitionRights(needs *maintain.Needs) []Step {
+	if needs.Grant == "" {
+		return []Step{step(Do, "%s (docs/maintenance.md#partitions)", maintain.RunAsOwner(needs.Owner))}
+	}
+
+	fix := []Step{step(Do, "unless tidegate maintain runs as another role, grant that (docs/maintenance.md#partitions)"), step(SQL, "%s", needs.Grant)}
+	if needs.Owner != "" {
+		fix = append(fix, step(Do, "if none of your roles may grant that, %s", maintain.RunAsOwner(needs.Owner)))
+	}
+	return fix
+}
+
 // maintainNeeds reports what a table lacks for tidegate maintain. It judges the role that tidegate init names for that command, or the
 // bridge's if there is none.
 func (f *Facts) maintainNeeds(ctx context.Context, t *outboxsql.Table) (all []Finding) {
@@ -58,10 +71,8 @@ func (f *Facts) maintainNeeds(ctx context.Context, t *outboxsql.Table) (all []Fi
 		all = append(all, found(Warn, "tidegate maintain may not delete its rows as role "+role,
 			step(Do, "run the SQL that this command prints, and then run tidegate maintain as %s_maintain (docs/maintenance.md#run-it)", f.database.role),
 			step(Command, "tidegate init --sql")))
-	case needs.Grant != "":
-		all = append(all, found(Warn, "tidegate maintain may not change its partitions as role "+role,
-			step(Do, "unless tidegate maintain runs as another role, grant that (docs/maintenance.md#partitions)"),
-			step(SQL, "%s", needs.Grant)))
+	case needs.Grant != "" || needs.Owner != "":
+		all = append(all, found(Warn, "tidegate maintain may not change its partitions as role "+role, fixPartitionRights(needs)...))
 	}
 
 	if len(needs.ForeignKeys) > 0 {

@@ -141,7 +141,9 @@ func checkKeepSize(_ context.Context, f *Facts) []Finding {
 	case unlimited:
 		return one(found(Warn, "max_slot_wal_keep_size is unlimited; an inactive slot can fill the disk", fix...))
 	case size < keptAtLeast:
-		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", units.Size(size)), fix...))
+		finding := found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", units.Size(size)), fix...)
+		finding.Why = "a short outage of the bridge can reach this limit, and the source then needs a recovery"
+		return one(finding)
 	}
 	return one(ok("%s", units.Size(size)))
 }

@@ -2,6 +2,7 @@ package grants
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -30,9 +31,15 @@ const ownerHint = `(SELECT CASE
 // privileged is do for a block that needs the tables' owner. Any other role is told who that is.
 // The block must end with END, and have no EXCEPTION clause.
 func (s *script) privileged(format string, args ...any) {
-	body := strings.TrimSuffix(fmt.Sprintf(format, args...), "END")
-	s.do("%s"+refusal, body, fmt.Sprintf(ownerHint, !s.cfg.Polls(), s.published()))
+	s.refusable(fmt.Sprintf(format, args...), s.ownerHint())
 }
+
+// refusable writes a block that stops the script with a hint, an SQL expression, if a privilege is missing.
+func (s *script) refusable(block, hint string) {
+	s.do("%s"+refusal, strings.TrimSuffix(block, "END"), hint)
+}
+
+func (s *script) ownerHint() string { return fmt.Sprintf(ownerHint, !s.cfg.Polls(), s.published()) }
 
 // published returns the outboxes and tables as an SQL array.
 func (s *script) published() string {
@@ -48,7 +55,10 @@ func (s *script) published() string {
 // On a managed service it judges by the effect of a GRANT, since administrators there may have rights that the catalog lacks.
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
-	s.privileged(`DECLARE
+	further := slices.Concat(s.toPublish(), s.beyondOwners(s.role, s.bridgeNeeds()), s.beyondOwners(s.maintainer(), privilege.ToDelete(s.maintained()...)))
+	hint := joinLines([]string{s.ownerHint(), furtherGrants(further)})
+
+	s.refusable(fmt.Sprintf(`DECLARE
   other text;
 BEGIN
   FOR other IN SELECT t FROM unnest(%[1]s) AS t
@@ -60,7 +70,7 @@ BEGIN
     END IF;
     RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || other;
   END LOOP;
-END`, s.published(), s.managed(), pgquote.Literal(s.role))
+END`, s.published(), s.managed(), pgquote.Literal(s.role)), hint)
 }
 
 // checkGrants writes a block that stops the script if a role still lacks a privilege, and names who can grant it.
@@ -70,13 +80,14 @@ func (s *script) checkGrants(role string, needs []privilege.Need) {
 	}
 	s.section("A GRANT of what another role owns has no effect. This checks that role " + copyable(role, "<role>") + " has got everything.")
 	s.do(`DECLARE
-  lacking record;
+  advice text;
 BEGIN
-  SELECT grantor, string_agg(statement || ';', chr(10)) AS statements INTO lacking FROM (
-    %s) AS missing GROUP BY grantor ORDER BY grantor;
-  IF FOUND THEN
+  SELECT string_agg(format(E'Have %%s run this, then run this script again:\n%%s', grantor, statements), chr(10) ORDER BY grantor) INTO advice
+  FROM (SELECT grantor, string_agg(statement || ';', chr(10)) AS statements FROM (
+    %s) AS missing GROUP BY grantor) AS lacking;
+  IF advice IS NOT NULL THEN
     RAISE insufficient_privilege USING MESSAGE = format('role %%I cannot finish this script: it may not grant all that role %%I needs', current_user, %s),
-      HINT = concat_ws(chr(10), format('Have %%s run this, then run this script again:', lacking.grantor), lacking.statements);
+      HINT = advice;
   END IF;
 END`, privilege.MissingSQL(pgquote.Literal(role), needs), pgquote.Literal(role))
 }

@@ -44,7 +44,8 @@ func (s *script) maintenance() {
 	s.grantMaintainer(
 		"GRANT USAGE ON SCHEMA "+pgquote.Idents(schemasOf(tables)...)+" TO "+role,
 		"GRANT SELECT, DELETE ON "+each(tables, pgquote.Table)+" TO "+role)
-	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")
+	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, run tidegate maintain as its owner.",
+		"Or make the role a member of that owner. From PostgreSQL 16 on, that fails if the owner has created the role:")
 	s.comment("GRANT <owner of the outbox> TO " + pgquote.Printable(role) + ";")
 }
 

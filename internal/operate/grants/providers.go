@@ -92,6 +92,7 @@ var providers = []provider{
 		prepare: []string{"Turn on logical replication in the console (Settings)."},
 		mind: []string{
 			"Use the host without -pooler.",
+			"Passwords must be sent in plain text, so psql's \\password does not work.",
 			"An inactive slot is removed after about 40 hours. Restoring a branch removes its slots.",
 		},
 	},

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -18,7 +19,7 @@ const DefaultName = "tidegate"
 
 // roleOf returns the role that the configuration logs in as. Clients fall back on the operating system's user, which is not
 // meant as a role. It returns DefaultName for that user unless PGUSER is set, even if the URL names it. RoleFlag is for that case.
-func roleOf(url string) string {
+func roleOf(url, provider string) string {
 	c, err := pgconn.ParseConfig(url)
 	if err != nil || c.User == "" {
 		return DefaultName
@@ -27,16 +28,25 @@ func roleOf(url string) string {
 	if err == nil && c.User == fallback.User && os.Getenv("PGUSER") == "" {
 		return DefaultName
 	}
-	return c.User
+	return roleAt(c, provider)
 }
 
 // RoleFlag returns the flag that makes the script grant to the user of a URL, or "" if it does so anyway.
 func RoleFlag(url string) string {
 	c, err := pgconn.ParseConfig(url)
-	if err != nil || c.User == roleOf(url) {
+	if err != nil || pgrole.OfConfig(c) == roleOf(url, "") {
 		return ""
 	}
-	return " --role " + shquote.Quoted(c.User)
+	return " --role " + shquote.Quoted(pgrole.OfConfig(c))
+}
+
+// userOf returns the user name in a URL, with any suffix. It returns "" if the URL cannot be read.
+func userOf(url string) string {
+	c, err := pgconn.ParseConfig(url)
+	if err != nil {
+		return ""
+	}
+	return c.User
 }
 
 // databaseOf returns the database that the configuration connects to.

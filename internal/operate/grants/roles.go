@@ -90,6 +90,7 @@ func (s *script) administer(changes string, alternatives ...string) {
 		"tried",
 		pgquote.Literal(privilege.OnlyProvider),
 	}, alternatives...)
+	lines = append(lines, s.furtherOwners(), furtherGrants(s.toPublish()))
 	s.do("DECLARE\n  who text;\n  tried text;\nBEGIN\n  %s\n"+refusal, changes, joinLines(lines))
 }
 

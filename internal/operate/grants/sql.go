@@ -33,7 +33,8 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 		outboxes: outboxesOf(c), features: featuresOf(c),
 	}
 	if s.role == "" {
-		s.role = roleOf(c.Postgres.URL)
+		s.role = roleOf(c.Postgres.URL, o.Provider)
+		s.roleIsWholeUser = s.role == userOf(c.Postgres.URL)
 	}
 	if s.password, err = passwordClause(c, s.role); err != nil {
 		return "", err
@@ -64,6 +65,7 @@ type script struct {
 	cfg                *config.Config
 	provider           provider
 	detects            bool // no provider was named
+	roleIsWholeUser    bool // no role was named, and no suffix was taken from the user name
 	role, database     string
 	password           string // a clause of CREATE ROLE, or ""
 	outboxes, features []string
@@ -118,6 +120,7 @@ func (s *script) head(lines []string) {
 		s.comment("The script also recognizes managed services. With --provider, these lines say how to prepare yours.")
 	}
 	s.checkRoleName()
+	s.checkSuffix()
 }
 
 func (s *script) reads() {
@@ -248,8 +251,8 @@ func (s *script) messages() {
 	if s.provider.name != "self" {
 		return
 	}
-	s.section("5. Recommended, as a superuser and in every database of the server. By default, every role can write messages to the WAL with",
-		"pg_logical_emit_message. Up to PostgreSQL 15, a message of nearly 1 GiB stops all logical slots and crash recovery.",
+	s.section("5. Recommended up to PostgreSQL 15, as a superuser and in every database of the server. By default, every role can write messages to",
+		"the WAL with pg_logical_emit_message. In those versions, a message of nearly 1 GiB stops all logical slots and crash recovery.",
 		"The bridge needs it for its heartbeat. Any other program that uses it needs the GRANT too.")
 	roles := pgquote.Literal(s.role)
 	if len(s.maintained()) > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -140,7 +141,7 @@ func (in *Inbox) explain(err error, action string) error {
 	if !pgerr.Is(err, pgerr.InsufficientPrivilege) {
 		return errorpolicy.ToExit(err)
 	}
-	role := in.pool.Config().ConnConfig.User
+	role := pgrole.OfConfig(&in.pool.Config().ConnConfig.Config)
 	return &exitcode.Error{
 		Code: exitcode.Postgres, Err: fmt.Errorf("role %s may not %s consumer %q", role, action, in.Name),
 		Hint: consumers.GrantHint(role),

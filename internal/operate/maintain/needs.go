@@ -19,6 +19,8 @@ type Needs struct {
 	MayDelete bool
 	// Grant is the statement that gives the role what it lacks on the partitions, or "".
 	Grant string
+	// Owner names the table's owner, if the role must act as that owner and does not. Grant is then "" if no membership is possible.
+	Owner string
 	// ForeignKeys names the constraints that can refuse the deletion of a row.
 	ForeignKeys []string
 }
@@ -65,9 +67,33 @@ func ReadNeeds(ctx context.Context, q *pgx.Conn, t *outboxsql.Table, role string
 	dropsPartitions := len(byRow) < len(partitions)
 	switch {
 	case dropsPartitions && !actsAsOwner:
-		n.Grant = "GRANT " + pgquote.Ident(owner) + " TO " + pgquote.Ident(role)
+		n.Owner = owner
+		n.Grant, err = joinOwner(ctx, q, owner, role)
 	case len(denied) > 0:
 		n.Grant = "GRANT SELECT, DELETE ON " + strings.Join(denied, ", ") + " TO " + pgquote.Ident(role)
 	}
-	return n, nil
+	return n, err
+}
+
+// joinOwner returns the statement that makes a role a member of an owner. It returns "" if the owner is a member of that role, because
+// PostgreSQL refuses a cycle. From PostgreSQL 16 on, an owner who has created the role is such a member, unless it is a superuser.
+func joinOwner(ctx context.Context, q *pgx.Conn, owner, role string) (string, error) {
+	// pg_has_role would take a superuser for a member of every role.
+	const query = `WITH RECURSIVE joined (id) AS (
+			SELECT oid FROM pg_roles WHERE rolname = $1
+			UNION SELECT roleid FROM pg_auth_members JOIN joined ON member = id)
+		SELECT EXISTS (SELECT FROM joined WHERE pg_get_userbyid(id) = $2)`
+	var isCycle bool
+	if err := q.QueryRow(ctx, query, owner, role).Scan(&isCycle); err != nil {
+		return "", fmt.Errorf("read the memberships of role %s: %w", owner, err)
+	}
+	if isCycle {
+		return "", nil
+	}
+	return "GRANT " + pgquote.Ident(owner) + " TO " + pgquote.Ident(role), nil
+}
+
+// RunAsOwner returns the advice that needs no membership.
+func RunAsOwner(owner string) string {
+	return "run tidegate maintain as the table's owner, " + owner + ", by passing that role's URL with --postgres-url"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -214,21 +215,21 @@ const (
 // inOwnerTx changes partitions in a transaction, as the owner of the outbox. It tries again if it does not get a lock at once.
 // So do may run several times, each in a new transaction.
 func (m *Maintainer) inOwnerTx(ctx context.Context, t *outbox, do func(pgx.Tx) error) error {
-	var owner, user string
-	const query = "SELECT quote_ident(pg_get_userbyid(relowner)), quote_ident(session_user) FROM pg_class WHERE oid = $1::text::regclass"
-	if err := m.change.QueryRow(ctx, query, t.name).Scan(&owner, &user); err != nil {
+	var owner string
+	const query = "SELECT pg_get_userbyid(relowner) FROM pg_class WHERE oid = $1::text::regclass"
+	if err := m.change.QueryRow(ctx, query, t.name).Scan(&owner); err != nil {
 		return err
 	}
 	for try := 1; ; try++ {
 		err := pgx.BeginFunc(ctx, m.change, func(tx pgx.Tx) error {
 			// Writers wait behind a lock that is not granted at once.
-			if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '100ms'; SET LOCAL ROLE "+owner, pgx.QueryExecModeSimpleProtocol); err != nil {
+			if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '100ms'; SET LOCAL ROLE "+pgquote.Ident(owner), pgx.QueryExecModeSimpleProtocol); err != nil {
 				return err
 			}
 			return do(tx)
 		})
 		if pgerr.Is(err, pgerr.InsufficientPrivilege) {
-			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: fmt.Sprintf("only the owner may change partitions: GRANT %s TO %s", owner, user)}
+			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.ownerHint(ctx, owner)}
 		}
 		if !pgerr.Is(err, pgerr.LockNotAvailable) || try == lockTries {
 			return err

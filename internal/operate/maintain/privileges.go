@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -22,7 +23,7 @@ func (m *Maintainer) adviseRole(err error) error {
 
 // roleHint returns how to get a role that may delete rows.
 func (m *Maintainer) roleHint() string {
-	role := m.change.Config().User
+	role := m.role()
 	if strings.HasSuffix(role, "_maintain") {
 		return "run the SQL that tidegate init --sql prints; it grants the privileges to " + role
 	}
@@ -32,11 +33,30 @@ func (m *Maintainer) roleHint() string {
 
 // deleteHint returns how the role gets the privilege to delete the rows of an outbox. The SQL of tidegate init grants none on partitions.
 func (m *Maintainer) deleteHint(ctx context.Context, t *outbox) string {
-	needs, err := ReadNeeds(ctx, m.read, t.sql, m.change.Config().User)
-	if err != nil || !needs.MayDelete || needs.Grant == "" {
+	needs, err := ReadNeeds(ctx, m.read, t.sql, m.role())
+	switch {
+	case err != nil || !needs.MayDelete:
 		return m.roleHint()
+	case needs.Grant != "":
+		return needs.Grant + ";"
+	case needs.Owner != "":
+		return RunAsOwner(needs.Owner)
 	}
-	return needs.Grant + ";"
+	return m.roleHint()
+}
+
+// ownerHint returns how to change the partitions of a table that another role owns.
+func (m *Maintainer) ownerHint(ctx context.Context, owner string) string {
+	hint := "only the owner may change partitions: " + RunAsOwner(owner)
+	if grant, err := joinOwner(ctx, m.change, owner, m.role()); err == nil && grant != "" {
+		hint += ". Or have a role that administers the owner run: " + grant
+	}
+	return hint
+}
+
+// role returns the role that deletes rows.
+func (m *Maintainer) role() string {
+	return pgrole.OfSession(m.change.PgConn(), &m.change.Config().Config)
 }
 
 // checkMayDelete sets t.Denied if the role may not delete rows from a table.

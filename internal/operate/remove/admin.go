@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -30,7 +31,7 @@ func (r *Removal) connectBoth(ctx context.Context) error {
 	if r.inheritsPassword(admin, bridge) {
 		return refusal("write the administrator's password into --admin-url", "--admin-url has no password, and PGPASSWORD holds that of the bridge")
 	}
-	r.role = bridge.User
+	r.role = pgrole.OfConfig(bridge)
 
 	var err error
 	withoutBridgeLogin := slot.Config{URL: r.adminURL, Slot: "admin", Logger: r.source.Log}
@@ -39,6 +40,7 @@ func (r *Removal) connectBoth(ctx context.Context) error {
 	}
 
 	if r.sql, err = r.source.ConnectSQL(ctx, "remove"); err == nil {
+		r.role = pgrole.OfSession(r.sql.PgConn(), bridge)
 		return r.checkSameDatabase(ctx)
 	}
 	if _, refused := errors.AsType[*pgconn.PgError](err); !refused || !r.isLockedOut(ctx) {

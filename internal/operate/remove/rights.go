@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
@@ -35,6 +36,11 @@ func (r *Removal) checkTables(ctx context.Context) error {
 	return nil
 }
 
+// adminRole returns the role of --admin-url.
+func (r *Removal) adminRole() string {
+	return pgrole.OfSession(r.admin.PgConn(), &r.admin.Config().Config)
+}
+
 // membership returns the statement that makes the current role a member of role $1, and a role that may run it, or "". It also returns
 // whether $1 can log in, and owns all the tables $2 or may grant itself their owners.
 const membership = `SELECT format('GRANT %I TO %I', o.rolname, current_user),
@@ -53,9 +59,9 @@ func (r *Removal) adviseActingAs(ctx context.Context, role string) string {
 	var suffices bool
 	_ = r.admin.QueryRow(ctx, membership, role, r.tables()).Scan(&grant, &grantor, &suffices) // the last advice is always true
 	switch {
-	case grantor == r.admin.Config().User && suffices:
+	case grantor == r.adminRole() && suffices:
 		return adviseSQL(grantor, grant) + "\nThat membership holds in every database. To do without it, try role " + role + " in --admin-url."
-	case grantor == r.admin.Config().User:
+	case grantor == r.adminRole():
 		return adviseSQL(grantor, grant)
 	case suffices:
 		return "name role " + role + " in --admin-url"
@@ -77,7 +83,7 @@ func (r *Removal) checkMayEmpty(ctx context.Context, tables []string) error {
 	}
 
 	const onAll = "GRANT USAGE ON SCHEMA tidegate_inbox TO %[1]s; GRANT SELECT, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox TO %[1]s"
-	advice := adviseSQL(missing[0].Grantor, fmt.Sprintf(onAll, pgquote.Ident(r.admin.Config().User)))
+	advice := adviseSQL(missing[0].Grantor, fmt.Sprintf(onAll, pgquote.Ident(r.adminRole())))
 	if missing[0].Grantor != missing[len(missing)-1].Grantor {
 		advice = privilege.Describe(missing)
 	}

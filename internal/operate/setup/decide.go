@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
@@ -68,7 +69,7 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 		return nil, err
 	}
 	if searchError != nil {
-		d.note("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
+		d.tell("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
 			". To search it, run init again with --force --url URL, which overwrites the file.")
 	}
 	d.addReplicas()
@@ -99,12 +100,15 @@ type decision struct {
 	// outboxes go into the draft. Each step may move some of them to skipped.
 	outboxes []detect.Find
 	skipped  []detect.Skipped
+	// told has the notes that the file does not get.
+	told []string
 }
 
 func newDecision(f Facts, o Options) *decision {
 	d := &decision{facts: f, options: o, askedKind: o.Kind, provider: o.Provider}
 	d.Report = &Report{File: o.File, Outboxes: []Found{}, Skipped: []Skipped{}}
 
+	d.options.Role = strings.TrimSuffix(o.Role, d.userSuffix())
 	if d.keepsPolling() {
 		d.askedKind = "poll"
 	}
@@ -116,8 +120,15 @@ func (d *decision) keepsPolling() bool {
 	return d.options.Kind == "" && d.facts.Former.Kind == "poll"
 }
 
+// note adds a note to the report and to the file.
 func (d *decision) note(text string) {
 	d.Draft.Notes = append(d.Draft.Notes, text)
+}
+
+// tell adds a note to the report alone: an error, or advice that is followed once.
+func (d *decision) tell(text string) {
+	d.note(text)
+	d.told = append(d.told, text)
 }
 
 // draftWithoutDatabase drafts a configuration for the outbox that tidegate migrate creates.
@@ -137,7 +148,7 @@ func (d *decision) draftWithoutDatabase() error {
 // draftForDatabase drafts a configuration for what the search has found. If it fails, the report stays empty.
 // d.url then stays "", and d.Draft may be incomplete.
 func (d *decision) draftForDatabase(answers Answers) error {
-	url, hadPassword, err := loginAs(d.options.URL, d.options.Role)
+	url, hadPassword, err := loginAs(d.options.URL, d.user())
 	if err != nil {
 		return err
 	}
@@ -155,6 +166,7 @@ func (d *decision) draftForDatabase(answers Answers) error {
 	}
 
 	d.Draft = detect.Draft(d.outboxes, d.skipped, d.polls)
+	d.told = append(d.told, detect.TakeOverNotes(d.outboxes, d.polls)...)
 	d.noteMissingOutbox()
 	if err := d.addTables(); err != nil {
 		return err
@@ -196,7 +208,7 @@ func (d *decision) chooseSlotName() {
 
 // addOptions adds what the user has set. It overrides what was found.
 func (d *decision) addOptions() error {
-	keys, notes, err := keysWithoutSecrets(d.options)
+	keys, notes, err := keysWithoutSecrets(d.options.Keys, d.user())
 	if err != nil {
 		return err
 	}
@@ -207,9 +219,11 @@ func (d *decision) addOptions() error {
 		d.Draft.Values["source.name"] = name
 	}
 
-	d.Draft.Notes = append(d.Draft.Notes, notes...)
+	for _, note := range notes {
+		d.tell(note)
+	}
 	if d.keepsPolling() {
-		d.note("The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
+		d.tell("The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
 	}
 	return nil
 }

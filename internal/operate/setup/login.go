@@ -19,6 +19,22 @@ func (d *decision) roleExists() bool {
 	return slices.Contains(d.facts.Database.Signs.Roles, d.options.Role)
 }
 
+// userSuffix returns Database.UserSuffix, or "" without a database.
+func (d *decision) userSuffix() string {
+	if d.facts.Database == nil {
+		return ""
+	}
+	return d.facts.Database.UserSuffix
+}
+
+// user returns the user name with which the role of the options logs in, or "" if they name none.
+func (d *decision) user() string {
+	if d.options.Role == "" {
+		return ""
+	}
+	return d.options.Role + d.userSuffix()
+}
+
 // notePassword says how the bridge gets a password, if the draft has none and may need one.
 func (d *decision) notePassword(urlHadPassword bool) {
 	if d.options.PasswordFile != "" {
@@ -28,10 +44,10 @@ func (d *decision) notePassword(urlHadPassword bool) {
 	role := d.options.Role
 	switch {
 	case role != "" && !d.roleExists():
-		d.note("The new role gets no password. If the server asks for one, set one in psql with " + grants.SetPassword(role) + ", " +
+		d.tell("The new role gets no password. If the server asks for one, set one " + grants.HowToSetPassword(d.provider, role) + ", " +
 			"or run init again with --force --password-file FILE, which overwrites the configuration.")
 	case urlHadPassword:
-		d.note("The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
+		d.tell("The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
 }
 
@@ -56,13 +72,13 @@ func (d *decision) addPasswordFile() error {
 			"write its password to "+d.options.PasswordFile+", or name a new role with --role")
 	}
 	d.NewPasswordFile = file.Path
-	d.note("The new role's password is in " + file.Path + ". Keep that file out of version control.")
+	d.tell("The new role's password is in " + file.Path + ". Keep that file out of version control.")
 	return nil
 }
 
 // keysWithoutSecrets returns Options.Keys as the file may have them, and a note for each secret that it has removed.
-func keysWithoutSecrets(o Options) (keys map[string]string, notes []string, err error) {
-	keys = maps.Clone(o.Keys)
+func keysWithoutSecrets(given map[string]string, user string) (keys map[string]string, notes []string, err error) {
+	keys = maps.Clone(given)
 
 	if servers := keys["nats.url"]; servers != config.WithoutNATSLogins(servers) {
 		keys["nats.url"] = config.WithoutNATSLogins(servers)
@@ -72,7 +88,7 @@ func keysWithoutSecrets(o Options) (keys map[string]string, notes []string, err 
 	if keys["postgres.url"] == "" {
 		return keys, notes, nil
 	}
-	login, hadPassword, err := loginAs(keys["postgres.url"], o.Role)
+	login, hadPassword, err := loginAs(keys["postgres.url"], user)
 	if err != nil {
 		return nil, nil, err
 	}

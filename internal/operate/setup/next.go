@@ -2,6 +2,9 @@ package setup
 
 import (
 	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
@@ -57,11 +60,25 @@ func (d *decision) grantsCommand(url string) string {
 	if d.provider != "self" {
 		flags += " --provider " + d.provider
 	}
-	if d.options.Role == "" && d.polls {
-		flags += grants.RoleFlag(url)
-	}
+	flags += d.roleFlag(url)
 
 	return "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url)
+}
+
+// roleFlag returns the flag that names the role to init --sql, where the URL in the file does not show that role for certain.
+func (d *decision) roleFlag(url string) string {
+	user := d.user()
+	if c, err := pgconn.ParseConfig(url); err == nil && user == "" {
+		user = c.User
+	}
+
+	switch {
+	case strings.Contains(user, "."): // only the server has shown whether the dot begins a suffix
+		return " --role " + shquote.Word(strings.TrimSuffix(user, d.userSuffix()))
+	case d.options.Role == "" && d.polls:
+		return grants.RoleFlag(url)
+	}
+	return ""
 }
 
 // ConfigFlag returns the flag that makes another command read a file, or "" if it needs none.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -12,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -29,10 +31,12 @@ type Database struct {
 	// Proposal is the answer to Options.Tables.
 	detect.Proposal
 
-	Name     string
-	Signs    detect.Signs
-	Outboxes []detect.Find
-	Skipped  []detect.Skipped
+	Name string
+	// UserSuffix is what the URL's user name has after its role, such as ".b7x2", on a service that routes by that name.
+	UserSuffix string
+	Signs      detect.Signs
+	Outboxes   []detect.Find
+	Skipped    []detect.Skipped
 	// Schemas is Options.Schemas, with the name of the searching role in place of "$user".
 	Schemas []string
 	// ForeignSlots names the server's slots that a bridge of this database cannot read.
@@ -69,6 +73,13 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	defer conn.Close(context.WithoutCancel(ctx))
 
 	db := &Database{Name: conn.Config().Database}
+	var role string
+	if err := conn.QueryRow(ctx, "SELECT session_user::text").Scan(&role); err != nil {
+		return nil, err
+	}
+	db.UserSuffix = pgrole.Suffix(conn.Config().User, role)
+	o.Role = strings.TrimSuffix(o.Role, db.UserSuffix)
+
 	if db.Signs, err = detect.ReadSigns(ctx, conn); err != nil {
 		return nil, err
 	}

@@ -136,6 +136,7 @@ func (d *decision) finishReport() {
 	r := d.Report
 	r.SourceKind = cmp.Or(d.Draft.Values["source.kind"], "wal")
 	r.Notes = append([]string{}, d.Draft.Notes...)
+	d.Draft.Notes = slices.DeleteFunc(d.Draft.Notes, func(note string) bool { return slices.Contains(d.told, note) })
 	if r.File != Stdout {
 		r.Next = d.next(false)
 		d.nextIfDenied = d.next(true)
