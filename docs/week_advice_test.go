@@ -179,7 +179,18 @@ func firstReading(readings []reading, text string) (first reading, at []int) {
 func (w *week) readings(refusal string) []reading {
 	const statement = `(?:GRANT|ALTER|CREATE|DO) `
 	return []reading{
-		{`Run this script again as (\w+),`, w.repeatAs},
+		{`Run this script again as (\w+),`, func(line *string, role []string) error {
+			return errors.Join(w.grantFurther(refusal), w.repeatAs(line, role))
+		}},
+		{`Create role (\w+) in the console first`, w.createInConsole},
+		{`Repeat tidegate init --sql with (--role \w+)`, func(line *string, flag []string) error {
+			*line = strings.Replace(*line, "--sql", "--sql "+flag[1], 1)
+			return nil
+		}},
+		{`run tidegate maintain as the table's owner, (\w+),`, func(line *string, owner []string) error {
+			*line = "tidegate maintain --postgres-url '" + w.loginAt(w.endpoint, owner[1]) + "'"
+			return nil
+		}},
 		{`name role (\w+) in --admin-url`, w.repeatAs},
 		{`run this as role (\w+), and then repeat this command: (.*)`, w.runAsNamed},
 		{`fix: as ([\w' ]+), run:((?:\n +fix: ` + statement + `.*)+)`, w.runAsNamed},
@@ -199,6 +210,14 @@ func (w *week) readings(refusal string) []reading {
 			return nil
 		}},
 	}
+}
+
+// grantFurther runs the grants that a stop of the SQL names for its later parts.
+func (w *week) grantFurther(refusal string) (err error) {
+	for _, advice := range regexp.MustCompile(`also needs this from role (\w+):\n((?:GRANT .*;\n)+)`).FindAllStringSubmatch(refusal, -1) {
+		err = errors.Join(err, w.runAs(advice[1], advice[2]))
+	}
+	return err
 }
 
 func (w *week) repeatAs(line *string, role []string) error {

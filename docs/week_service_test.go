@@ -24,10 +24,12 @@ const (
 // circumstances describe a managed database and its user. In the zero value of each field, nothing is missing.
 type circumstances struct {
 	Administrator administrator
+	Brand         brand
 	Polls         bool
 	SkipsDoctor   bool // so the advice is that of tidegate run
 
 	AppOwnsTables bool
+	Partitioned   bool   // the outbox of events is, by its time
 	Hardened      bool   // PUBLIC has no privileges
 	Revoked       string // what the bridge's role loses between the SQL and its first start
 	NoFreeSlot    bool
@@ -61,6 +63,14 @@ func drawCircumstances(seed int) circumstances {
 		privileges = append(privileges, "SELECT ON spatial_ref_sys", "USAGE ON SCHEMA public", "CONNECT ON DATABASE app")
 	}
 	c.Revoked = privileges[r.IntN(len(privileges))]
+
+	c.Partitioned = seed%3 == 2
+	switch seed % 4 {
+	case 1:
+		c.Brand, c.Administrator = neon, hasAttribute
+	case 2:
+		c.Brand = planetScale
+	}
 	return c
 }
 
@@ -74,6 +84,23 @@ const commonTables = `
 	CREATE TABLE feature_outbox (id bigserial PRIMARY KEY, feature_id bigint NOT NULL, feature_version int NOT NULL, event_type text NOT NULL,
 		routing_key text NOT NULL, schema_version int NOT NULL DEFAULT 2, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 	CREATE INDEX ON feature_outbox (id) WHERE published_at IS NULL`
+
+// partitionedOutbox replaces the outbox of commonTables. Its rows of 30 days have a partition of their own.
+const partitionedOutbox = `;
+	ALTER TABLE outbox RENAME TO plain;
+	CREATE TABLE outbox (LIKE plain INCLUDING DEFAULTS, PRIMARY KEY (id, created_at)) PARTITION BY RANGE (created_at);
+	DROP TABLE plain;
+	CREATE INDEX ON outbox (created_at) WHERE published_at IS NULL;
+	CREATE TABLE outbox_old PARTITION OF outbox FOR VALUES FROM (current_date - 40) TO (current_date - 20);
+	CREATE TABLE outbox_new PARTITION OF outbox FOR VALUES FROM (current_date - 1) TO (current_date + 2)`
+
+// tables returns the SQL that creates the application's tables.
+func (c circumstances) tables() string {
+	if c.Partitioned {
+		return commonTables + partitionedOutbox
+	}
+	return commonTables
+}
 
 // service imitates a managed database. Only the provider has the superuser, whose password the user does not know.
 type service struct {
@@ -113,7 +140,8 @@ func startService(t *testing.T, c circumstances) *service {
 	s.provide("SELECT pg_create_physical_replication_slot('of_another')")
 	s.provide(`CREATE EXTENSION postgis; ALTER TABLE spatial_ref_sys OWNER TO admin;
 		GRANT CONNECT ON DATABASE app TO app; GRANT USAGE, CREATE ON SCHEMA public TO app; GRANT SELECT ON spatial_ref_sys TO app`)
-	s.provide("SET LOCAL ROLE " + s.owner + ";" + commonTables)
+	s.provide("SET LOCAL ROLE " + s.owner + ";" + c.tables())
+	s.imitate(certs)
 
 	if c.Hardened {
 		s.provide("REVOKE ALL ON DATABASE app FROM PUBLIC; REVOKE ALL ON SCHEMA public FROM PUBLIC; REVOKE ALL ON ALL TABLES IN SCHEMA public FROM PUBLIC")
@@ -141,6 +169,9 @@ func (s *service) loginAt(address, role string) string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	if s.Brand == planetScale && address == s.endpoint {
+		role += branch
+	}
 	u.User = url.User(role)
 	return u.String()
 }
@@ -153,6 +184,7 @@ func (s *service) administer(do func()) {
 		s.provide("ALTER ROLE tidegate NOREPLICATION")
 	}
 	do()
+	s.checkNoHashWasSent()
 	if s.holds(member) {
 		s.provide("ALTER ROLE tidegate REPLICATION")
 	}

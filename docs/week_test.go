@@ -192,7 +192,7 @@ func (w *week) startAfresh() {
 	for command := range w.running {
 		w.stop(command)
 	}
-	w.provide("SET LOCAL ROLE " + w.owner + "; DROP TABLE outbox, feature_outbox, features;" + commonTables)
+	w.provide("SET LOCAL ROLE " + w.owner + "; DROP TABLE outbox, feature_outbox, features;" + w.tables())
 	w.write("0")
 
 	for _, line := range commandsUnder(w.t, w.page, "Start afresh in development", 3) {

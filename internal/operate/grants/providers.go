@@ -118,6 +118,7 @@ var providers = []provider{
 		name: "heroku", title: "Heroku Postgres", role: byConsole, noSlots: true,
 		mind: []string{
 			"Create the role with: heroku pg:credentials:create --name {role}",
+			"Heroku chooses its password. Write that to the file of postgres.password_file.",
 			"Plans with a single credential cannot create another: use that one, and run only the section with the indexes.",
 		},
 	},

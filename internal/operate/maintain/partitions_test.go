@@ -39,7 +39,7 @@ func TestPartitionsCatchUpAfterAMonthWithoutMaintenance(t *testing.T) {
 	if denied := planned[0].Denied; denied != exitcode.Hint(err) {
 		t.Errorf("the dry run advises %q, and the real run %q", denied, exitcode.Hint(err))
 	}
-	_, grant, found := strings.Cut(exitcode.Hint(err), "only the owner may change partitions: ")
+	_, grant, found := strings.Cut(exitcode.Hint(err), "administers the owner run: ")
 	if !found {
 		t.Fatalf("without the privileges of the owner: %v", err)
 	}

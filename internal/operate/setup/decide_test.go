@@ -276,12 +276,40 @@ func TestLogin(t *testing.T) {
 		{"a new role with a password", given{role("bridge"), passwordFile(PasswordFile{})}, "postgres://bridge@db/shop", ""},
 		{"a role replaces the parameter", given{role("admin"), url("postgres://db/shop?user=app")}, "postgres://admin@db/shop", ""},
 		{"a role in keywords", given{role("admin"), url("host=db")}, "host=db user='admin'", ""},
+		{"a role keeps the suffix", given{routed, role("admin")}, "postgres://admin.b7x2@db/shop", ""},
+		{"a suffix is not doubled", given{routed, role("admin.b7x2")}, "postgres://admin.b7x2@db/shop", ""},
+		{"a dot of the user's role is no suffix", given{url("postgres://a.b@db/shop"), role("admin")}, "postgres://admin@db/shop", ""},
 		{"no database", given{noDatabase}, "postgres://tidegate@localhost:5432/app", ""},
 	}, valueOf("postgres.url"))
 
 	check(t, []rule{
 		{"NATS without its login", given{key("nats.url", "nats://a:secret@n1,token@n2")}, "nats://n1,n2", "The NATS login was left out"},
 	}, valueOf("nats.url"))
+}
+
+// routed is a service that routes by the user name.
+func routed(in *input) {
+	in.URL, in.Database.UserSuffix = "postgres://admin.b7x2@db/shop", ".b7x2"
+}
+
+func TestNextCommandNamesTheRoleWithoutItsSuffix(t *testing.T) {
+	result, err := given{routed, role("bridge")}.decide(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if next := result.Report.Next; !strings.Contains(next, "--role bridge |") {
+		t.Errorf("next is %s", next)
+	}
+}
+
+func TestAdviceForOneTimeStaysOutOfTheFile(t *testing.T) {
+	result, err := given{role("bridge"), passwordFile(PasswordFile{Missing: true})}.decide(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(result.Draft.Notes) != 0 || len(result.Report.Notes) != 2 {
+		t.Errorf("the file has %q, and the report %q", result.Draft.Notes, result.Report.Notes)
+	}
 }
 
 func TestNewPassword(t *testing.T) {
