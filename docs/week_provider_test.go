@@ -69,7 +69,7 @@ func (s *service) startRouter(certs *testkit.Certs) string {
 	s.t.Cleanup(func() { listener.Close() }) // the connections end with the server
 
 	target := u.Host
-	secure := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool(), ServerName: "localhost"}
+	secure := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
 	secure.RootCAs.AppendCertsFromPEM(certs.CA)
 	go func() {
 		for {
@@ -101,7 +101,7 @@ func route(client net.Conn, target string, secure *tls.Config) {
 	if _, err := io.CopyN(client, server, answerBytes); err != nil {
 		return
 	}
-	client, server = tls.Server(client, secure), tls.Client(server, secure)
+	client, server = tls.Server(client, secure), tls.Client(server, &tls.Config{RootCAs: secure.RootCAs, ServerName: "localhost"})
 
 	first, err := pgproto3.NewBackend(client, client).ReceiveStartupMessage()
 	if err != nil {

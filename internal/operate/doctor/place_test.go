@@ -36,6 +36,13 @@ func TestEmptyPreviousPlaceIsReportedAndItsAdviceWorks(t *testing.T) {
 		t.Fatalf("the WAL is not offered: %+v", warning.Fix)
 	}
 
+	s.set("outboxes[0].geometry", "wal")
+	fromWAL := s.find(s.runDoctor(), expected{check: "previous-place", level: doctor.Warn, seen: "no previous place is filled in"})
+	if len(fromWAL.Fix) != 1 || !strings.HasSuffix(fromWAL.Fix[0].Text, "REPLICA IDENTITY FULL;") {
+		t.Errorf("with geometry: wal, the fix is %+v", fromWAL.Fix)
+	}
+	s.set("outboxes[0].geometry", "lookup")
+
 	_, place, _ := strings.Cut(warning.Fix[0].Text, "previous_place: ")
 	insert := "INSERT INTO outbox (feature_id, feature_version, event_type, previous_place) VALUES (1, 2, 'removed', " + place + ") RETURNING previous_place::int[]::text"
 	if got := testkit.Value[string](t, s.url, insert, 1); got != "{4326,14,53,13,52,15,54}" {

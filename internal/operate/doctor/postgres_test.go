@@ -29,6 +29,8 @@ type fixCase struct {
 	spatial, own bool
 	do           func(*setup)
 	want         expected
+	// warnsBefore is the server_version_num from which the finding is ok, or 0.
+	warnsBefore int
 }
 
 // checkFixes runs the cases, in parallel if none of them changes the whole server.
@@ -52,6 +54,11 @@ func checkFixes(t *testing.T, pg *testkit.PG, nats *testkit.NATSServer, prefix s
 			}
 			s := newSetup(t, pg, nats, prefix+strconv.Itoa(i), database)
 			c.do(s)
+			if c.warnsBefore > 0 && testkit.Value[int](t, s.url, "SELECT current_setting('server_version_num')::int") >= c.warnsBefore {
+				c.want.level = doctor.OK
+				s.find(s.runDoctor(), c.want)
+				return
+			}
 			s.checkFix(c.want)
 		})
 	}
@@ -419,7 +426,7 @@ func settingCases() []fixCase {
 			s.exec("GRANT SELECT ON outbox TO " + role)
 			s.alterSystem("synchronous_standby_names", "far")
 		}, want: expected{check: "role-monitor", level: doctor.Warn, seen: "without pg_monitor"}},
-		{name: "every role may write logical messages", do: func(s *setup) {}, want: expected{check: "postgres-messages", level: doctor.Warn, seen: "every role"}},
+		{name: "every role may write logical messages", warnsBefore: 160000, do: func(s *setup) {}, want: expected{check: "postgres-messages", level: doctor.Warn, seen: "every role"}},
 		{name: "no heartbeat", do: func(s *setup) {
 			role := s.useRole("REPLICATION")
 			s.createPublication(true)

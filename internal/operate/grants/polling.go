@@ -36,7 +36,7 @@ func (s *script) polling() {
 		"Such an index can make a change of the type of the mark or the aggregate id fail, as when an enum is replaced. Drop the index before",
 		"that migration, and run this again afterwards. The bridge can keep running.")
 	for i := range s.cfg.Outboxes {
-		s.do("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
+		s.privileged("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
 	}
 }
 

@@ -21,7 +21,7 @@ func TestRoleLacksTheSuffixByWhichAServiceRoutes(t *testing.T) {
 		{"a.b@localhost", "supabase", "a.b", "a.b"},
 		{"a.b@localhost", "", "", "a.b"},
 	} {
-		cfg := load(t, "postgres: {url: 'postgres://"+c.login+"/app', password: "+grants.NewPassword()+"}")
+		cfg := load(t, "postgres: {url: 'postgres://"+c.login+"/app?sslmode=require', password: "+grants.NewPassword()+"}")
 		sql := script(t, cfg, grants.SQLOptions{Provider: c.provider, Role: c.role})
 		if !strings.Contains(sql, `CREATE ROLE "`+c.want+`" LOGIN REPLICATION PASSWORD`) {
 			t.Errorf("%+v: the script does not create that role with its password", c)
