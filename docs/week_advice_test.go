@@ -207,6 +207,9 @@ func (w *week) readings(refusal string) []reading {
 			w.first = newcomer{first: w.first}.repeat(advice[0])
 			w.do(w.first)
 			*line = w.grants
+			if w.Brand == planetScale { // as the next step of init says
+				*line = strings.Replace(w.grants, "--sql", "--sql --role "+w.bridgeRole(), 1)
+			}
 			return nil
 		}},
 	}

@@ -145,7 +145,7 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 // private holds, for a public package, the internal ones that lie below it.
 var private = map[string][]string{
 	"slot": {
-		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
+		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
 		"internal/pg/slotlock",
 	},
@@ -158,7 +158,7 @@ var private = map[string][]string{
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
 	"router": {"internal/text/spelling"},
 
-	"internal/pg/privilege": {"internal/pg/pgquote"},
+	"internal/pg/pgrole", "internal/pg/privilege": {"internal/pg/pgquote"},
 	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
