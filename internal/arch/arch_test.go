@@ -158,7 +158,8 @@ var private = map[string][]string{
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
 	"router": {"internal/text/spelling"},
 
-	"internal/pg/pgrole", "internal/pg/privilege": {"internal/pg/pgquote"},
+	"internal/pg/pgrole":    {},
+	"internal/pg/privilege": {"internal/pg/pgquote"},
 	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
