@@ -102,6 +102,7 @@ type Removal struct {
 	role          string // of the bridge
 	recordedOwner string // as in SetUp
 	script        string // of tidegate init --sql
+	provider      string // the service that a reset has detected
 }
 
 // Read plans the removal of a source, and of the named streams. It changes nothing. It fails while a bridge of the source runs.

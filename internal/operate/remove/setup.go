@@ -18,9 +18,10 @@ func (r *Removal) planGrants(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("detect the provider: %w", err)
 	}
+	r.provider = signs.Provider()
 	options := grants.SQLOptions{Role: r.role}
-	if _, slots := grants.Title(signs.Provider()); slots || r.source.Polls() {
-		options.Provider = signs.Provider()
+	if _, slots := grants.Title(r.provider); slots || r.source.Polls() {
+		options.Provider = r.provider
 	}
 	if r.script, err = grants.SQL(r.source.Config, options); err != nil {
 		return err
@@ -78,7 +79,7 @@ func (r *Removal) admitBridge(ctx context.Context) error {
 	if err != nil {
 		return &exitcode.Error{
 			Code: exitcode.Postgres, Err: fmt.Errorf("remove: nothing was removed, because role %s cannot log in: %w", r.role, err),
-			Hint: "if the role is new, set its password in psql with " + grants.SetPassword(r.role) + ", and then repeat this command",
+			Hint: "if the role is new, set its password " + grants.HowToSetPassword(r.provider, r.role) + ", and then repeat this command",
 		}
 	}
 	r.sql = sql
