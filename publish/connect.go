@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,12 +124,20 @@ func Connect(ctx context.Context, c Config, log *slog.Logger, h Hooks) (*Conn, e
 	if err != nil {
 		conn.Close()
 		fix := connectHint(err)
-		if fix == "" {
+		switch {
+		case errors.Is(err, nats.ErrAuthorization) && !c.hasCredentials():
+			fix = "the server requires a login, and none is configured; set nats.user and nats.password_file, or nats.token, nats.nkey_file or nats.creds_file"
+		case fix == "":
 			fix = "check the nats.* keys"
 		}
 		return nil, &ConnectError{Servers: servers(c), Err: err, Fix: fix}
 	}
 	return conn, nil
+}
+
+// hasCredentials reports whether a login may be configured. A context and a client certificate can each hold one.
+func (c Config) hasCredentials() bool {
+	return cmp.Or(c.User, c.Token, c.CredsFile, c.NKeyFile, c.Context, c.TLS.Cert) != "" || strings.Contains(c.URL, "@")
 }
 
 func (c *Conn) dial(cfg Config, opts []nats.Option) (settings natscontext.Settings, err error) {

@@ -8,6 +8,8 @@ import (
 	"net"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 )
 
 func (c *Conn) onDisconnect(h Hooks) nats.ConnErrHandler {
@@ -44,7 +46,7 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		}
 		c.log.Warn("nats reported an error", "error", err)
 		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
-			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: "grant it to the bridge's user; tidegate init --nats prints all permissions that it needs"})
+			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})
 		}
 	}
 }

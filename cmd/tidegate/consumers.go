@@ -12,9 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -89,7 +89,7 @@ func (s *settings) consumerReader(cmd *cobra.Command, urls []string) (*consumers
 		return nil, err
 	}
 	cfg.AwaitPassword(cmd.Context())
-	cfg.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	cfg.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
 	src, err := source.New(cfg, s.logger(cmd, cfg.Log))
 	return &consumers.Reader{Source: src, URLs: urls}, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -49,6 +50,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}
+		cfg.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
 		src, err := source.New(cfg, s.logger(cmd, cfg.Log))
 		if err != nil {
 			return err

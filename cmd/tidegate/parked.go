@@ -16,9 +16,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -60,7 +60,7 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 
 // withParkedOf is withParked for a configuration that is loaded already. It changes cfg.NATS.InboxPrefix.
 func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Context, *parked) error) error {
-	cfg.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	cfg.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned errors
 	if err != nil {
 		return err

@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -213,8 +214,18 @@ func (s *Source) NATSConfig() publish.Config {
 }
 
 // DialNATS connects to NATS. The caller closes the connection.
+// A caller without Hooks.Refused would see only timeouts if its user may not read replies. It gets a *publish.RefusedError instead.
 func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, error) {
-	return s.DialFencedNATS(ctx, h, nil)
+	conn, err := s.DialFencedNATS(ctx, h, nil)
+	if err != nil || h.Refused != nil {
+		return conn, err
+	}
+
+	if err := natsuser.CheckInbox(ctx, conn.NATS()); err != nil {
+		conn.Close()
+		return nil, &publish.RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.InboxAdvice(s.Config.NATS.InboxPrefix)}
+	}
+	return conn, nil
 }
 
 // DialFencedNATS is DialNATS with a publish.Config.Fence.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -135,7 +136,7 @@ func (c *Checker) mayPublish(ctx context.Context, conn *publish.Conn, patterns .
 		if known && deniesAll(grants.Publish, pattern) {
 			return &publish.RefusedError{
 				Doing: "check permissions", Err: fmt.Errorf("the NATS user may not publish to %s", pattern),
-				Fix: "grant it to the bridge's user; tidegate init --nats prints all permissions that it needs",
+				Fix: natsuser.BridgeIsRefused,
 			}
 		}
 	}

@@ -27,8 +27,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -63,7 +63,7 @@ func New(cfg *config.Config, o Options) (*Server, error) {
 	o.Bridge = cmp.Or(o.Bridge, cfg.HTTP.Listen)
 	o.Prefix = strings.TrimSuffix(path.Clean("/"+o.Prefix), "/")
 	own := *cfg
-	own.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	own.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
 	src, err := source.New(&own, slog.New(slog.DiscardHandler)) // the page shows problems
 	if err != nil {
 		return nil, err

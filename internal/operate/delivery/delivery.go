@@ -16,9 +16,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -187,11 +189,11 @@ func (r *run) onRefusal(end context.CancelCauseFunc) func(error) {
 }
 
 func natsPermissions(stream string) string {
-	subjects := []string{"STREAM.INFO.%s", "STREAM.MSG.GET.%s", "DIRECT.GET.%s", "CONSUMER.*.%s.>", "CONSUMER.MSG.NEXT.%s.>", "CONSUMER.LIST.%s"}
-	for i, subject := range subjects {
-		subjects[i] = "$JS.API." + fmt.Sprintf(subject, stream)
+	var subjects []string
+	for _, request := range grants.ConsumerRequests(source.LocalAPI, stream) {
+		subjects = append(subjects, request.Name)
 	}
-	return "use a NATS user that may subscribe to _INBOX.>, and publish to " + strings.Join(subjects, ", ")
+	return natsuser.NeedsConsumer + ". It may subscribe to _INBOX.>, and publish to " + strings.Join(subjects, ", ")
 }
 
 // flagNames replaces the fields of inbox.Config in a message by the flags that set them.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
@@ -132,7 +133,11 @@ func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", directFix...)
 	}
 
-	if err := f.refusals.ask(ctx, func(ctx context.Context) error { return readEnd(ctx, f.nats, s.info) }); err != nil {
+	err := f.refusals.ask(ctx, func(ctx context.Context) error { return readEnd(ctx, f.nats, s.info) })
+	if f.asOperator && errors.Is(err, nats.ErrPermissionViolation) {
+		return couldNotCheck("the reads", err, asBridge())
+	}
+	if err != nil {
 		return found(Fail, oneLine(err), step(Do, "check the user's permissions (tidegate init --nats) and the account's limits (nats account info)"))
 	}
 

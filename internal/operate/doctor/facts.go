@@ -45,6 +45,7 @@ type Facts struct {
 
 	nats          *publish.Conn // nil if natsErr is set
 	natsErr       error
+	asOperator    bool // the NATS user is not the bridge's, so a refusal says nothing about the bridge
 	refusals      refusals
 	grants        *publish.Grants // nil if grantsErr is set
 	grantsErr     error

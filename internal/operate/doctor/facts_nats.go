@@ -12,6 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -76,9 +78,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 // readNATSFacts connects to NATS, and reads the permissions, the checkpoint, the streams and the account. Each failure is stored in f. It runs
 // after readPostgresFacts, because the subjects of a table depend on its definition. Without a connection, f.streams stays empty.
 func (f *Facts) readNATSFacts(ctx context.Context) {
-	connect, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	f.nats, f.natsErr = f.source.DialNATS(connect, publish.Hooks{Refused: f.refusals.record})
+	f.nats, f.natsErr = f.dialNATS(ctx)
 	if f.natsErr != nil {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
@@ -112,6 +112,54 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 	}
 
 	f.readAccount(ctx)
+}
+
+// dialNATS connects to NATS, and sets f.asOperator. An operator is known by its name, or because it may read only the replies to operators.
+// A user that may read no replies stays connected, since it may be the bridge's: checkPermissions then says what it lacks.
+func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn, err := f.source.DialNATS(ctx, publish.Hooks{Refused: f.refusals.record})
+	if err != nil {
+		return nil, err
+	}
+
+	f.asOperator = natsuser.MustNotPublish(natsuser.Name(conn.NATS()))
+	refusal := natsuser.CheckInbox(ctx, conn.NATS())
+	if refusal == nil {
+		return conn, nil
+	}
+
+	if ofOperator := f.dialAsOperator(ctx); ofOperator != nil {
+		conn.Close()
+		f.asOperator = true
+		return ofOperator, nil
+	}
+	if f.asOperator {
+		conn.Close()
+		return nil, &publish.RefusedError{Doing: "use NATS", Err: refusal, Fix: natsuser.NeedsBridge}
+	}
+	return conn, nil
+}
+
+// dialAsOperator returns a connection with the inbox of operators, or nil if the user may not read that inbox.
+func (f *Facts) dialAsOperator(ctx context.Context) *publish.Conn {
+	own := *f.config
+	own.NATS.InboxPrefix = natsuser.OperatorInbox(own.NATS.InboxPrefix)
+	src, err := source.New(&own, f.source.Log)
+	if err != nil {
+		return nil
+	}
+
+	conn, err := src.DialNATS(ctx, publish.Hooks{Refused: f.refusals.record})
+	if err != nil {
+		return nil
+	}
+	if natsuser.CheckInbox(ctx, conn.NATS()) != nil {
+		conn.Close()
+		return nil
+	}
+	return conn
 }
 
 func (f *Facts) readCheckpoint(ctx context.Context) {

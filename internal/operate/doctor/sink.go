@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -104,6 +105,10 @@ func (f *Facts) inDomain() string {
 // checkPermissions compares the permissions that the server reports for the user with those that the bridge needs. If
 // the server does not report them, it uses the permission errors of the earlier requests.
 func checkPermissions(_ context.Context, f *Facts) []Finding {
+	if f.asOperator {
+		return one(couldNotCheck("the bridge's permissions, because this is not the bridge's user", nil, asBridge()))
+	}
+
 	need, err := grants.NATSAt(f.config, source.API(f.nats))
 	if err != nil {
 		return one(couldNotCheck("which permissions the bridge needs", err))
@@ -123,7 +128,12 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 		step(Do, "also allow the user to publish to %s", publish.InfoSubject)))
 }
 
-func permissions(need *grants.Permissions) Step { return step(NATSConf, "%s", need.Block("")) }
+// asBridge is the fix for a check that only the bridge's user may make.
+func asBridge() Step { return step(Do, "%s, and run tidegate doctor", natsuser.NeedsBridge) }
+
+func permissions(need *grants.Permissions) Step {
+	return step(NATSConf, "# Only for the bridge's user, because these let a user publish events.\n%s", need.Block(""))
+}
 
 func (f *Facts) compareGrants(need *grants.Permissions) Finding {
 	var missing []string

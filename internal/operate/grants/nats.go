@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -29,10 +30,13 @@ type User struct {
 	Publish, Subscribe []Subject
 }
 
-// Permissions holds the permissions of the bridge's user and of operators, and what must be denied to all other users.
+// Permissions holds the permissions of the bridge's user and of three more, and what must be denied to all other users.
 type Permissions struct {
 	User
 	Operator User // runs "tidegate parked" and "tidegate console"
+	// Consumer and Administrator are printed as comments. Scripts merge the output into a server's file, and a server does not start if the
+	// variable of a password is not set.
+	Consumer, Administrator User
 
 	OthersPublish, OthersSubscribe []Subject // denied
 }
@@ -49,7 +53,7 @@ func NATS(c *config.Config) (*Permissions, error) {
 
 // NATSAt returns the permissions that the bridge needs if JetStream's API has the prefix api, such as "$JS.hub.API.".
 func NATSAt(c *config.Config, api string) (*Permissions, error) {
-	p := &Permissions{User: User{Name: cmp.Or(c.NATS.User, DefaultName)}}
+	p := &Permissions{User: User{Name: bridgeName(c)}}
 	for _, s := range c.Streams {
 		if err := p.stream(c, s, api); err != nil {
 			return nil, err
@@ -69,21 +73,21 @@ func NATSAt(c *config.Config, api string) (*Permissions, error) {
 	p.Subscribe = []Subject{{Name: cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", For: "acknowledgements and API replies"}}
 
 	p.denyOthers(c, api)
-	p.Operator = operator(c, api)
+	p.Operator, p.Consumer, p.Administrator = operator(c, api), consumer(c, api), administrator()
 	return p, nil
 }
 
-// OperatorInbox returns the prefix for the replies to operators' commands. It lies below the bridge's prefix, so the bridge's
-// user may read them too.
-func OperatorInbox(bridge string) string {
-	if bridge == "" {
-		return ""
+// bridgeName returns the name of the bridge's user. A shell can still have the login of an operator or a consumer in its variables, and
+// that user must not get the bridge's permissions.
+func bridgeName(c *config.Config) string {
+	if name := c.NATS.User; name != "" && name != natsuser.Administrator && !natsuser.MustNotPublish(name) {
+		return name
 	}
-	return bridge + ".operator"
+	return natsuser.Bridge
 }
 
 func operator(c *config.Config, api string) User {
-	u := User{Name: DefaultName + "_operator"}
+	u := User{Name: natsuser.Operator}
 	u.publish(parkedKey(api, parking.RequestPrefix(c.Source.Name)), "requests to retry, discard or forget rows")
 	u.publish(api+"STREAM.INFO."+publish.ParkedStream, "finds the bucket of parked rows")
 	u.publish(api+"STREAM.MSG.GET."+publish.ParkedStream, "reads parked rows, and replies to requests")
@@ -98,8 +102,34 @@ func operator(c *config.Config, api string) User {
 	}
 	u.publish(api+"STREAM.MSG.GET.KV_"+publish.Bucket, "tidegate explain: reads the checkpoint")
 	u.optional(c, api)
-	u.Subscribe = []Subject{{Name: cmp.Or(OperatorInbox(c.NATS.InboxPrefix), sharedInbox) + ".>", For: "API replies"}}
+	u.Subscribe = []Subject{{Name: cmp.Or(natsuser.OperatorInbox(c.NATS.InboxPrefix), sharedInbox) + ".>", For: "API replies"}}
 	return u
+}
+
+func consumer(c *config.Config, api string) User {
+	u := User{Name: natsuser.Consumer, Subscribe: []Subject{{Name: sharedInbox + ".>", For: "events and API replies"}}}
+	for _, s := range c.Streams {
+		u.Publish = append(u.Publish, ConsumerRequests(api, s.Name)...)
+	}
+	return u
+}
+
+// ConsumerRequests returns the requests with which the package inbox and tidegate deliver read a stream.
+func ConsumerRequests(api, stream string) []Subject {
+	return []Subject{
+		{Name: api + "STREAM.INFO." + stream, For: "finds the stream"},
+		{Name: api + "STREAM.MSG.GET." + stream, For: "reads one event"},
+		{Name: api + "DIRECT.GET." + stream, For: "the same"},
+		{Name: api + "CONSUMER.*." + stream + ".>", For: "creates, checks and deletes its ephemeral consumers"},
+		{Name: api + "CONSUMER.MSG.NEXT." + stream + ".>", For: "reads events"},
+		{Name: api + "CONSUMER.LIST." + stream, For: "finds the consumers that it has left behind"},
+	}
+}
+
+// administrator may do everything. A narrower list would protect nothing, because a user that may change a stream can also fill it.
+func administrator() User {
+	everything := []Subject{{Name: ">", For: "everything"}}
+	return User{Name: natsuser.Administrator, Publish: everything, Subscribe: everything}
 }
 
 // parkedKey returns the subject for keys with a prefix in the bucket of parked rows. With a JetStream domain, keys are written
@@ -274,20 +304,30 @@ authorization {
 ` + list("    ", "publish: { deny: [", p.OthersPublish, "] }") + list("    ", "subscribe: { deny: [", p.OthersSubscribe, "] }") + `  }
   users: [
     # Passwords are read from the server's environment; "nats server passwd" creates a hash to use here instead.
-    {
-      user: ` + quoteConf(p.Name) + `
-      password: $TIDEGATE_NATS_PASSWORD
-      ` + p.Block("      ") + `
-    }
-    # For people who run "tidegate parked" and "tidegate console". Remove it if they use the bridge's user.
-    {
-      user: ` + quoteConf(p.Operator.Name) + `
-      password: $TIDEGATE_OPERATOR_PASSWORD
-      ` + p.Operator.Block("      ") + `
-    }
-  ]
+` + p.entry("$TIDEGATE_NATS_PASSWORD") +
+		`    # For people who run "tidegate parked" and "tidegate console". Remove it if they use the bridge's user.
+` + p.Operator.entry("$TIDEGATE_OPERATOR_PASSWORD") +
+		`    # Two more users are optional. To add one, remove the ## before its lines, and set the variable of its password.
+    # For "tidegate deliver" and the Go package inbox. It reads events, and cannot publish any.
+` + commentedOut(p.Consumer.entry("$TIDEGATE_CONSUMER_PASSWORD")) +
+		`    # For "nats stream edit", "nats stream rm" and "nats kv del". The rules above also deny these to an administrator
+    # that has no permissions of its own. If you have such a user, give it these permissions instead.
+` + commentedOut(p.Administrator.entry("$TIDEGATE_ADMIN_PASSWORD")) + `  ]
 }
 `
+}
+
+// entry returns the user as an item of a server's list of users.
+func (u *User) entry(password string) string {
+	return "    {\n      user: " + quoteConf(u.Name) + "\n      password: " + password + "\n      " + u.Block("      ") + "\n    }\n"
+}
+
+func commentedOut(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString("##" + line)
+	}
+	return b.String()
 }
 
 func quoteConf(s string) string {
@@ -305,10 +345,13 @@ func (p *Permissions) NSC() string {
 		_ = csv.NewWriter(&line).WriteAll([][]string{names}) // as nsc reads a list; a Builder does not fail
 		return shquote.Quoted(strings.TrimSuffix(line.String(), "\n"))
 	}
-	var text string
-	for _, u := range []User{p.User, p.Operator} {
-		text += fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", shquote.Quoted(u.Name), list(u.Publish), list(u.Subscribe))
+	add := func(u User) string {
+		return fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", shquote.Quoted(u.Name), list(u.Publish), list(u.Subscribe))
 	}
+
+	text := add(p.User) + add(p.Operator)
+	text += "# Optional, for tidegate deliver and the Go package inbox:\n" + commentedOut(add(p.Consumer))
+	text += "# Optional, for nats stream edit, nats stream rm and nats kv del:\n" + commentedOut(add(p.Administrator))
 	text += "# For every user of the account that has no permissions of its own:\nnsc edit account \\\n  --deny-pub " + list(p.OthersPublish)
 	if len(p.OthersSubscribe) > 0 {
 		text += " \\\n  --deny-sub " + list(p.OthersSubscribe)

@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -28,7 +28,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 	defer cancel()
 
 	own := *cfg
-	own.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	own.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
 	src, err := source.New(&own, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return none, err
