@@ -311,3 +311,9 @@ func TestLimitOfConnectionsIsRetried(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingLoginIsNotCalledRefused(t *testing.T) {
+	s := startServer(t, func(o *server.Options) { o.Username, o.Password = "gate", "right" })
+	_, err := Connect(testContext(t), Config{URL: s.URL()}, quiet(), Hooks{})
+	wantConnectError(t, err, "none is configured", Fatal)
+}

@@ -21,6 +21,7 @@ type Finding struct {
 	Since      time.Time // zero if unknown
 	Hint       string    // what to do, if Command does not say it all
 	Command    string    // can be run as it is
+	Tab        string    // the tab of the console that does what Command does, if there is one
 
 	// subject tells it from others of its kind, if its title does not, or has numbers that change.
 	subject string

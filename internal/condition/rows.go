@@ -51,7 +51,7 @@ func (f *Facts) parked() []Finding {
 		level, text = slotmonitor.Critical, "rows keep being parked, and none is stored: "+text
 	}
 	return []Finding{{
-		Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: sentence(text), Command: "tidegate parked",
+		Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: sentence(text), Command: "tidegate parked", Tab: "parked",
 		Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it", subject: "rows",
 	}}
 }

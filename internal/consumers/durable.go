@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -187,7 +188,7 @@ func (c *Consumer) begins() time.Time {
 // retryDenied without asking.
 func (s *survey) readPage(ctx context.Context, stream string, offset int) (p page, err error) {
 	subject := source.API(s.conn) + "CONSUMER.LIST." + stream
-	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: "allow it to publish to " + subject + ", as tidegate init --nats does"}
+	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: natsuser.NeedsOperator + ". Either may publish to " + subject}
 	if s.reader.Background && time.Since(s.reader.deniedAt[stream]) < retryDenied {
 		return p, denied
 	}

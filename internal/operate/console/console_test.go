@@ -286,8 +286,8 @@ func TestConsoleFollowsABridgeThroughFailures(t *testing.T) {
 
 	// A row that is too large is parked, and published after the limit was raised.
 	insert("large", 3000)
-	if got := p.finding(t, "1 row is parked"); !slices.Equal(got, []string{"tidegate parked"}) {
-		t.Errorf("for a parked row the console suggests %q", got)
+	if got := p.finding(t, "1 row is parked"); len(got) > 0 {
+		t.Errorf("for a parked row the console suggests %q, although it has a tab for that", got)
 	}
 	var list struct {
 		Rows          []struct{ ID uint64 }

@@ -24,6 +24,7 @@ type finding struct {
 	Title string `json:"title"`
 	Why   string `json:"why"`
 	Fixes []fix  `json:"fixes"`
+	Tab   string `json:"tab,omitempty"` // the page links to it
 }
 
 // fix is a step against a problem. A command can be run as it is.
@@ -44,11 +45,11 @@ func levelOf(found *condition.Finding) level {
 func verdictOf(f *condition.Facts) verdict {
 	all := []finding{}
 	for _, found := range condition.Shown(f) {
-		shown := finding{levelOf(&found), found.Title, found.Why, []fix{}}
+		shown := finding{levelOf(&found), found.Title, found.Why, []fix{}, found.Tab}
 		if found.Hint != "" {
 			shown.Fixes = append(shown.Fixes, fix{"text", found.Hint})
 		}
-		if found.Command != "" {
+		if found.Command != "" && found.Tab == "" {
 			shown.Fixes = append(shown.Fixes, fix{"command", found.Command})
 		}
 		all = append(all, shown)

@@ -132,7 +132,8 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 func asBridge() Step { return step(Do, "%s, and run tidegate doctor", natsuser.NeedsBridge) }
 
 func permissions(need *grants.Permissions) Step {
-	return step(NATSConf, "# Only for the bridge's user, because these let a user publish events.\n%s", need.Block(""))
+	first, rest, _ := strings.Cut(need.Block(""), "\n")
+	return step(NATSConf, "%s\n  # Only for the bridge's user, because these let a user publish events.\n%s", first, rest)
 }
 
 func (f *Facts) compareGrants(need *grants.Permissions) Finding {

@@ -1,8 +1,8 @@
 package leastprivilege
 
 import (
-	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 )
@@ -10,7 +10,9 @@ import (
 // WithAllNATSUsers returns a server's file for the output of init --nats. It adds the optional users as that output says. The password of
 // each user is the user's default name.
 func WithAllNATSUsers(printed string) string {
-	passwords := fmt.Sprintf("TIDEGATE_NATS_PASSWORD: %s\nTIDEGATE_OPERATOR_PASSWORD: %s\nTIDEGATE_CONSUMER_PASSWORD: %s\nTIDEGATE_ADMIN_PASSWORD: %s\n",
-		natsuser.Bridge, natsuser.Operator, natsuser.Consumer, natsuser.Administrator)
-	return passwords + regexp.MustCompile(`(?m)^##`).ReplaceAllString(printed, "")
+	passwords := strings.NewReplacer(
+		"$TIDEGATE_NATS_PASSWORD", natsuser.Bridge, "$TIDEGATE_OPERATOR_PASSWORD", natsuser.Operator,
+		"$TIDEGATE_CONSUMER_PASSWORD", natsuser.Consumer, "$TIDEGATE_ADMIN_PASSWORD", natsuser.Administrator,
+	)
+	return passwords.Replace(regexp.MustCompile(`(?m)^##`).ReplaceAllString(printed, ""))
 }

@@ -29,6 +29,12 @@ export function millis(n) {
   return duration(n / 1000);
 }
 
+// briefMillis is millis with one unit, for a narrow box: "2.5 min" instead of "2 min 31 s".
+export function briefMillis(n) {
+  const larger = [[86400e3, "d"], [3600e3, "h"], [60e3, "min"]].find(([size]) => n >= size);
+  return larger ? `${short.format(n / larger[0])} ${larger[1]}` : millis(n);
+}
+
 // duration returns seconds in their largest unit, and below ten of them with the next one.
 export function duration(seconds) {
   if (seconds == null) return unknown;

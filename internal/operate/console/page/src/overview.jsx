@@ -2,7 +2,7 @@
 import { useMemo } from "preact/hooks";
 import { Chart } from "./chart.jsx";
 import { ConsumersStop } from "./consumers.tsx";
-import { bytes, count, duration, millis, plural, rate, time, unknown } from "./format.js";
+import { briefMillis, bytes, count, duration, plural, rate, time, unknown } from "./format.js";
 import { useLive } from "./live.js";
 import { Fixes, Level, Time } from "./parts.jsx";
 import { withConsumers } from "./report.ts";
@@ -117,6 +117,7 @@ function Finding({ finding, alone }) {
       )}
       {finding.why && <p>{finding.why}</p>}
       <Fixes fixes={finding.fixes} />
+      {finding.tab && <a href={link(finding.tab)}>Show the {finding.tab} rows</a>}
       {finding.link && <a href={finding.link.href}>{finding.link.text}</a>}
     </div>
   );
@@ -152,8 +153,8 @@ function Path({ status, polls }) {
       ) : (
         <Arrow
           moving={moving}
-          value={millis(latency?.p50)}
-          label={`p99 ${millis(latency?.p99)}`}
+          value={briefMillis(latency?.p50)}
+          label={`p99 ${briefMillis(latency?.p99)}`}
           title="From commit to storage in the stream: median and 99th percentile"
         />
       )}

@@ -85,7 +85,7 @@ export function Time({ at, both }) {
 
 const kinds = {
   command: "Run",
-  nats: "Run",
+  nats: "Run as the administrator of NATS",
   sql: "Run in the source database",
   config: "Set in tidegate.yaml",
   "pg_hba.conf": "Insert into pg_hba.conf, before all other lines",
