@@ -44,7 +44,7 @@ func (w *week) try(line string) (refusal string) {
 	var p *testkit.Process
 	var code int
 	run := func() {
-		p = w.sh.start(line)
+		p = w.startAsNATSUser(line)
 		code = p.Wait(w.t, 2*time.Minute)
 	}
 	if strings.Contains(line, "| psql") {
@@ -71,7 +71,7 @@ func (w *week) tryToStart(command, line string) (refusal string) {
 		line = "env TIDEGATE_HTTP_LISTEN=" + address + " " + line
 	}
 
-	p := w.sh.start("exec " + line)
+	p := w.startAsNATSUser("exec " + line)
 	w.running[command] = p
 	testkit.Eventually(w.t, time.Minute, func() bool {
 		if !p.Running() {

@@ -44,6 +44,7 @@ func TestFirstWeekNeedsNoSuperuser(t *testing.T) {
 			w.deliverAndWatch()
 			w.replaceLostSlot()
 			w.deleteOldRows()
+			w.discardParkedRow()
 			w.startAfresh()
 			w.uninstall()
 		})
@@ -61,6 +62,8 @@ type week struct {
 
 	// first is the command that has written the configuration, and grants the one that runs its SQL.
 	first, grants string
+	// natsUsers is the output of init --nats that the server has.
+	natsUsers string
 	// printed is the output of the last command that has ended.
 	printed string
 	// running has the commands that do not end, and addresses their HTTP ports, by the word after tidegate.

@@ -17,7 +17,7 @@ func (c *Conn) onDisconnect(h Hooks) nats.ConnErrHandler {
 		if !c.isClosed() {
 			c.log.Warn("nats connection lost", "error", err)
 		}
-		c.setDown(nats.ErrDisconnected)
+		c.setDown()
 		if h.Disconnected != nil {
 			h.Disconnected(err)
 		}
@@ -45,16 +45,8 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 			return
 		}
 		c.log.Warn("nats reported an error", "error", err)
-		if !errors.Is(err, nats.ErrPermissionViolation) {
-			return
-		}
-
-		refused := &RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused}
-		if h.Refused != nil {
-			h.Refused(refused)
-		}
-		if natsuser.RefusesReplies(err) { // Until a reconnect, each request would wait for its whole timeout.
-			c.setDown(refused)
+		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
+			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})
 		}
 	}
 }
@@ -71,10 +63,10 @@ func (c *Conn) setUp() {
 	c.up, c.down = context.WithCancelCause(context.Background())
 }
 
-func (c *Conn) setDown(why error) {
+func (c *Conn) setDown() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.down(why)
+	c.down(nats.ErrDisconnected)
 }
 
 // connected returns a context that also ends when the connection is lost, because answers are then lost too. context.Cause returns why it

@@ -59,13 +59,6 @@ func InboxAdvice(prefix string) string {
 	return BridgeIsRefused
 }
 
-// RefusesReplies reports whether err refuses the subscription at which the client gets the replies to all its requests. The server says so
-// only in its text, such as: Permissions Violation for Subscription to "_INBOX.x.*".
-func RefusesReplies(err error) bool {
-	_, subject, found := strings.Cut(err.Error(), `Subscription to "`)
-	return found && errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(subject, `.*"`)
-}
-
 // CheckInbox returns the server's refusal if the user of a new connection may not read replies. Each request would then wait for its whole
 // timeout. It returns nil if the server does not answer: the first request reports that.
 func CheckInbox(ctx context.Context, nc *nats.Conn) error {
