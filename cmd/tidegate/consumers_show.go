@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
@@ -33,6 +34,9 @@ func (c *inboxCmd) showAny(cmd *cobra.Command, args []string) error {
 		}
 		if _, err := c.showPosition(cmd.Context(), args[0], consumers.Inbox, consumers.Durable); err != nil {
 			c.settings.out.Say("Its position in the stream is not known: %s", screen.InLine(err.Error()))
+			if errors.Is(err, nats.ErrPermissionViolation) {
+				c.settings.out.Next(exitcode.Hint(err))
+			}
 		}
 		return nil
 	}

@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"context"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -124,7 +126,7 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 		return nil, err
 	}
 
-	f.asOperator = natsuser.MustNotPublish(natsuser.Name(conn.NATS()))
+	f.asOperator = natsuser.MustNotPublish(f.natsUser())
 	refusal := natsuser.CheckInbox(ctx, conn.NATS())
 	if refusal == nil {
 		return conn, nil
@@ -140,6 +142,15 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 		return nil, &publish.RefusedError{Doing: "use NATS", Err: refusal, Fix: natsuser.NeedsBridge}
 	}
 	return conn, nil
+}
+
+// natsUser returns the configured name of the NATS user. It is "" with a key, a JWT or a context.
+func (f *Facts) natsUser() string {
+	first, _, _ := strings.Cut(f.config.NATS.URL, ",")
+	if u, err := url.Parse(first); err == nil && u.User != nil {
+		return u.User.Username()
+	}
+	return f.config.NATS.User
 }
 
 // dialAsOperator returns a connection with the inbox of operators, or nil if the user may not read that inbox.

@@ -12,6 +12,10 @@ import (
 // checkOwner reports what run would find out about another owner of the source, the slot or the polled rows, or about
 // other message ids that they had.
 func checkOwner(ctx context.Context, f *Facts) []Finding {
+	if f.asOperator {
+		return one(couldNotCheck("whether the source has another owner, because this is not the bridge's user", nil, asBridge()))
+	}
+
 	err := start.OwnerError(ctx, f.source, f.sql, f.nats, f.server)
 	if err == nil {
 		err = earlier.In(f.source, f.nats).CheckIDs(ctx, f.sql)

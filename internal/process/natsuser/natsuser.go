@@ -4,7 +4,6 @@ package natsuser
 import (
 	"context"
 	"errors"
-	"net/url"
 	"strings"
 	"time"
 
@@ -31,14 +30,6 @@ const (
 
 // MustNotPublish reports whether name is that of the operator's or the consumer's user.
 func MustNotPublish(name string) bool { return name == Operator || name == Consumer }
-
-// Name returns the user name with which a connection has logged in. It is "" with a key or a JWT.
-func Name(nc *nats.Conn) string {
-	if u, err := url.Parse(nc.ConnectedUrl()); err == nil && u.User != nil {
-		return u.User.Username()
-	}
-	return nc.Opts.User
-}
 
 const operatorSuffix = ".operator"
 
