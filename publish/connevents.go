@@ -8,8 +8,6 @@ import (
 	"net"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 )
 
 func (c *Conn) onDisconnect(h Hooks) nats.ConnErrHandler {
@@ -34,6 +32,10 @@ func (c *Conn) onReconnect(h Hooks) nats.ConnHandler {
 	}
 }
 
+// bridgeIsRefused names the user to log in as, because more permissions for an operator or a consumer could let it publish events.
+const bridgeIsRefused = "log in to NATS as the bridge's user (tidegate in tidegate init --nats). If that user lacks the permission, " +
+	"grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs"
+
 // onError handles the errors that the client reports asynchronously. Only a missing permission reaches Hooks.Refused, and not one for an
 // optional request.
 func (c *Conn) onError(h Hooks) nats.ErrHandler {
@@ -46,7 +48,7 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		}
 		c.log.Warn("nats reported an error", "error", err)
 		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
-			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})
+			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: bridgeIsRefused})
 		}
 	}
 }
