@@ -56,12 +56,14 @@ func CheckInbox(ctx context.Context, nc *nats.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
+	earlier := nc.LastError() // an optional request may have been refused, which stops no command
+
 	// The client subscribes to a subject of this form for its requests. The server sends a refusal before it answers the flush.
 	if replies, err := nc.SubscribeSync(nc.NewInbox() + ".*"); err == nil {
 		_ = nc.FlushWithContext(ctx)
 		_ = replies.Unsubscribe()
 	}
-	if err := nc.LastError(); errors.Is(err, nats.ErrPermissionViolation) {
+	if err := nc.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, earlier) {
 		return err
 	}
 	return nil
