@@ -208,7 +208,7 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 		q.printAnswer(rows, refused, answered)
 	}
 	unanswered := "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows"
-	fix := "fix the cause and retry, or discard the rows; after a change of the configuration, restart the bridge first"
+	fix := "fix the cause and retry, or discard the rows; after a change of the configuration or of max_payload, restart the bridge first"
 	if q.action == parking.Forget {
 		unanswered = "the request is stored: start the bridge, upgrade it if it is older than this command, or read its log"
 		fix = "these rows stay in the bucket for the reasons printed; tidegate parked list --state discarded lists what is left"

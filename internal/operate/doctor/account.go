@@ -57,6 +57,9 @@ func (f *Facts) readAccount(ctx context.Context) {
 // checkAccount checks that the account has room for what run would create, and that what exists has room left.
 func checkAccount(ctx context.Context, f *Facts) []Finding {
 	all := f.fullStorage(ctx)
+	if f.asOperator && errors.Is(f.accountErr, nats.ErrPermissionViolation) {
+		return append(all, couldNotCheck("the account's limits, because this is not the bridge's user", nil, asBridge()))
+	}
 	if f.accountErr != nil {
 		return append(all, couldNotCheck("the account's limits", f.accountErr))
 	}

@@ -118,7 +118,7 @@ func slotChecks() []check {
 			checkSame,
 		},
 		{
-			"slot", "whether the slot is usable: right plug-in and database, not lost, not read by another program; while it is free, whether PostgreSQL can decode a temporary copy of it", "a lost slot cannot be recovered; a slot of another plug-in or database cannot be read",
+			"slot", "whether the slot is usable: right plug-in and database, not lost, not read by another program; while it is free, whether PostgreSQL can decode a temporary copy of it", "a lost slot has to be replaced; a slot of another plug-in or database cannot be read",
 			[]need{withSlot(), sql, server},
 			checkSlot,
 		},

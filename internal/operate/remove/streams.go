@@ -159,7 +159,7 @@ const closeGap = incident.Command + " --yes closes it, and publishes the rows th
 func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstream.StreamInfo) error {
 	how := ""
 	if s.Create {
-		how = "; --stream " + shquote.Word(s.Name) + " deletes it too"
+		how = "; --stream " + shquote.Word(s.Name) + " deletes it too, or after the uninstall, nats stream rm " + shquote.Word(s.Name)
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
 	return r.foreseeKept(ctx, info)
