@@ -265,11 +265,12 @@ func commandTexts(text string) []string {
 // TestMetricsExist compares with docs/metrics.md, which is generated from the registry.
 func TestMetricsExist(t *testing.T) {
 	metrics := read(t, "metrics.md")
+	otherNames := []string{"tidegate_parked", "tidegate_inbox", "tidegate_maintain", "tidegate_operator", "tidegate_consumer", "tidegate_admin"}
 	seen := 0
 	for _, p := range pages(t) {
 		for _, m := range code.FindAllStringSubmatch(p.text, -1) {
 			for _, name := range metricPattern.FindAllString(m[1], -1) {
-				if slices.Contains([]string{"tidegate_parked", "tidegate_inbox", "tidegate_maintain"}, name) || strings.Contains(m[1], "/") {
+				if slices.Contains(otherNames, name) || strings.Contains(m[1], "/") {
 					continue
 				}
 				if seen++; !strings.Contains(metrics, "| `"+name+"` |") {

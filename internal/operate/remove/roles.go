@@ -17,7 +17,9 @@ import (
 // except that of tidegate maintain ($4), which joins the owner of a partitioned outbox.
 // Before PostgreSQL 15, pg_shdepend has a row without an object for each built-in role, such as postgres.
 const dependencies = `
-WITH me AS (SELECT * FROM pg_roles WHERE rolname = $1),
+WITH me AS (
+    SELECT *, EXISTS (SELECT FROM pg_auth_members WHERE member = pg_roles.oid AND roleid = to_regrole('neon_superuser')) AS of_neon_console
+      FROM pg_roles WHERE rolname = $1),
 tables AS NOT MATERIALIZED (
     SELECT c.oid, c.relowner, nspname || '.' || relname = ANY($2) AS configured,
            nspname = 'tidegate_inbox' OR relname = 'spatial_ref_sys' OR (nspname, relname) = ('tidegate', 'parked') AS auxiliary
@@ -39,11 +41,12 @@ dependencies AS (
      WHERE refclassid = 'pg_authid'::regclass AND refobjid = (SELECT oid FROM me))`
 
 // otherUses returns the signs that the role serves more than the source, as clauses. It returns only those of the strongest kind.
-// A session of tidegate in this database is no such sign, because a pooler keeps it open after the bridge has stopped.
+// A session of tidegate in this database is no such sign, because a pooler keeps it open after the bridge has stopped. Nor are the rights
+// that Neon's console gives to every role, because the bridge's role has to be created there.
 const otherUses = dependencies + `
 SELECT use FROM (
     SELECT 1, CASE WHEN rolsuper THEN 'is a superuser' WHEN rolcreaterole THEN 'may create roles' ELSE 'may create databases' END
-      FROM me WHERE rolsuper OR rolcreaterole OR rolcreatedb
+      FROM me WHERE rolsuper OR (rolcreaterole OR rolcreatedb) AND NOT of_neon_console
     UNION
     SELECT 2, CASE WHEN identity IS NULL THEN 'has privileges or objects in database ' || (SELECT quote_ident(datname) FROM pg_database WHERE oid = dbid)
                    ELSE format('%s %s %s', CASE deptype WHEN 'o' THEN 'owns' WHEN 'a' THEN 'has privileges of its own on' ELSE 'is named in' END, type, identity) END
@@ -52,7 +55,7 @@ SELECT use FROM (
     SELECT 2, 'has the member ' || member::regrole FROM pg_auth_members WHERE roleid = (SELECT oid FROM me) GROUP BY member HAVING NOT bool_or(admin_option)
     UNION
     SELECT 2, 'is a member of role ' || roleid::regrole FROM pg_auth_members
-     WHERE member = (SELECT oid FROM me) AND roleid::regrole::text NOT IN ('pg_monitor', 'pg_signal_backend', 'rds_replication', 'rds_iam')
+     WHERE member = (SELECT oid FROM me) AND roleid::regrole::text NOT IN ('pg_monitor', 'pg_signal_backend', 'rds_replication', 'rds_iam', 'neon_superuser')
        AND NOT ($4 AND roleid IN (SELECT relowner FROM tables WHERE configured))
     UNION
     SELECT 3, format('has a session (pid %s, application %L)', pid, application_name) FROM pg_stat_activity
@@ -79,7 +82,8 @@ SELECT who, sql FROM (
     SELECT false, 'role ' || pg_get_userbyid(grantor), format('REVOKE ALL ON %s %s FROM %I', kind, string_agg(identity, ', ' ORDER BY identity), $1)
       FROM grants GROUP BY grantor, kind
     UNION ALL
-    SELECT true, CASE WHEN current_setting('server_version_num')::int < 160000 THEN 'a role with CREATEROLE' ELSE coalesce((
+    SELECT true, CASE WHEN of_neon_console THEN 'an administrator; or delete the role in Neon''s console'
+                      WHEN current_setting('server_version_num')::int < 160000 THEN 'a role with CREATEROLE' ELSE coalesce((
                SELECT 'role ' || min(a.rolname::text) FROM pg_roles a
                 WHERE a.rolcanlogin AND a.rolcreaterole AND NOT a.rolsuper AND pg_has_role(a.oid, me.oid, 'MEMBER WITH ADMIN OPTION')), 'a superuser') END,
            format('DROP ROLE %I', rolname)
