@@ -166,7 +166,7 @@ func TestRecoveryPageOpensWithTheTableOfRepairs(t *testing.T) {
 	}
 	_, sections, _ := strings.Cut(string(page), "\n## ")
 	first, _, _ := strings.Cut(sections, "\n## ")
-	wantAll(t, first, []string{"Which command repairs what\n", "| [`recover`]", "| [`replay`]", "| [`verify --repair`]", "| [`accept`]"})
+	wantAll(t, first, []string{"Which command repairs what\n", "**Use [`tidegate recover`]", "| [`replay --redeliver`]", "| [`verify --repair`]", "| [`accept`]"})
 }
 
 var manFolder = flag.String("man", "", "write the man pages into this folder")
