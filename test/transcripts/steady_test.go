@@ -33,6 +33,7 @@ var varying = []struct {
 	{regexp.MustCompile(`the result cannot be read: .*(?:\n {10,}.*)*`), "…"},         // it replaces those some time after NATS has stopped
 	{regexp.MustCompile(`\d+ checks  not checked`), "… checks  not checked"},          // these grow with each new check of doctor
 	{regexp.MustCompile(`\d+ ok, (\d+ warn, \d+ fail), \d+ unknown`), "… ok, $1, … unknown"},
+	{regexp.MustCompile(`\S+: connection reset by peer`), "the connection was closed"}, // a server that stops with unread data resets it
 	{regexp.MustCompile(`; full in \S+`), ""},
 	{regexp.MustCompile(`at most \d rows`), "at most 2 rows"},
 	{regexp.MustCompile(`has(\s+)2000\d{3}`), "has${1}2000384"},

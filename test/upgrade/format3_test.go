@@ -3,7 +3,6 @@ package upgrade_test
 import (
 	"encoding/json"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -188,7 +187,7 @@ func TestMappedOutboxOfFormat3Continues(t *testing.T) {
 	f := s.restoreStreams("mapped")
 	s.restoreRows(f)
 	s.checkShown(today, f)
-	records := s.records()
+	wantSameRecords := s.watchRecords()
 
 	s.insertMapped("later", retried, 20, 1)
 	s.insertMapped("next", "interrupted", 21, 1)
@@ -211,9 +210,7 @@ func TestMappedOutboxOfFormat3Continues(t *testing.T) {
 	if !strings.Contains(strings.Join(strings.Fields(out), " "), "not taken over 2 ") {
 		t.Errorf("verify does not leave out the two rows of the other relay:\n%s", out)
 	}
-	if now := s.records(); !slices.Equal(now, records) {
-		t.Errorf("the records of takeover and mapping are %q, want them unchanged: %q", now, records)
-	}
+	wantSameRecords()
 }
 
 // checkShown requires that a program shows the parked rows of a fixture as the release did.
@@ -236,15 +233,20 @@ func (s *system) insertMapped(key, aggregate string, second, bytes int) {
 		jsonb_build_object('order', $2::text, 'text', repeat('x', $4)))`, key, aggregate, second, bytes)
 }
 
-// records returns the key, revision and value of the record of the takeover and of the mapping.
-func (s *system) records() (all []string) {
+// watchRecords returns a check that the record of the takeover was not written, and that the mapping is the same: see watchMapping.
+func (s *system) watchRecords() (check func()) {
 	s.Helper()
-	for _, keys := range []string{"answer." + source + ".takeover.*", "poll." + source + ".mapping.*"} {
-		m, err := s.stream("KV_tidegate_parked").GetLastMsgForSubject(s.Context(), "$KV.tidegate_parked."+keys)
-		must(s, err)
-		all = append(all, m.Subject+" "+strconv.FormatUint(m.Sequence, 10)+" "+string(m.Data))
+	takeover := record{"tidegate_parked", "answer." + source + ".takeover.*"}
+	before := s.entry(takeover)
+	wantSameMapping := s.watchMapping(record{"tidegate_parked", "poll." + source + ".mapping.*"})
+
+	return func() {
+		s.Helper()
+		if now := s.entry(takeover); now.Sequence != before.Sequence {
+			s.Errorf("the takeover %s was replaced by %s", before.Data, now.Data)
+		}
+		wantSameMapping()
 	}
-	return all
 }
 
 // Two instances of the release shared four partitions, and were killed. One had been frozen, so its partitions are behind the others. An

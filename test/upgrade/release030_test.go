@@ -342,6 +342,9 @@ func (s *system) watchMapping(r record) (check func()) {
 				s.Errorf("the mapping %s was replaced by %s", stored.Data, write.Data)
 			}
 		}
+		if now := s.entry(r); now.Subject != stored.Subject || !reflect.DeepEqual(withoutMark(now.Data), withoutMark(stored.Data)) {
+			s.Errorf("the mapping %s is now %s in %s", stored.Data, now.Data, now.Subject)
+		}
 	}
 }
 

@@ -131,7 +131,7 @@ func TestDismissalOfRelease040IsRespected(t *testing.T) {
 	s.restoreRows(s.restoreStreams("dismissal"))
 	s.exec("SELECT setval('serial_outbox_id_seq', max(id)) FROM serial_outbox")
 	s.setOwnerSeen("poll", longAgo)
-	records := s.records()
+	wantSameRecords := s.watchRecords()
 
 	s.insertSerialRow("later", "0")
 	s.start(today, "run").WaitReady(t, timeout)
@@ -139,9 +139,7 @@ func TestDismissalOfRelease040IsRespected(t *testing.T) {
 	s.command(today, "verify")
 	s.command(today, "recover", "--yes")
 	s.awaitEventTypes("1", "first later")
-	if now := s.records(); !slices.Equal(now, records) {
-		t.Errorf("the records of takeover and mapping are %q, want them unchanged: %q", now, records)
-	}
+	wantSameRecords()
 
 	s.setField(gapRecord, "dismissed", nil)
 	s.checkEnd(s.start(today, "verify"), 3, "missing 1 ")
