@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -28,6 +29,7 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
+			env.Setenv("PLANTED_BUG", os.Getenv("PLANTED_BUG")) // test/mutants switches a planted bug on with it
 			if strings.HasPrefix(filepath.Base(env.WorkDir), "script-postgres") {
 				env.Setenv("DATABASE", postgres().Database(t))
 				env.Setenv("PLAIN", postgres().PlainDatabase(t))
