@@ -33,7 +33,7 @@ func (w *week) startAsNATSUser(line string) *testkit.Process {
 	return w.sh.start(fmt.Sprintf("export TIDEGATE_NATS_USER=%[1]s TIDEGATE_NATS_PASSWORD=%[1]s && %s", user, line))
 }
 
-// createNATSUsers gives the server only the printed users. The test's own connections have no login, and are the administrator's.
+// createNATSUsers gives the server only the printed users. The test's own connections send no login, so the server treats them as the administrator.
 func (w *week) createNATSUsers() {
 	w.t.Helper()
 	p := w.sh.start("tidegate init --nats 2>/dev/null")

@@ -104,6 +104,11 @@ func (a *Archiving) segmentOf(lsn decoder.LSN) decoder.LSN { return lsn - lsn%de
 // hasWork reports whether a complete segment waits. From must be known.
 func (a *Archiving) hasWork(wal decoder.LSN) bool { return a.From < a.segmentOf(wal) }
 
+// hasSameStatistics reports whether nothing was archived between two looks, and the statistics were not reset.
+func (a *Archiving) hasSameStatistics(other *Archiving) bool {
+	return a.Archived.Equal(other.Archived) && a.Reset.Equal(other.Reset)
+}
+
 // followArchiving returns the view's Archiving, completed by the result for the look before. Either may be nil.
 // If the server does not show which segments wait, those count that were completed since the first look.
 func followArchiving(before *Archiving, v *View) *Archiving {
@@ -112,7 +117,7 @@ func followArchiving(before *Archiving, v *View) *Archiving {
 	}
 	a := *v.Archiving
 
-	standsStill := before != nil && before.Archived.Equal(a.Archived) && before.Reset.Equal(a.Reset) && before.From <= v.WAL
+	standsStill := before != nil && a.hasSameStatistics(before) && before.From <= v.WAL
 	if standsStill {
 		a.Since = latest(a.Since, before.Since)
 	}

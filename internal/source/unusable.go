@@ -12,7 +12,7 @@ func IsUnusable(f *geometry.Feature) bool {
 	return f.Status == geometry.StatusInvalidCoordinates || f.Status == geometry.StatusUnsupported
 }
 
-// WhyUnusable returns why a geometry of the outbox is unusable, and what corrects that. sqlState is that of its lookup.Row.
+// WhyUnusable returns why a geometry of the outbox is unusable, and what corrects that. sqlState is the feature's lookup.Row.SQLState.
 func (o *Outbox) WhyUnusable(f *geometry.Feature, sqlState string) (cause, fix string) {
 	if sqlState != "" { // the server's message may quote the feature's data
 		return fmt.Sprintf("PostgreSQL fails to read their features (SQLSTATE %s)", sqlState),

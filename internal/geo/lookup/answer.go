@@ -102,7 +102,8 @@ const slowRead = validityTimeout / 2
 // an index, statements of its table get more time, and the row gets its check.
 func (s *session) answerSlow(ctx context.Context, r *Row) error {
 	key, began := r.statementKey(), time.Now()
-	withoutValidity := r.Table.sql(s.catalogs[key], s.catalogs[key].oneByOne, false)
+	c := s.catalogs[key]
+	withoutValidity := r.Table.sql(c.postgis, c.oneByOne, false)
 	if err := s.askPatiently(ctx, r, withoutValidity); err != nil {
 		return err
 	}

@@ -41,10 +41,11 @@ func (s *session) chooseForm(ctx context.Context, rows []*Row) (form, error) {
 // text returns the SQL of a statement, with the validity check.
 func (s *session) text(f form) string {
 	c := s.catalogs[f.statementKey]
+	source := c.oneByOne
 	if f.together {
-		return f.table.sql(c, c.layer.together("$1"), true)
+		source = c.layer.together("$1")
 	}
-	return f.table.sql(c, c.oneByOne, true)
+	return f.table.sql(c.postgis, source, true)
 }
 
 // statement returns the name of a prepared statement, and prepares it at first use. Behind a pooler the name is

@@ -36,17 +36,17 @@ const (
 //
 // It answers the first row, and further ones until their bytes reach $2. PostgreSQL takes one row at a time through all levels, and a setting
 // of the transaction carries the sum back to "admitted". A window function would unpack every geometry, also those beyond the limit.
-func (t *Table) sql(c catalog, source string, checkValidity bool) string {
+func (t *Table) sql(postgis, source string, checkValidity bool) string {
 	valid := "NULL::bool"
 	if checkValidity {
-		valid = c.postgis + ".ST_IsValid(flat)"
+		valid = postgis + ".ST_IsValid(flat)"
 	}
 	point := "ST_PointOnSurface"
 	if t.Point == geometry.Centroid {
 		point = "ST_Centroid"
 	}
 	return strings.NewReplacer(
-		"{source}", source, "{gis}", c.postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
+		"{source}", source, "{gis}", postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
 		"{assume}", strconv.Itoa(t.AssumeSRID), "{max}", strconv.Itoa(t.maxBytes()), "{point}", point, "{valid}", valid,
 	).Replace(`
 SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,

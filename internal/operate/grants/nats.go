@@ -73,7 +73,9 @@ func NATSAt(c *config.Config, api string) (*Permissions, error) {
 	p.Subscribe = []Subject{{Name: cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", For: "acknowledgements and API replies"}}
 
 	p.denyOthers(c, api)
-	p.Operator, p.Consumer, p.Administrator = operator(c, api), consumer(c, api), administrator()
+	p.Operator = operator(c, api)
+	p.Consumer = consumer(c, api)
+	p.Administrator = administrator()
 	return p, nil
 }
 
