@@ -183,6 +183,7 @@ func (w *week) readings(refusal string) []reading {
 			return errors.Join(w.grantFurther(refusal), w.repeatAs(line, role))
 		}},
 		{`Create role (\w+) in the console first`, w.createInConsole},
+		{`heroku pg:credentials:create --name (\w+)`, w.createWithCLI},
 		{`Repeat tidegate init --sql with (--role \w+)`, func(line *string, flag []string) error {
 			*line = strings.Replace(*line, "--sql", "--sql "+flag[1], 1)
 			return nil

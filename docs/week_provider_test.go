@@ -22,6 +22,11 @@ type brand string
 const (
 	neon        brand = "Neon"        // takes no hashed password
 	planetScale brand = "PlanetScale" // routes by the user name, as Supabase's shared pooler does
+	cloudSQL    brand = "Cloud SQL"   // lets an administrator without REPLICATION give it to others
+	azure       brand = "Azure"       // lets the administrator give REPLICATION to itself
+	render      brand = "Render"      // has its support give REPLICATION
+	timescale   brand = "Timescale"   // gives nobody REPLICATION
+	heroku      brand = "Heroku"      // creates roles only with its CLI, chooses their passwords, and closes the schema public to them
 )
 
 // branch is the suffix that every user name has on PlanetScale.
@@ -35,7 +40,52 @@ func (s *service) imitate(certs *testkit.Certs) {
 	case planetScale:
 		s.provide("CREATE ROLE pscale_superuser; GRANT pscale_superuser TO admin")
 		s.endpoint = s.startRouter(certs)
+	case cloudSQL:
+		s.provide("CREATE ROLE cloudsqlsuperuser; GRANT cloudsqlsuperuser TO admin")
+	case azure:
+		s.provide("CREATE ROLE azure_pg_admin; GRANT azure_pg_admin TO admin")
+	case timescale:
+		s.provide("CREATE ROLE tsdbadmin; GRANT tsdbadmin TO admin")
+	case heroku:
+		s.provide("REVOKE ALL ON SCHEMA public FROM PUBLIC; ALTER SCHEMA public OWNER TO admin")
+	case render:
 	}
+}
+
+// flag returns what the page adds to tidegate init for a provider that has no role by which it is recognized.
+func (b brand) flag() string {
+	return map[brand]string{heroku: " --provider heroku", render: " --provider render"}[b]
+}
+
+// lendReplication imitates Cloud SQL while roles are changed. Before PostgreSQL 16 that would take a superuser, so the user ends up polling.
+func (s *service) lendReplication() (takeBack func()) {
+	if s.Brand != cloudSQL || s.holds("current_setting('server_version_num')::int < 160000") {
+		return func() {}
+	}
+	s.provide("ALTER ROLE admin REPLICATION")
+	return func() { s.provide("ALTER ROLE admin NOREPLICATION") }
+}
+
+// askSupport has Render's support let the bridge's role replicate, once that exists.
+func (s *service) askSupport() {
+	if s.Brand == render && s.holds("to_regrole('tidegate') IS NOT NULL") {
+		s.provide("ALTER ROLE tidegate REPLICATION")
+	}
+}
+
+// allowsBeyondPostgres reports whether the provider lets a role run a statement that PostgreSQL itself would refuse.
+func (s *service) allowsBeyondPostgres(role, sql string) bool {
+	return s.Brand == azure && role == "admin" && strings.TrimSpace(sql) == "ALTER ROLE admin REPLICATION;"
+}
+
+// createWithCLI creates a role as Heroku's CLI does. The password of tidegate maintain is the one that the user's shell has.
+func (w *week) createWithCLI(_ *string, role []string) error {
+	if role[1] != "tidegate" {
+		w.provide("CREATE ROLE " + role[1] + " LOGIN PASSWORD 'hunter2'")
+		return nil
+	}
+	w.provide("CREATE ROLE tidegate LOGIN PASSWORD 'from the CLI'")
+	return os.WriteFile(filepath.Join(w.sh.dir, "tidegate.password"), []byte("from the CLI\n"), 0o600)
 }
 
 // createInConsole creates a role as Neon's console does, and puts its password where the advice says.
@@ -126,4 +176,15 @@ func route(client net.Conn, target string, secure *tls.Config) {
 		server.Close()
 	}()
 	_, _ = io.Copy(client, server)
+}
+
+// checkRuleWasUsed fails if the advice has led the user to polling or to the administrator's login, although the provider offers more.
+func (w *week) checkRuleWasUsed() {
+	hasSlot := w.holds("EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical')")
+	if (w.Brand == azure || w.Brand == render) && !hasSlot {
+		w.t.Errorf("the bridge polls on %s", w.Brand)
+	}
+	if w.Brand == heroku && w.bridgeRole() != "tidegate" {
+		w.t.Error("the bridge has no role of its own on Heroku")
+	}
 }

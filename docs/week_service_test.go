@@ -71,6 +71,19 @@ func drawCircumstances(seed int) circumstances {
 	case 2:
 		c.Brand = planetScale
 	}
+
+	switch seed { // from seed 9 on, these obstacles come again without these rules
+	case 3:
+		c.Brand, c.Administrator = cloudSQL, createsRoles
+	case 4:
+		c.Brand, c.Polls = timescale, false // init has to choose polling
+	case 6:
+		c.Brand = render
+	case 7:
+		c.Brand, c.Administrator = azure, createsRoles
+	case 8:
+		c.Brand = heroku
+	}
 	return c
 }
 
@@ -183,8 +196,10 @@ func (s *service) administer(do func()) {
 	if s.holds(member) {
 		s.provide("ALTER ROLE tidegate NOREPLICATION")
 	}
+	defer s.lendReplication()()
 	do()
 	s.checkNoHashWasSent()
+	s.askSupport()
 	if s.holds(member) {
 		s.provide("ALTER ROLE tidegate REPLICATION")
 	}
@@ -198,6 +213,10 @@ func (s *service) runAs(role, sql string) (err error) {
 	}
 
 	s.t.Logf("as %s: %s", role, sql)
+	if s.allowsBeyondPostgres(role, sql) {
+		s.provide(sql)
+		return nil
+	}
 	s.administer(func() {
 		var conn *pgx.Conn
 		if conn, err = pgx.Connect(s.t.Context(), s.provider); err != nil {

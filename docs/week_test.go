@@ -102,6 +102,8 @@ func newWeek(t *testing.T, c circumstances) *week {
 	}
 	w.page = strings.NewReplacer(
 		"http://127.0.0.1:8080", application.URL,
+		"$ tidegate init --sql", "$ tidegate init --sql"+c.Brand.flag(),
+		"--password-file tidegate.password", "--password-file tidegate.password"+c.Brand.flag(),
 		"127.0.0.1:9465", w.addresses["monitor"],
 		"postgres://tidegate_maintain@db.example.com/app?sslmode=require", w.loginAt(w.endpoint, "tidegate_maintain"),
 	).Replace(read(t, "providers.md"))
@@ -141,6 +143,7 @@ func (w *week) publishFirstEvents() {
 	w.do(commands[3])
 	w.write("0")
 	w.audit()
+	w.checkRuleWasUsed()
 }
 
 func (w *week) deliverAndWatch() {
@@ -180,7 +183,9 @@ func (w *week) deleteOldRows() {
 		w.do("tidegate maintain")
 	} else {
 		named := strings.NewReplacer("tidegate_maintain", role+"_maintain")
-		w.do(regexp.MustCompile(`'\\password (\w+)'`).ReplaceAllString(named.Replace(commands[2]), `"ALTER ROLE $1 PASSWORD 'hunter2'"`))
+		if w.Brand != heroku { // which has chosen the password
+			w.do(regexp.MustCompile(`'\\password (\w+)'`).ReplaceAllString(named.Replace(commands[2]), `"ALTER ROLE $1 PASSWORD 'hunter2'"`))
+		}
 		w.do(named.Replace(commands[3]))
 	}
 

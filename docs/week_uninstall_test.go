@@ -22,7 +22,8 @@ func (w *week) uninstall() {
 
 	w.try(submatch("(?s)\n## Uninstall\n.*?`(tidegate remove --yes \\w+)`", read(w.t, "deploy.md")))
 	for _, item := range printedStatements.FindAllStringSubmatch(w.printed, -1) {
-		if strings.Contains(item[1], "Neon's console") {
+		byHerokusCLI := w.Brand == heroku && strings.Contains(item[2], "DROP ROLE") // as providers.md says
+		if byHerokusCLI || strings.Contains(item[1], "Neon's console") {
 			testkit.Exec(w.t, w.provider, item[2])
 		} else if err := w.runAsNamed(nil, item); err != nil {
 			w.t.Fatalf("as %s: %s: %v", item[1], item[2], err)

@@ -21,7 +21,7 @@ func (s *script) login() {
 	if s.provider.role == bySupport {
 		s.comment("The service's support adds REPLICATION.")
 	}
-	s.administer(s.byService(s.replicatingRole), s.withoutAdministrator()...)
+	s.administer(s.byService(s.replicatingRole), append([]string{replicateOnAzure()}, s.withoutAdministrator()...)...)
 	s.sql("%s", s.letConnect(s.role))
 }
 
@@ -55,9 +55,31 @@ func (s *script) pollingRole() {
 // plainRole returns the statements that create a role which may only log in, if an SQL condition holds.
 func (s *script) plainRole(condition, name, password string) string {
 	if s.provider.role == byConsole && s.provider.noSlots {
-		return stopIf(condition, "create role % with the service's own tool first", name)
+		return fmt.Sprintf("IF %s THEN\n    RAISE EXCEPTION 'cannot create role %%: only Heroku can', %s USING HINT = %s;\n  END IF;",
+			condition, pgquote.Literal(name), s.createOnHeroku(name))
 	}
 	return change(condition, roleAdmin, "CREATE ROLE "+pgquote.Ident(name)+" LOGIN"+password)
+}
+
+// createOnHeroku returns an SQL expression for the advice on how to get a role there.
+func (s *script) createOnHeroku(role string) string {
+	name := copyable(role, "<role>")
+	lines := []string{
+		pgquote.Literal("Create it, then run this script again: heroku pg:credentials:create --name " + name),
+		pgquote.Literal("Heroku chooses the password. To see it: heroku pg:credentials:url --name " + name),
+	}
+	if role == s.role {
+		lines = append(lines, pgquote.Literal("Write that password to the file of postgres.password_file. An Essential plan cannot create roles."))
+		lines = append(lines, s.withoutAdministrator()...)
+	}
+	return joinLines(lines)
+}
+
+// replicateOnAzure returns an SQL expression for a line that tells Azure's administrator how to get REPLICATION. It is NULL for other roles.
+func replicateOnAzure() string {
+	const advice = "On Azure, as %1$I, run: ALTER ROLE %1$I REPLICATION; and then run this script again."
+	isAdministrator := "pg_has_role(to_regrole(" + pgquote.Literal(OwnRole("azure")) + "), 'MEMBER')"
+	return when(isAdministrator+" AND NOT "+runnerHas("rolreplication"), "format("+pgquote.Literal(advice)+", current_user)")
 }
 
 // missing returns the condition that a role does not exist.
