@@ -196,7 +196,7 @@ func (w *week) readings(refusal string) []reading {
 		{`run this as role (\w+), and then repeat this command: (.*)`, w.runAsNamed},
 		{`fix: as ([\w' ]+), run:((?:\n +fix: ` + statement + `.*)+)`, w.runAsNamed},
 		{`Have (.*) run this, then run this \w+ again:\n((?:\s*` + statement + `.*;\n)+)`, w.runAsNamed},
-		{`as ([\w' ]+), run: ((?:` + statement + `[^;\n]+;? ?)+)`, w.runAsNamed},
+		{`as ([\w' ]+), run: ((?:` + statement + `(?:[^;.\n]|\.\S)+;? ?)+)`, w.runAsNamed}, // up to the end of the sentence
 		{`raise max_\w+|set the parameter`, func(*string, []string) error { return errOutOfReach }},
 		{`postgres\.replication_url`, w.connectDirectly},
 		{`source\.kind: poll`, w.pollInstead},
