@@ -71,6 +71,9 @@ func addMessage(facts *screen.Facts, x *explain.Explanation, shown int) {
 		facts.Add("message", "none: %s", x.Refused)
 	default:
 		facts.AddAll("refused", x.Refused)
+		if x.ExceedsLimit {
+			facts.Add("note", "a message's size counts its body and its headers. Each attempt to publish adds its own headers to those below, so tidegate parked and a retry may report more bytes")
+		}
 		if x.Left != "" {
 			facts.Add("left", "%s, where a message with action left is published first, Nats-Msg-Id %s%s", screen.Printable(x.Left), screen.Printable(x.MsgID), event.LeftMark)
 		}

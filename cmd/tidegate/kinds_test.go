@@ -72,7 +72,7 @@ func TestIncompleteRecoveryEndsWithItsReason(t *testing.T) {
 	r := &recovery.Recovery{Plan: plan}
 	for _, step := range plan.Steps {
 		if step.Action == incident.CreateStream {
-			printStep(out, r, step, nil)
+			(&planText{out: out}).printStep(r, step, &recovery.Result{})
 		}
 	}
 	r.Steps = nil

@@ -162,7 +162,7 @@ func newParkedListCmd(s *settings) *cobra.Command {
 			if *asJSON {
 				return printParkedJSON(cmd.OutOrStdout(), chosen, int(*limit))
 			}
-			listParked(s.out, chosen, int(*limit), f != parkedFilter{} || cmd.Flags().Changed("state"))
+			listParked(s.out, s.errs, chosen, int(*limit), f != parkedFilter{} || cmd.Flags().Changed("state"))
 			return nil
 		})
 	}
@@ -182,9 +182,9 @@ func printParkedJSON(w io.Writer, all []*parking.Row, limit int) error {
 	return printJSON(w, map[string]any{"rows": render.Rows(shown), "more": more})
 }
 
-// listParked prints the result of parked list. In a pipe, that is only the table, if there are rows. Unless filtered is set, all holds exactly the
-// parked and the waiting rows.
-func listParked(out *screen.Screen, all []*parking.Row, limit int, filtered bool) {
+// listParked prints the result of parked list. A pipe gets only the table if there are rows, and the next step then goes to errs.
+// Unless filtered is set, all holds exactly the parked and the waiting rows.
+func listParked(out, errs *screen.Screen, all []*parking.Row, limit int, filtered bool) {
 	waiting := len((&parkedFilter{}).choose(all, string(parking.Waiting)))
 	switch {
 	case len(all) == 0 && filtered:
@@ -200,8 +200,13 @@ func listParked(out *screen.Screen, all []*parking.Row, limit int, filtered bool
 		out.Verdict(screen.Doubtful, "", slotmonitor.ParkedText(len(all), waiting)+".")
 	}
 	printParked(out, all, limit)
-	if i := slices.IndexFunc(all, func(r *parking.Row) bool { return r.State == parking.Parked }); i >= 0 && out.IsTerminal() {
-		out.Next(fmt.Sprintf("tidegate parked show %d", all[i].Queue))
+
+	advice := errs
+	if out.IsTerminal() {
+		advice = out
+	}
+	if i := slices.IndexFunc(all, func(r *parking.Row) bool { return r.State == parking.Parked }); i >= 0 {
+		advice.Next(fmt.Sprintf("tidegate parked show %d", all[i].Queue))
 	}
 }
 

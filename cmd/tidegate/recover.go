@@ -76,7 +76,7 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 	var r *recovery.Recovery
 	text := &planText{out: s.out, yes: yes}
 	o.Progress = s.showProgress
-	o.OnDone = func(step incident.Step, done *recovery.Result) { printStep(s.out, r, step, done) }
+	o.OnDone = func(step incident.Step, done *recovery.Result) { text.printStep(r, step, done) }
 	o.OnPlan = func() {
 		s.out.Say("That has shown more, so the plan changes.")
 		text.printVerdict(r)
@@ -84,7 +84,7 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 	}
 	o.OnlyPlan = !yes
 	o.OnWhole = text.noteWhyWhole
-	o.OnFlow = func() { s.out.Done(flowsAgain) }
+	o.OnFlow = func() { s.out.Done(flowsMeanwhile) }
 	o.OnMore = func(more recovery.More) { printMore(s.out, r, more) }
 
 	defer s.working("checking the slot and the streams")()

@@ -23,6 +23,7 @@ type planText struct {
 	hasVerdict bool
 	whyWhole   string   // waits for the verdict
 	printed    []string // incidents, numbers and caveats
+	published  int64    // rows that earlier lines have reported
 }
 
 // isNew reports whether a sentence is not printed yet, and notes it as printed.
@@ -65,17 +66,20 @@ func (t *planText) printDetails(r *recovery.Recovery) {
 	if t.whyWhole != "" {
 		t.noteWhyWhole(t.whyWhole)
 	}
-	printAllCosts(t.out, r.Plan, &r.State, t.isNew)
-
-	switch {
-	case len(r.Steps) == 0:
-	case t.yes && !r.Blocked():
+	if t.yes && !r.Blocked() {
+		printAllCosts(t.out, r.Plan, &r.State, t.isNew)
 		t.out.HeadingOfDone("Steps:")
-	default:
-		printSteps(t.out, "Nothing was changed. Recovery steps:", r.Steps)
-		if slices.ContainsFunc(r.Happened, mayBeReset) {
-			t.out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
-		}
+		return
+	}
+
+	brief := r.Brief(&r.State)
+	printAllCosts(t.out, brief, &r.State, t.isNew)
+	if len(brief.Steps) == 0 {
+		return
+	}
+	printSteps(t.out, "Nothing was changed. Recovery steps:", brief.Steps)
+	if slices.ContainsFunc(r.Happened, mayBeReset) {
+		t.out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
 	}
 }
 
@@ -92,16 +96,22 @@ func printWhyWhole(out *screen.Screen, why string) {
 	out.Say("All rows are compared before new events flow, because %s.", why)
 }
 
-const flowsAgain = "New events flow again. A bridge that you start now takes over when this command ends"
+// flowsMeanwhile is also true if no bridge runs, because the command then runs one of its own.
+const flowsMeanwhile = "New events flow while this command runs. After that they need a bridge, which you can start now"
 
 // printMore prints what a step has added to the plan.
 func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 	lacks := func(c missing.Counts) bool { return c.Missing+c.LeftOut > 0 }
-	if !slices.ContainsFunc(more.Tables, lacks) && len(more.Happened)+len(more.Lost)+len(more.Twice) == 0 {
+	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
+	losses, checks := costs.Losses(&r.State)
+	isWorse := slices.ContainsFunc(more.Tables, lacks) || len(more.Happened)+len(losses)+len(more.Twice) > 0
+	if !isWorse && len(checks) == 0 {
 		return
 	}
 
-	out.Say("The comparison of all rows has shown more.")
+	if isWorse {
+		out.Say("The comparison of all rows has shown more.")
+	}
 	for _, i := range more.Happened {
 		out.Verdict(screen.Bad, "", sentence(i.What))
 	}
@@ -110,7 +120,6 @@ func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 			out.Say("Stream %s lacks %s of %s, which consumers may get after newer events.", c.Stream, units.Rows(c.Missing+c.LeftOut), c.Table)
 		}
 	}
-	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
 	printAllCosts(out, &costs, &r.State, func(string) bool { return true }) // these are further rows, even if their number is the same
 	out.HeadingOfDone("Further steps:")
 }
@@ -187,7 +196,8 @@ func printSteps(out *screen.Screen, heading string, steps []incident.Step) {
 
 // printStep prints a step that is done. done is the result so far. A Repair prints nothing, because the Verify that always follows it reports the
 // published rows.
-func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, done *recovery.Result) {
+func (t *planText) printStep(r *recovery.Recovery, step incident.Step, done *recovery.Result) {
+	out := t.out
 	switch step.Action {
 	case incident.FixPublication:
 		out.Done("Corrected the publication: %s", pgquote.Printable(step.SQL))
@@ -199,7 +209,15 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 		out.Done("Dropped slot %s", r.State.SlotName)
 	case incident.Replay:
 		out.Done("Created slot %s again", r.State.SlotName)
+		if done.Published > t.published {
+			out.Done("%s", t.notePublished(done))
+		}
 	case incident.Verify:
+		if n := done.Published - t.published; n > 0 {
+			out.Done("%s; consumers may get %s after newer events", t.notePublished(done), units.Agree(n, "it", "them"))
+		} else if done.Published == 0 {
+			out.Done("%s", t.notePublished(done))
+		}
 		printVerified(out, r, done)
 	case incident.DismissDeleted:
 		out.Done("Ended the report of the deleted rows")
@@ -207,12 +225,17 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 	}
 }
 
-func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
-	late := ""
-	if done.Published > 0 && r.Has(incident.Repair) {
-		late = "; consumers may get " + units.Agree(done.Published, "it", "them") + " after newer events"
+// notePublished returns the sentence about the published rows that no earlier line has reported, and notes them as reported.
+func (t *planText) notePublished(done *recovery.Result) string {
+	rows := units.Rows(done.Published)
+	if t.published > 0 {
+		rows = units.Count(done.Published-t.published, "more row", "more rows")
 	}
-	out.Done("Published %s from the outboxes%s", units.Rows(done.Published), late)
+	t.published = done.Published
+	return "Published " + rows + " from the outboxes"
+}
+
+func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
 	for i := range done.Verified {
 		c := &done.Verified[i]
 		text := fmt.Sprintf("Compared %s with stream %s: %s, %d missing", c.Table, c.Stream, units.Rows(c.Rows), c.Missing)

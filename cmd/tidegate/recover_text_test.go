@@ -35,6 +35,33 @@ func TestRecoverBeginsWithTheVerdictAndRepeatsNothing(t *testing.T) {
 	}
 }
 
+func TestRecoverReportsEachPublishedRowOnceAndInOrder(t *testing.T) {
+	var printed strings.Builder
+	out, _, _ := screen.New(&printed, &printed)
+	text, r := &planText{out: out}, &recovery.Recovery{Plan: &incident.Plan{}}
+	r.State.SlotName = "s"
+
+	text.printStep(r, incident.Step{Action: incident.Replay}, &recovery.Result{Published: 2})
+	text.printStep(r, incident.Step{Action: incident.Verify}, &recovery.Result{Published: 3})
+
+	want := "Created slot s again\nPublished 2 rows from the outboxes\nPublished 1 more row from the outboxes; consumers may get it after newer events\n"
+	if printed.String() != want {
+		t.Errorf("got\n%swant\n%s", &printed, want)
+	}
+}
+
+func TestRecoverAnnouncesMoreOnlyForALossOrARepeat(t *testing.T) {
+	for kind, want := range map[string]bool{"done_before": false, "dismissed": true} {
+		var printed strings.Builder
+		out, _, _ := screen.New(&printed, &printed)
+		more := recovery.More{Plan: incident.Plan{Lost: []incident.Cost{{Kind: kind, What: "the caveat"}}}}
+		printMore(out, &recovery.Recovery{Plan: &incident.Plan{}}, more)
+		if strings.Contains(printed.String(), "shown more") != want || !strings.Contains(printed.String(), "the caveat") {
+			t.Errorf("%s:\n%s", kind, &printed)
+		}
+	}
+}
+
 func TestVerifySplitsLateMessagesThatItsVerdictCountsInPart(t *testing.T) {
 	if note := describeLate(&missing.Counts{Late: 10, Republished: 8}); !strings.HasPrefix(note, "8 from a repair or a replay, and 2 from parked rows") {
 		t.Error(note)

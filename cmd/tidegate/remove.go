@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -81,17 +82,18 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		if acts {
 			err = r.Apply(cmd.Context(), func(step *remove.Step) { s.out.Done("Removed %s", step.What) })
 		}
+		advice := adviseOnPlan(cmd, &r.Plan)
 		if s.json {
-			return cmp.Or(printJSON(cmd.OutOrStdout(), r.Plan), err, removalExitError(&r.Plan, *yes, acts))
+			return cmp.Or(printJSON(cmd.OutOrStdout(), r.Plan), err, removalExitError(&r.Plan, *yes, acts, advice))
 		}
 		if err != nil {
 			return err
 		}
 
 		printRemovalVerdict(s.out, &r.Plan, acts)
-		s.out.Next(nextOfRemoval(&r.Plan, *yes, acts))
-		err = s.conclude(removalExitError(&r.Plan, *yes, acts))
-		printRemoval(s.out, &r.Plan, acts)
+		s.out.Next(nextOfRemoval(&r.Plan, *yes, acts, advice))
+		err = s.conclude(removalExitError(&r.Plan, *yes, acts, advice))
+		printRemoval(s.out, &r.Plan, *yes, acts)
 		return err
 	}
 	return cmd
@@ -124,12 +126,12 @@ func (f removalScope) read(ctx context.Context, cfg *config.Config, log *slog.Lo
 	return remove.ReadReset(ctx, cfg, log, url)
 }
 
-// nextOfRemoval returns the next step, or "" if there is none or removalExitError has it.
-func nextOfRemoval(p *remove.Plan, yes, acted bool) string {
+// nextOfRemoval returns the next step, or "" if there is none or removalExitError has it. advice is that of adviseOnPlan.
+func nextOfRemoval(p *remove.Plan, yes, acted bool, advice string) string {
 	isReset := p.SetUp != nil
 	switch {
 	case !yes && (len(p.Steps) > 0 || isReset):
-		return adviseOnPlan(p)
+		return advice
 	case !isReset || !acted || len(openSteps(p)) > 0:
 		return ""
 	case p.SetUp.Unfit:
@@ -138,13 +140,17 @@ func nextOfRemoval(p *remove.Plan, yes, acted bool) string {
 	return "start the bridge with tidegate run, and then the consumers"
 }
 
-// adviseOnPlan says how a plan is carried out.
-func adviseOnPlan(p *remove.Plan) string {
+// adviseOnPlan says how a plan is carried out. An uninstall gets a forced command to copy only if the named streams' messages are all that
+// is at risk. Another risk may mean that the source belongs to another environment.
+func adviseOnPlan(cmd *cobra.Command, p *remove.Plan) string {
 	switch {
 	case len(p.Risks) == 0:
 		return "repeat this command with --yes " + p.Source
 	case p.SetUp != nil:
 		return "if this is production, or events matter, use tidegate recover. If both servers are for development, run this command with --yes " + p.Source + " --force"
+	case len(p.Risks) == len(p.WithMessages):
+		return "--force deletes the messages in " + strings.Join(p.WithMessages, ", ") + " for good, also those that a consumer has not read. If none is needed, run: " +
+			sameCommand(cmd, "yes", "force") + " --yes " + p.Source + " --force"
 	}
 	return "to uninstall, resolve the risks, or accept them as tidegate remove --help says. To go on publishing after an incident, use tidegate recover" +
 		incident.AfterReset
@@ -152,10 +158,10 @@ func adviseOnPlan(p *remove.Plan) string {
 
 // removalExitError returns the error that carries the exit code. acted means that the plan was applied, so yes without it means that risks were
 // not accepted. Printing a plan is never an error.
-func removalExitError(p *remove.Plan, yes, acted bool) error {
+func removalExitError(p *remove.Plan, yes, acted bool, advice string) error {
 	switch {
 	case yes && !acted:
-		return usage("remove: nothing was removed, because the plan has risks", adviseOnPlan(p))
+		return usage("remove: nothing was removed, because the plan has risks", advice)
 	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
 		hint := `do the steps marked "you"`
 		if p.SetUp != nil {
@@ -190,7 +196,11 @@ func printRemovalVerdict(out *screen.Screen, p *remove.Plan, acted bool) {
 }
 
 // printRemoval prints the plan or, if acted is set, what is left of it. The steps that are done were printed as they ended.
-func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
+func printRemoval(out *screen.Screen, p *remove.Plan, yes, acted bool) {
+	if p.DeliverPID != 0 && len(p.Steps) > 0 {
+		out.Say("tidegate deliver is connected to this database (pid %d). Stop it if it reads the events of this source.", p.DeliverPID)
+	}
+
 	open := openSteps(p)
 	if !acted {
 		printServers(out, p.SetUp)
@@ -208,19 +218,32 @@ func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
 		printRemovalStep(out, step, risky)
 	}
 
+	kept := p.KeptAt(momentOf(p, yes, acted))
 	isUninstalling := p.SetUp == nil && (acted || len(p.Steps) == 0)
 	if isUninstalling {
 		printUninstall(out, p)
 		printList(out, "If you start afresh instead:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
-		printList(out, "Kept:", p.Kept)
+		printList(out, "Kept:", kept)
 		return
 	}
 
 	if p.SetUp != nil && !acted {
 		printList(out, "To set up:", []string{"role " + p.SetUp.Role + ", its grants, and the publication or indexes, as in tidegate init --sql"})
 	}
-	printList(out, "Kept:", p.Kept)
+	printList(out, "Kept:", kept)
 	printList(out, "At a new start:", p.NextStart)
+}
+
+func momentOf(p *remove.Plan, yes, acted bool) remove.Moment {
+	switch {
+	case len(p.Steps) == 0:
+		return remove.NothingLeft
+	case acted:
+		return remove.Applied
+	case yes:
+		return remove.Refused
+	}
+	return remove.Planned
 }
 
 func printRemovalStep(out *screen.Screen, step remove.Step, risky bool) {

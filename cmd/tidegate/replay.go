@@ -215,7 +215,7 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 	out := f.settings.out
 	o := verify.RepairOptions{Rate: f.rate, OnPublished: f.showPublished}
 	o.Progress = f.settings.showProgress
-	o.OnCaughtUp = sync.OnceFunc(func() { out.Say(flowsAgain + ".") })
+	o.OnCaughtUp = sync.OnceFunc(func() { out.Say(flowsMeanwhile + ".") })
 	o.Timeout = verify.CatchUp
 	if cmd.Flags().Changed("timeout") {
 		o.Timeout = f.timeout

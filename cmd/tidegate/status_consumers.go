@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -20,16 +21,18 @@ func printConsumersInTrouble(out *screen.Screen, d *consumers.Digest) {
 	}
 }
 
-// addConsumers adds how many consumers are in trouble, or that some cannot be seen.
+// addConsumers adds how many consumers are in trouble, or that some cannot be seen. The digest is the bridge's last look, so a grant
+// that was made since then does not show yet.
 func addConsumers(facts *screen.Facts, d *consumers.Digest) {
+	unknown := "was not known when the bridge looked " + age(time.Since(d.At)) + " ago; tidegate consumers looks now"
 	if d.InTrouble == 0 {
 		if d.Incomplete {
-			facts.Add("consumers", "the state of some is not known; tidegate consumers says why")
+			facts.Add("consumers", "the state of some %s", unknown)
 		}
 		return
 	}
 	facts.Add("consumers", "%d of %d in trouble, which does not change the bridge's level", d.InTrouble, d.Total)
 	if d.Incomplete {
-		facts.Add("", "the state of others is not known")
+		facts.Add("", "the state of others %s", unknown)
 	}
 }

@@ -85,6 +85,18 @@ func (p *Plan) Has(a Action) bool {
 	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Action == a })
 }
 
+// Brief returns the plan without what a reader of its steps does not need. A last comparison that only checks the result is left out.
+// If that comparison covers the older rows, it stays, and the notes that these rows are not compared yet are left out.
+func (p *Plan) Brief(s *State) *Plan {
+	brief := *p
+	if s.OnlyGap && p.Has(Verify) {
+		brief.Lost = slices.DeleteFunc(slices.Clone(p.Lost), func(c Cost) bool { return c.Kind == "not_compared" && c.Table != "" })
+	} else {
+		brief.Steps = slices.DeleteFunc(slices.Clone(p.Steps), func(step Step) bool { return step.Action == Verify })
+	}
+	return &brief
+}
+
 // happened returns the incidents that a state shows. Missing rows are an incident of their own only if no other explains them.
 // It leaves out deleted rows and unpublished tables: Make adds those last, because they call for no replay or repair.
 func happened(s *State) []Incident {

@@ -216,21 +216,33 @@ func (s *Source) NATSConfig() publish.Config {
 // DialNATS connects to NATS. The caller closes the connection.
 // A caller without Hooks.Refused would see only timeouts if its user may not read replies. It gets a *publish.RefusedError instead.
 func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, error) {
-	conn, err := s.DialFencedNATS(ctx, h, nil)
-	if err != nil || h.Refused != nil {
-		return conn, err
+	if h.Refused != nil {
+		return s.dial(ctx, h, nil)
+	}
+	return s.dialAndCheck(ctx, h, nil, natsuser.InboxAdvice(s.Config.NATS.InboxPrefix))
+}
+
+// DialFencedNATS is DialNATS for a bridge, with a publish.Config.Fence. It always fails if the user may not read replies.
+func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func() error) (*publish.Conn, error) {
+	return s.dialAndCheck(ctx, h, fence, natsuser.BridgeIsRefused)
+}
+
+// dialAndCheck connects, and returns a *publish.RefusedError with the advice fix if the user may not read replies.
+func (s *Source) dialAndCheck(ctx context.Context, h publish.Hooks, fence func() error, fix string) (*publish.Conn, error) {
+	conn, err := s.dial(ctx, h, fence)
+	if err != nil {
+		return nil, err
 	}
 
 	if err := natsuser.CheckInbox(ctx, conn.NATS()); err != nil {
 		conn.Close()
-		return nil, &publish.RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.InboxAdvice(s.Config.NATS.InboxPrefix)}
+		return nil, &publish.RefusedError{Doing: "use NATS", Err: err, Fix: fix}
 	}
 	return conn, nil
 }
 
-// DialFencedNATS is DialNATS with a publish.Config.Fence.
-// fence may be nil. A refused login is retried only if a credential comes from a file, which may have changed meanwhile.
-func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func() error) (conn *publish.Conn, err error) {
+// dial connects. fence may be nil. A refused login is retried only if a credential comes from a file, which may have changed meanwhile.
+func (s *Source) dial(ctx context.Context, h publish.Hooks, fence func() error) (conn *publish.Conn, err error) {
 	n := s.Config.NATS
 	inFiles := n.CredsFile != "" || n.NKeyFile != "" || slices.ContainsFunc([]string{"nats.url", "nats.password", "nats.token"}, s.Config.InFile)
 	err = login.Retry(ctx, func(err error) bool {

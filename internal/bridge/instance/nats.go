@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -35,11 +34,6 @@ func (r *Resources) DialNATS(ctx context.Context) error {
 	if err != nil {
 		retire()
 		return errorpolicy.FromNATS(err)
-	}
-	if err := natsuser.CheckInbox(ctx, conn.NATS()); err != nil {
-		retire()
-		conn.Close()
-		return errorpolicy.FromNATS(&publish.RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})
 	}
 
 	r.Conn = conn

@@ -62,7 +62,7 @@ func (r *run) logIn(ctx context.Context, next *pgx.ConnConfig) error {
 		next.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
 	if next.RuntimeParams["application_name"] == "" {
-		next.RuntimeParams["application_name"] = "tidegate_deliver"
+		next.RuntimeParams["application_name"] = receiver.DeliverSession
 	}
 	return nil
 }

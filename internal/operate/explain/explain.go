@@ -41,6 +41,8 @@ type Explanation struct {
 	Left string
 	// Refused is why the row cannot be published as it is, or "".
 	Refused string
+	// ExceedsLimit is set if Refused is about the size of the message.
+	ExceedsLimit bool
 
 	IsKey   bool // ID is a key of a published table. Copies are then its last messages, and there is no Message.
 	InTable bool
@@ -224,6 +226,8 @@ func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
 	}
 	if r.Unpublishable != nil {
 		x.out.Refused = parking.Readable(r.Unpublishable.Error())
+		limit, isLimit := errors.AsType[*publish.LimitError](r.Unpublishable)
+		x.out.ExceedsLimit = isLimit && limit.Limit > 0
 	}
 	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) && r.Pub.Msg.Subject != "" {
 		x.out.Message = &r.Pub.Msg

@@ -42,6 +42,33 @@ type Plan struct {
 	Unproven bool `json:"-"`
 	// SetUp is nil unless the plan is that of a reset.
 	SetUp *SetUp `json:"set_up,omitempty"`
+
+	// WithMessages names the streams to delete that hold messages. Each is one of the Risks.
+	WithMessages []string `json:"-"`
+	// DeliverPID is a session of tidegate deliver in the source's database, or 0. It may read the events of another source.
+	DeliverPID int `json:"-"`
+
+	// neededAt limits some entries of Kept to the moments at which a person needs them. A warning of a loss or a repeat is never limited.
+	neededAt map[string][]Moment
+}
+
+// Moment is the point of a removal at which its plan is printed.
+type Moment int
+
+// The moments.
+const (
+	Planned     Moment = iota // without --yes
+	Refused                   // the risks were not accepted
+	Applied                   // the steps were carried out
+	NothingLeft               // the plan has no step
+)
+
+// KeptAt returns the entries of Kept that a person needs at a moment.
+func (p *Plan) KeptAt(m Moment) []string {
+	return slices.DeleteFunc(slices.Clone(p.Kept), func(entry string) bool {
+		moments, isLimited := p.neededAt[entry]
+		return isLimited && !slices.Contains(moments, m)
+	})
 }
 
 // SetUp names the servers of a reset, and describes its end, which runs the SQL of tidegate init --sql.
@@ -110,7 +137,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 	r := &Removal{streams: streams}
 	return r.read(ctx, cfg, log,
 		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords,
-		r.listKept, r.planUnreadPublications, r.planRoles)
+		r.findDeliver, r.listKept, r.planUnreadPublications, r.planRoles)
 }
 
 // ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,
@@ -131,6 +158,7 @@ func (r *Removal) read(ctx context.Context, cfg *config.Config, log *slog.Logger
 	}
 	r.source = src
 	r.Plan = Plan{Source: cfg.Source.Name, Steps: []Step{}, Risks: []string{}, Uninstall: []string{}, NextStart: []string{}}
+	r.neededAt = map[string][]Moment{}
 	for _, read := range stages {
 		if err := read(ctx); err != nil {
 			r.Close(ctx)
@@ -248,6 +276,12 @@ func (r *Removal) risk(format string, args ...any) {
 
 func (r *Removal) keep(format string, args ...any) {
 	r.Kept = append(r.Kept, fmt.Sprintf(format, args...))
+}
+
+// keepAt is keep for an entry that a person needs only at some moments.
+func (r *Removal) keepAt(entry string, moments ...Moment) {
+	r.Kept = append(r.Kept, entry)
+	r.neededAt[entry] = moments
 }
 
 func refusal(hint, format string, args ...any) error {

@@ -137,7 +137,7 @@ func (r *Removal) planRole(ctx context.Context, role string, tables []string, ma
 		why = "it " + listUses(uses)
 	}
 	if why != "" {
-		r.keep("role %s, which may have other uses: %s", role, why)
+		r.keepAt("role "+role+", which may have other uses: "+why, Applied, NothingLeft) // when the SQL for the other roles is printed
 		return nil, nil
 	}
 	return statements, nil

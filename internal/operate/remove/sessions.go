@@ -3,6 +3,8 @@ package remove
 import (
 	"context"
 	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 )
 
 // maxSessionName is the length at which PostgreSQL cuts an application_name.
@@ -32,6 +34,12 @@ func (r *Removal) checkWaitingBridge(ctx context.Context) error {
 	return err
 }
 
+// findDeliver looks for a running tidegate deliver. It sees none that has its inbox in another database.
+func (r *Removal) findDeliver(ctx context.Context) (err error) {
+	r.DeliverPID, err = r.findSession(ctx, receiver.DeliverSession)
+	return err
+}
+
 // sessionName returns the application_name that slot.ConnectSQL sets.
 func (r *Removal) sessionName(purpose string) string {
 	name := "tidegate_" + r.source.Slot.Slot + "_" + purpose
@@ -43,7 +51,7 @@ func (r *Removal) findSession(ctx context.Context, name string) (pid int, err er
 	const query = `SELECT coalesce(min(pid), 0) FROM pg_stat_activity
 		WHERE datname = current_database() AND application_name = $1 AND pid <> pg_backend_pid()`
 	if err := r.sql.QueryRow(ctx, query, name).Scan(&pid); err != nil {
-		return 0, fmt.Errorf("look for sessions of a bridge: %w", err)
+		return 0, fmt.Errorf("look for session %s: %w", name, err)
 	}
 	return pid, nil
 }

@@ -89,6 +89,7 @@ func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
 	name := info.Config.Name
 	if info.State.Msgs > 0 { // a stopped inbox keeps its position in its own database, so NATS cannot show that everyone has read them
 		r.risk("stream %s holds messages (%d), which a consumer may not have read yet", name, info.State.Msgs)
+		r.WithMessages = append(r.WithMessages, name)
 	}
 	if r.resets() && info.State.Consumers > 0 {
 		r.risk("stream %s has consumers (%d), which get no more events until they are created again", name, info.State.Consumers)

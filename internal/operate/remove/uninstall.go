@@ -59,13 +59,13 @@ func (r *Removal) planUnreadPublications(ctx context.Context) error {
 
 // listKept says what every removal leaves.
 func (r *Removal) listKept(ctx context.Context) error {
-	r.keep("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events")
+	r.keepAt("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events", Planned)
 	if r.source.Polls() {
-		r.keep("tidegate monitor, if one runs. Stop it, or it alerts because the bridge is gone")
+		r.keepAt("tidegate monitor, if one runs. Stop it, or it alerts because the bridge is gone", Planned, Applied)
 		return nil
 	}
 
-	r.keep("tidegate monitor, if one runs. Stop it, or it reports the removed slot as lost")
+	r.keepAt("tidegate monitor, if one runs. Stop it, or it reports the removed slot as lost", Planned, Applied)
 	var withMark []string
 	for _, o := range r.source.Kept() {
 		if t, _ := o.Fitting(ctx, r.sql); t != nil && t.Has(cmp.Or(t.MarkColumn(), outboxsql.PublishedAt)) { // a table that is gone has no rows to warn of

@@ -22,3 +22,6 @@ const (
 	// HasWaitingSQL holds if that column exists.
 	HasWaitingSQL = `EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('tidegate_inbox.reader') AND attname = 'waits_for')`
 )
+
+// DeliverSession is the application_name of tidegate deliver, unless its URL sets another.
+const DeliverSession = "tidegate_deliver"
