@@ -192,18 +192,8 @@ func writeConfig(cmd *cobra.Command, s *settings, o setup.Options) error {
 	if s.json {
 		return printJSON(cmd.OutOrStdout(), result.Report)
 	}
-	result.Report.Notes = append(result.Report.Notes, notesOnNATS(&facts, o)...)
 	printInitReport(s.errs, result.Report)
 	return nil
-}
-
-// notesOnNATS points to init --nats if init has tried to connect to NATS, and failed. The facts do not say why it has failed.
-func notesOnNATS(facts *setup.Facts, o setup.Options) []string {
-	hasTried := facts.Database != nil || o.Keys["nats.url"] != ""
-	if !hasTried || facts.NATS.Stream != "" || o.File == setup.Stdout {
-		return nil
-	}
-	return []string{"Could not connect to NATS. If it wants a login, tidegate init --nats" + setup.ConfigFlag(o.File) + " prints the users to add to it."}
 }
 
 // writeAccess writes the SQL or the NATS permissions for an existing configuration.

@@ -72,6 +72,9 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 		d.tell("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
 			". To search it, run init again with --force --url URL, which overwrites the file.")
 	}
+	if f.NATS.WantsLogin && o.File != Stdout {
+		d.tell("NATS wants a login. tidegate init --nats" + ConfigFlag(o.File) + " prints the users to add to it.")
+	}
 	d.addReplicas()
 	if err := d.addPasswordFile(); err != nil {
 		return nil, err

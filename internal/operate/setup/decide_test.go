@@ -312,6 +312,18 @@ func TestAdviceForOneTimeStaysOutOfTheFile(t *testing.T) {
 	}
 }
 
+func TestNATSThatWantsALoginGetsAPointerToItsUsers(t *testing.T) {
+	for _, wants := range []bool{true, false} {
+		result, err := given{func(in *input) { in.NATS.WantsLogin = wants }}.decide(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := strings.Join(result.Report.Notes, " "); strings.Contains(notes, "init --nats") != wants {
+			t.Errorf("NATS wants a login: %t, and the notes are %q", wants, notes)
+		}
+	}
+}
+
 func TestNewPassword(t *testing.T) {
 	check(t, []rule{
 		{"the file exists", given{role("bridge"), passwordFile(PasswordFile{})}, "", ""},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/pflag"
 
@@ -22,6 +23,9 @@ const natsTimeout = 5 * time.Second
 
 // NATS is what NATS shows about the stream that a new file gets. It is zero if NATS was not reached.
 type NATS struct {
+	// WantsLogin means that NATS has refused the connection for its credentials, or for lack of any. All else is zero then.
+	WantsLogin bool
+
 	// Stream is the name of the stream.
 	Stream string
 	// Exists and IsMissing are both false if NATS has not answered.
@@ -45,7 +49,7 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 
 	conn, wanted, err := dial(ctx, flags)
 	if err != nil {
-		return NATS{}
+		return NATS{WantsLogin: errors.Is(err, nats.ErrAuthorization)}
 	}
 	defer conn.Close()
 	n := NATS{Stream: wanted.Name, StandsAlone: conn.StandsAlone() && !conn.BehindLeaf()}
