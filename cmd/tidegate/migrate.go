@@ -320,7 +320,8 @@ func explainMigration(err error) error {
 	case namesGrant(pg):
 		e.Hint = pg.Hint
 	case pg != nil && pg.Code == pgerr.InsufficientPrivilege && !whileConnecting:
-		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints"
+		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints. " +
+			"Another role that is to own a new outbox needs CREATE on the database and on the schema public"
 	case pg != nil && pg.Code == "55P03":
 		e.Hint = "a long transaction uses the table: run it again later"
 	default:
