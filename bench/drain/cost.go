@@ -65,10 +65,7 @@ type costRun struct {
 	delays     []float64 // ms from each insert until its message was stored
 }
 
-// load is what a bridge asks of its database in a minute.
-type load struct{ statements, blocks float64 }
-
-// measureCost counts statements and blocks with pg_stat_statements. The bridges mostly wait, so all run at the same time.
+// measureCost counts what bridges ask of their databases. The bridges mostly wait, so all run at the same time.
 func measureCost(ctx context.Context, o *options, out io.Writer) (err error) {
 	if o.sources > 0 {
 		return measureIdle(ctx, o, out)
@@ -97,18 +94,26 @@ func measureCost(ctx context.Context, o *options, out io.Writer) (err error) {
 	if err := group.Wait(); err != nil {
 		return err
 	}
+	return writeCosts(out, runs)
+}
+
+func writeCosts(out io.Writer, runs []*costRun) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "in a minute\trows\tbridge\tidle: statements\tblocks\t%d events/s: statements\tblocks\tp50 ms\tp99 ms\t\n", costRate)
+	fmt.Fprintf(w, "in a minute\trows\tbridge\tidle: %s\t%d events/s: %[1]s\tmean ms\tp50 ms\tp99 ms\t\n", loadColumns, costRate)
 	for _, r := range runs {
 		slices.Sort(r.delays)
-		fmt.Fprintf(w, "%s\t%d\t%s\t%.0f\t%.0f\t%.0f\t%.0f\t%.0f\t%.0f\t\n", r.name, r.rows, r.bridge.name,
-			r.idle.statements, r.idle.blocks, r.busy.statements, r.busy.blocks, r.delays[len(r.delays)/2], r.delays[len(r.delays)*99/100])
+		var sum float64
+		for _, delay := range r.delays {
+			sum += delay
+		}
+		n := len(r.delays)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%.0f\t%.0f\t%.0f\t\n", r.name, r.rows, r.bridge.name, r.idle, r.busy, sum/float64(n), r.delays[n/2], r.delays[n*99/100])
 	}
 	return w.Flush()
 }
 
 func (e *environment) makeCostRuns(ctx context.Context, o *options) (runs []*costRun, err error) {
-	if err := e.execIn(ctx, "postgres", "CREATE ROLE bridge LOGIN SUPERUSER"); err != nil {
+	if err := e.execIn(ctx, "postgres", "CREATE ROLE bridge LOGIN SUPERUSER; ALTER ROLE bridge SET log_min_duration_statement = 0"); err != nil {
 		return nil, err
 	}
 	for _, rows := range []int{o.rows, 10 * o.rows} {
@@ -192,11 +197,11 @@ func (r *costRun) measure(ctx context.Context, e *environment, proc *process, la
 		return stored() > 0, cmp.Or(insertStamped(ctx, conn, 0), retry.Sleep(ctx, costSettles))
 	})
 	if err == nil {
-		r.idle, err = loadDuring(ctx, conn, func() error { return retry.Sleep(ctx, lasts) })
+		r.idle, err = e.loadDuring(ctx, conn, func() error { return retry.Sleep(ctx, lasts) })
 	}
 	before, events := stored(), during(lasts, costRate)
 	if err == nil {
-		r.busy, err = loadDuring(ctx, conn, func() error { return insertAtRandom(ctx, conn, events) })
+		r.busy, err = e.loadDuring(ctx, conn, func() error { return insertAtRandom(ctx, conn, events) })
 	}
 	if err == nil {
 		err = poll(ctx, "wait for the events", proc, func() (bool, error) { return stored() >= before+uint64(events), nil })
@@ -241,15 +246,4 @@ func insertAtRandom(ctx context.Context, conn *pgx.Conn, events int) error {
 func insertStamped(ctx context.Context, conn *pgx.Conn, aggregate int) error {
 	_, err := conn.Exec(ctx, fmt.Sprintf("SET synchronous_commit = on; INSERT INTO outbox (aggregate_id, payload) VALUES (%d, '%d')", aggregate, time.Now().UnixNano()))
 	return err
-}
-
-func loadDuring(ctx context.Context, conn *pgx.Conn, do func() error) (load, error) {
-	const query = `SELECT sum(calls)::float8, sum(shared_blks_hit + shared_blks_read)::float8 FROM pg_stat_statements(false)
-		WHERE userid = 'bridge'::regrole AND dbid = (SELECT oid FROM pg_database WHERE datname = current_database())`
-	var before, after load
-	read := func(l *load) error { return conn.QueryRow(ctx, query).Scan(&l.statements, &l.blocks) }
-	began := time.Now()
-	err := cmp.Or(read(&before), do(), read(&after))
-	minutes := time.Since(began).Minutes()
-	return load{(after.statements - before.statements) / minutes, (after.blocks - before.blocks) / minutes}, err
 }

@@ -90,6 +90,7 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 		maps.Copy(conf, map[string]string{
 			"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.max": strconv.Itoa(200 * slots),
 			"max_replication_slots": strconv.Itoa(slots), "max_wal_senders": strconv.Itoa(slots), "max_connections": strconv.Itoa(5 * slots),
+			"log_connections": "on",
 		})
 	}
 	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: conf})

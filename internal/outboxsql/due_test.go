@@ -193,7 +193,7 @@ func idlePoll(t *testing.T, conn *pgx.Conn, sql *outboxsql.Polling) reads {
 	if sql.Whole {
 		run(sql.Read(false), none, none, []int32{0}, 1000)
 	} else {
-		run(sql.Claim(false), none, none, "public.outbox", 5)
+		run(sql.Search(false, outboxsql.Layout{}), none, none, "public.outbox")
 	}
 	run(sql.Count(), 100_001)
 	after := soFar()

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // Layout is what a poller compares in each batch, to notice that a migration has changed the columns of an outbox.
@@ -28,17 +29,30 @@ func (l Layout) Retyped(former Layout) string {
 // ReadLayout reads the layout from the catalog. It is empty if the table does not exist, and its Mark is zero without that column.
 // The statement before, which may be "", runs first in the same round trip.
 func (s Spec) ReadLayout(ctx context.Context, conn *pgx.Conn, before string) (Layout, error) {
+	l, _, err := s.readLayout(ctx, conn, before, ClaimNone)
+	return l, err
+}
+
+// TakeLocks runs the statement of Lock. It then reads the layout, makes a claim and applies AsReplicated, and returns the claimed partitions.
+// The statement before, which may be "", runs first. All that takes one round trip. Outside a transaction, the locks end with the call.
+func (t *Table) TakeLocks(ctx context.Context, conn *pgx.Conn, before string, claim Claim) (Layout, []int32, error) {
+	return t.readLayout(ctx, conn, before+"; "+t.Lock(), claim)
+}
+
+func (s Spec) readLayout(ctx context.Context, conn *pgx.Conn, before string, claim Claim) (l Layout, claimed []int32, err error) {
 	schema, name, _ := strings.Cut(s.Name, ".")
 	table := "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = " + Literal(schema) +
 		" AND c.relname = " + Literal(name) + ")"
-	query := "SELECT attname, atttypid, attrelid, attnum FROM pg_attribute WHERE attrelid = " + table + " AND attnum > 0 AND NOT attisdropped"
+	query := "SELECT attname, atttypid, attrelid, attnum, " + string(claim) + " FROM (" + SetLocal(AsReplicated...) + ") AS settings, pg_attribute" +
+		" WHERE attrelid = " + table + " AND attnum > 0 AND NOT attisdropped"
 	results, err := conn.PgConn().Exec(ctx, before+"; "+query).ReadAll()
 	if err != nil {
-		return Layout{}, err
+		return Layout{}, nil, err
 	}
 
-	l := Layout{types: map[string]string{}}
-	for _, row := range results[len(results)-1].Rows {
+	rows := results[len(results)-1].Rows
+	l = Layout{types: map[string]string{}}
+	for _, row := range rows {
 		column := string(row[0])
 		l.types[column] = string(row[1])
 		if column == s.MarkColumn() {
@@ -46,5 +60,8 @@ func (s Spec) ReadLayout(ctx context.Context, conn *pgx.Conn, before string) (La
 			_, err = fmt.Sscan(string(row[2])+" "+string(row[3]), &l.Mark.Table, &l.Mark.Number)
 		}
 	}
-	return l, err
+	if err == nil && len(rows) > 0 { // the server evaluates the claim once, and repeats its result in each row
+		err = conn.TypeMap().Scan(pgtype.Int4ArrayOID, pgtype.TextFormatCode, rows[0][4], &claimed)
+	}
+	return l, claimed, err
 }

@@ -50,7 +50,7 @@ const (
 // Polling builds the SQL statements with which a poller locks, reads and marks the rows of one outbox.
 //
 // A row is due if it is unpublished, its due time (if any) has come, and it is not blocked, for example behind a parked row of its
-// aggregate. Claim and Read take the blocked rows as two parallel arrays: $1 holds ColAggregate of each blocked aggregate, and $2
+// aggregate. Search and Read take the blocked rows as two parallel arrays: $1 holds ColAggregate of each blocked aggregate, and $2
 // the order value from which its rows are blocked. With ByID, $2 is ignored, and the whole aggregate is blocked.
 type Polling struct {
 	// ByID means that rows are recognized by their ids and not by their order values: the order is not by an integer, or Paged is set.
@@ -60,10 +60,10 @@ type Polling struct {
 	Paged bool
 	// Whole means that all partitions are read in one scan, because there is only one, or no index separates them.
 	Whole bool
+	// Indexed means that the table has the index of unpublished rows.
+	Indexed bool
 	// TextOrder is the position of the first order column among the table's own, if its values are sorted as their text is. Otherwise it is -1.
 	TextOrder int
-
-	indexed bool
 
 	// The strings are SQL expressions: by is the first order column, and the others are those of the Col constants.
 	t                                                              *Table
@@ -77,8 +77,8 @@ func (t *Table) Polling(indexed bool) *Polling {
 		ByID:             !t.order.Integer || !aggregateInSQL,
 		Paged:            !aggregateInSQL,
 		Whole:            !indexed || !t.Partitioned(),
+		Indexed:          indexed,
 		TextOrder:        -1,
-		indexed:          indexed,
 		t:                t,
 		by:               t.order.Keys()[0],
 		part:             t.Partition(),
@@ -182,14 +182,14 @@ func (p *Polling) orderBy() string {
 // Settings returns the settings, as for SetLocal, that make the planner follow the index of unpublished rows. By statistics from an idle moment, any
 // index of pending rows looks empty, and sorting the backlog for each batch looks free. Without our index, the planner knows best.
 func (p *Polling) Settings() []string {
-	if !p.indexed {
+	if !p.Indexed {
 		return nil
 	}
 	return []string{WithoutSorting, "enable_bitmapscan = off"}
 }
 
-// UndoSettings ends Settings, which must not reach the application's triggers.
-const UndoSettings = "SET LOCAL enable_sort TO DEFAULT; SET LOCAL enable_bitmapscan TO DEFAULT"
+// UndoSettings restores the defaults of Settings until the transaction ends. Settings must not reach the application's triggers.
+const UndoSettings = "SELECT pg_catalog.set_config('enable_sort', NULL, true), pg_catalog.set_config('enable_bitmapscan', NULL, true)"
 
 // sorted returns ORDER BY for a few rows. Its first term is constant, and rules out an index of the order, which leads through all published rows.
 func (p *Polling) sorted() string { return " ORDER BY t.tableoid = 0, " + p.t.order.SQL() }
@@ -220,34 +220,63 @@ func everyPartition() string {
 	return "generate_series(0, " + strconv.Itoa(Partitions-1) + ") AS p(part)"
 }
 
-// tryLock returns the call that locks a polling partition. Its key is a hash of the table's name, with the partition in the low six bits.
-func tryLock(table, part string) string {
-	return "pg_try_advisory_xact_lock((hashtextextended('tidegate poll ' || " + table + "::text, 0) & -64) | " + part + ")"
+// lockKey returns the key of a polling partition's advisory lock: a hash of the table's name, with the partition in the low six bits.
+func lockKey(table, part string) string {
+	return "(hashtextextended('tidegate poll ' || " + table + "::text, 0) & -64) | " + part
 }
 
-// Claim returns the statement that takes advisory locks on up to $4 partitions of the table named $3. It takes those with the oldest
-// due rows, and skips those that are locked. Each result row is a partition and the order value of its first due row. With floor,
-// only rows with an order value of at least $5 are considered.
-func (p *Polling) Claim(floor bool) string {
+// tryLock returns the call that locks a polling partition until the transaction ends, unless it is locked.
+func tryLock(table, part string) string {
+	return "pg_try_advisory_xact_lock(" + lockKey(Literal(table), part) + ")"
+}
+
+// Search returns the statement that lists the partitions with due rows of the table named $3, the oldest first. Each result row is a
+// partition and the order value of its first due row. With floor, only rows with an order value of at least $4 are considered.
+//
+// A partition that a batch has locked is left out. The statement tests that with a shared lock, so run it outside a transaction.
+// Partition 0 is listed too if the mark has another type than in the layout seen, so that a batch follows and notices the change.
+func (p *Polling) Search(floor bool, seen Layout) string {
 	head := p.t.eachDueRange(func(within string) string {
 		if floor {
-			within = And(within, p.by+" >= $5::bigint")
+			within = And(within, p.by+" >= $4::bigint")
 		}
 		return "SELECT " + p.orderValue + " AS place, " + p.by + " AS head" + p.due(onePartition, within) + p.orderBy() + " LIMIT 1"
 	})
 	if len(p.t.dueRanges()) > 1 {
 		head += " ORDER BY head NULLS FIRST LIMIT 1"
 	}
-	// MATERIALIZED keeps the planner from locking partitions before they are sorted, which would lock all of them.
-	return "WITH heads AS MATERIALIZED (SELECT p.part, h.place FROM " + everyPartition() + ", LATERAL (" + head +
-		") AS h ORDER BY h.head NULLS FIRST) SELECT part, place FROM heads WHERE " +
-		tryLock("$3", "part") + " LIMIT $4::int"
+	// MATERIALIZED keeps the planner from testing the locks of partitions without rows, which would get in the way of other pollers.
+	search := "WITH heads AS MATERIALIZED (SELECT p.part, h.place FROM " + everyPartition() + ", LATERAL (" + head +
+		") AS h ORDER BY h.head NULLS FIRST) SELECT part, place FROM heads WHERE pg_try_advisory_xact_lock_shared(" + lockKey("$3", "part") + ")"
+	if seen.Mark.Name == "" {
+		return search
+	}
+
+	// If a time becomes a boolean, for example, pending rows are no longer NULL, and would look published.
+	markType := "pg_typeof((NULL::" + p.t.Quoted() + ")." + ident(seen.Mark.Name) + ")::oid"
+	return search + " UNION ALL SELECT 0, " + lowest + " WHERE " + markType + " <> " + seen.types[seen.Mark.Name]
 }
 
-// ClaimAll returns the statement that locks all free partitions of the table named $1, and yields them as an array. It locks none
-// unless partition 0 is free. Otherwise two pollers would each scan the whole table for a part of its rows.
-func ClaimAll() string {
-	return "SELECT ARRAY(SELECT part FROM " + everyPartition() + " WHERE CASE WHEN (SELECT " + tryLock("$1", "0") + ") THEN " + tryLock("$1", "part") + " END)"
+// A Claim is an SQL expression that locks polling partitions until the transaction ends, and yields those that it has locked as an array.
+type Claim string
+
+// ClaimNone locks no partition.
+const ClaimNone Claim = "'{}'::int[]"
+
+// ClaimFirst locks the first free ones among some partitions of the named table, up to a number.
+func ClaimFirst(table string, among []int32, most int) Claim {
+	var list []string
+	for _, part := range among {
+		list = append(list, strconv.Itoa(int(part)))
+	}
+	listed := "unnest('{" + strings.Join(list, ",") + "}'::int[]) AS p(part)"
+	return Claim("ARRAY(SELECT part FROM " + listed + " WHERE " + tryLock(table, "part") + " LIMIT " + strconv.Itoa(most) + ")")
+}
+
+// ClaimAll locks all free partitions of the named table, or none if partition 0 is locked. Otherwise two pollers would each scan the
+// whole table for a part of its rows.
+func ClaimAll(table string) Claim {
+	return Claim("ARRAY(SELECT part FROM " + everyPartition() + " WHERE CASE WHEN (SELECT " + tryLock(table, "0") + ") THEN " + tryLock(table, "part") + " END)")
 }
 
 // Read returns the statement that reads the first due rows of the partitions $3: up to $4 of each or, with Whole, $4 in all. With
@@ -374,7 +403,7 @@ func (p *Polling) FinishListed() string {
 
 // CountsCheaply reports whether Count can avoid the published rows of a large table. findsPending is that of Access.
 func (p *Polling) CountsCheaply(a Activity, findsPending bool) bool {
-	if p.indexed || a.Bytes <= SmallTable {
+	if p.Indexed || a.Bytes <= SmallTable {
 		return true
 	}
 	return (findsPending || !p.t.Withholds()) && p.t.Due == ""
@@ -387,7 +416,7 @@ func (p *Polling) Count() string {
 		return p.countDue()
 	}
 	all := p.t.From() + " WHERE " + p.t.Unpublished()
-	if !p.indexed { // an index of the order would lead through all published rows
+	if !p.Indexed { // an index of the order would lead through all published rows
 		return "SELECT count(*), extract(epoch FROM now() - min(created) FILTER (WHERE isfinite(created)))::float8 FROM (SELECT " +
 			p.t.CreatedAt() + " AS created" + all + " LIMIT $1) AS s"
 	}

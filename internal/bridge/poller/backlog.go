@@ -4,10 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -20,18 +17,7 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 	}
 	p.countedAt = time.Now()
 
-	// A count that waited for a locked outbox would stop the others, and leave its last numbers standing.
-	var all slotmonitor.Backlog
-	_, err := p.sql.Exec(ctx, "BEGIN; "+outboxsql.SetLocal(yieldSoon), pgx.QueryExecModeSimpleProtocol)
-	if err == nil {
-		all, err = p.counter.Count(ctx, p.sql, p.countedTables())
-	}
-	if err == nil || pgsession.IsLockTimeout(err) {
-		if _, err := p.sql.Exec(ctx, "rollback"); err != nil {
-			return err
-		}
-	}
-
+	all, err := p.counter.Count(ctx, p.sql, p.countedTables())
 	if err == nil {
 		p.res.Metrics.Slot.ShowBacklog(all)
 		return nil

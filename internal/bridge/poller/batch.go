@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -21,8 +22,6 @@ const (
 	batchTimeout = 30 * time.Second
 	// sendTime is how long a batch sends. Single messages to a distant stream can need more than batchTimeout.
 	sendTime = batchTimeout / 3
-	// idleTimeout is the time after which the server ends the transaction of an instance that is gone.
-	idleTimeout = 60 * time.Second
 	// grace is how long each step may take that saves the progress of a failed or stopped batch.
 	grace = 2 * time.Second
 	// minQuiet is how long no further message of an interrupted batch must have arrived before none is expected any more. The duplicate
@@ -147,34 +146,23 @@ func ownerOf(in *inflight.Row) *row {
 	return r
 }
 
-// publishBatch publishes the next rows of an outbox. It returns how many it has marked or deleted, and whether the next batch
-// is to follow at once (see outcome.pollAgainAtOnce).
+// publishBatch publishes the next rows of an outbox from some of the partitions due. Its results are those of poll.
 //
 // Everything happens in one transaction: partitions are locked, their unpublished rows are read, published, and marked or deleted. The
 // commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
 // messages cannot show them later. The others are published by a later batch, unless the stream has them.
-func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool, err error) {
-	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
-	defer func() { err = limit.end(ctx, err) }()
-	t.releaseUnkept()
-	blocked := p.parked.blocked(t)
-
+func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit *timeLimit) (n int, again bool, err error) {
 	// 1. Lock partitions that have work, and read their rows.
-	if err := p.begin(ctx, append(t.sql.Settings(), yieldSoon)...); err != nil {
-		return 0, false, inPostgres(ctx, err)
+	most := min(batchPartitions, t.limit)
+	claim := outboxsql.ClaimFirst(t.Table.Name, due, most)
+	if t.sql.Whole {
+		claim = outboxsql.ClaimAll(t.Table.Name)
 	}
-	if locked, err := p.lockTable(ctx, t); !locked {
+	parts, locked, err := p.takeLocks(ctx, t, t.beginBatch(), claim)
+	if !locked {
 		return 0, false, inPostgres(ctx, err)
 	}
 	if intact, err := p.checkMarks(ctx, t); !intact {
-		return 0, false, inPostgres(ctx, err)
-	}
-	if err := p.checkIndex(ctx, t); err != nil {
-		return 0, false, inPostgres(ctx, err)
-	}
-	most := min(batchPartitions, t.limit)
-	parts, err := p.lockPartitions(ctx, t, blocked, most)
-	if err != nil {
 		return 0, false, inPostgres(ctx, err)
 	}
 	if len(parts) > 0 {
@@ -224,6 +212,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 		read:           len(b.rows),
 		moreRows:       b.more,
 		morePartitions: len(parts) == most,
+		outrun:         len(parts) == 0 && t.sql.Indexed,
 		released:       released,
 		streamFull:     errors.Is(failed, errStreamFull),
 		atomicRefused:  errors.Is(failed, errAtomicRefused),
@@ -361,7 +350,7 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	}
 	p.batch = b
 	defer func() { p.batch = nil }()
-	sendErr := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	sendErr := p.whileLocked(ctx, b.Stream, prepareFinish, func(ctx context.Context) error { return p.sendRows(ctx, b) })
 	// The stored rows are marked even after a failure, so their entries must be released in any case.
 	releaseErr := p.release(ctx, b)
 	if sendErr != nil && !endsEarly(sendErr) {
@@ -403,7 +392,7 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
-	err := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
+	err := p.whileLocked(ctx, b.Stream, ping, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
 	if err == nil {
 		return nil
 	}

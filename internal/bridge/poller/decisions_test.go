@@ -21,6 +21,7 @@ func TestWhenAPollerReadsAgainAtOnce(t *testing.T) {
 		"it goes on if it has only skipped blocked rows": {outcome{moreRows: true}, true},
 		"it goes on after a refused atomic batch":        {outcome{read: 5, atomicRefused: true}, true},
 		"it goes on if the time was up":                  {outcome{read: 5, timeIsUp: true}, true},
+		"it goes on if others took its partitions":       {outcome{outrun: true}, true},
 		"it goes on if parked rows were released":        {outcome{released: true}, true},
 	} {
 		if got := c.batch.pollAgainAtOnce(); got != c.want {

@@ -69,6 +69,9 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
+	if _, err := p.sql.Exec(ctx, prepareFinish); err != nil { // a further wait for a lock must not undo the marks so far
+		return err
+	}
 	done, err := p.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)
 	if err == nil && (changed || done.RowsAffected() < int64(len(ids))) {
 		return errUpdated

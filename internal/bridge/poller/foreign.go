@@ -87,7 +87,7 @@ func (p *Poller) checkClashes(ctx context.Context) error {
 func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	if err := p.begin(ctx, yieldSoon); err != nil {
+	if err := p.begin(ctx); err != nil {
 		return false, err
 	}
 	found, err := p.sql.Exec(ctx, t.sql.SharedCtid(), c.rows...)

@@ -52,7 +52,7 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
-	if err := p.begin(ctx, yieldSoon); err != nil {
+	if err := p.begin(ctx); err != nil {
 		return false, err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {
@@ -87,6 +87,9 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	if len(rows) > 0 && len(parts) == partitions && t.agreed {
 		safe, err := p.checkForeignRows(ctx, t, rows)
 		if !safe {
+			return false, err
+		}
+		if _, err := p.sql.Exec(ctx, prepareFinish); err != nil {
 			return false, err
 		}
 		if _, err := p.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {

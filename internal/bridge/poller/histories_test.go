@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -250,8 +251,7 @@ func TestAMappingIsReplacedOnlyAfterItsInstancesHaveStopped(t *testing.T) {
 	checkLater(running, true, "at the answer")
 	checkLater(waiting, false, "after the answer")
 
-	s.must(running.begin(t.Context()))
-	_, err := running.lockPartitions(t.Context(), running.tables[0], running.parked.blocked(running.tables[0]), 1)
+	_, _, err := running.takeLocks(t.Context(), running.tables[0], beginByIndex, outboxsql.ClaimFirst("public.outbox", []int32{7}, 1))
 	s.must(err)
 	checkLater(waiting, false, "during a batch")
 

@@ -29,12 +29,20 @@ func (p *Poller) withSQL(ctx context.Context, use func() error) error {
 	}
 }
 
-// confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open. A stop does not
-// interrupt it, because that would close the connection before stored rows are marked.
+// ping is a statement that does nothing.
+const ping = "-- ping"
+
+// confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open.
 func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
+	return p.confirmLocksBy(ctx, ping, deadline)
+}
+
+// confirmLocksBy is confirmLocks with any statement. A stop does not interrupt it, because that would close the connection before stored
+// rows are marked.
+func (p *Poller) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	if err := p.withSQL(ctx, func() error { return p.sql.Ping(ctx) }); err != nil {
+	if err := p.withSQL(ctx, func() error { return p.sql.PgConn().Exec(ctx, statement).Close() }); err != nil {
 		return fmt.Errorf("confirm with PostgreSQL that the batch still has its locks: %w", err)
 	}
 	return nil
@@ -42,10 +50,11 @@ func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
 
 // whileLocked calls send, which publishes to a stream and may use p.sql only through withSQL. If the locks are in doubt, it drops what NATS has not
 // received, and cancels send. When it returns, no message is in flight and the publisher is idle.
-func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(context.Context) error) error {
+// The statement first confirms the locks before send begins.
+func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, first string, send func(context.Context) error) error {
 	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)
 	confirmed := time.Now()
-	if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
+	if err := p.confirmLocksBy(ctx, first, confirmed.Add(lease)); err != nil {
 		return err
 	}
 

@@ -76,6 +76,11 @@ func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err err
 	return true, nil
 }
 
+// hasRecordedMark reports whether checkMarks has nothing to do, as far as the last lock of the table has shown.
+func (t *table) hasRecordedMark() bool {
+	return t.layout.Mark == t.seenMark.MarkIdentity && t.markStop.Load() == nil
+}
+
 // searchMarks is polled.CheckMarks with a time limit. The transaction keeps its locks and its settings.
 func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
 	if err := p.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
@@ -91,10 +96,10 @@ func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, 
 	return lost, p.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
 }
 
-// stopIfGrantWasDropped ends the transaction in which the server has denied the table's lock. A privilege on a column is dropped with the
+// stopIfGrantWasDropped is called after the server has denied the table's lock. A privilege on a column is dropped with the
 // column. If that explains the denial, it stops only this outbox and returns nil. Otherwise it returns an error, which ends the session.
 func (p *Poller) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
-	layout, err := t.described.ReadLayout(ctx, p.sql, "ROLLBACK")
+	layout, err := t.described.ReadLayout(ctx, p.sql, "")
 	if err != nil || !p.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
 		return denial
 	}

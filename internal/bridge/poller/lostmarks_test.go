@@ -49,7 +49,7 @@ func TestOutboxStopsUntilItsLostMarksAreBack(t *testing.T) {
 			if name == "only" {
 				s.exec("INSERT INTO outbox (key, published_at) VALUES ('of another relay', true)")
 			}
-			if _, _, err := p.publishBatch(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
+			if _, _, err := p.poll(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
 				t.Fatalf("the running poller ends its batch with %v", err)
 			}
 			p.close()

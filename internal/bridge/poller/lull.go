@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -15,12 +16,17 @@ const (
 	// lullSlack is how long a pass of the first poller may take before the others poll too.
 	lullSlack = 200 * time.Millisecond
 	// keepAliveEvery is how often a waiting poller uses its connection, so that no server or proxy closes it as idle.
-	keepAliveEvery = 5 * time.Second
+	keepAliveEvery = 4 * time.Second
+	// keepAliveLead is how much earlier than the first poller such a poller listens. Listening serves to use its connection.
+	keepAliveLead = listenEvery / 20
 )
 
 // lull is a time without rows, in which only the first poller of an instance polls. It ends with the next row, or when that poller
 // is held up.
 type lull struct {
+	// loans has the requests of the bridge's watchers for a connection, which the waiting pollers serve.
+	loans pgsession.Loans
+
 	mu sync.Mutex
 	// rowsAt is when a batch last had rows.
 	rowsAt time.Time
@@ -56,31 +62,63 @@ func (l *lull) left(now time.Time) (time.Duration, <-chan struct{}) {
 	return l.until.Sub(now), l.ended
 }
 
-// sitOutLull makes every poller but the first wait while a lull lasts.
+// sitOutLull makes every poller but the first wait while a lull lasts. Meanwhile it keeps its connection alive, and lends it.
 func (p *Poller) sitOutLull(ctx context.Context) error {
 	usedAt := time.Now()
 	for {
 		left, ended := p.lull.left(time.Now())
 		if p.first || left <= 0 {
-			return nil
+			return p.setLendable(ctx, false)
 		}
+
 		if time.Since(usedAt) >= keepAliveEvery {
-			if err := p.keepAlive(ctx); err != nil {
-				return fmt.Errorf("check an idle connection: %w", err)
+			left = min(left, p.presence.untilListening()-keepAliveLead)
+			if p.presence.takeTurn(keepAliveLead) {
+				if err := p.listen(ctx); err != nil {
+					return fmt.Errorf("check an idle connection: %w", err)
+				}
+				usedAt = time.Now()
+				continue
 			}
-			usedAt = time.Now()
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case loan := <-p.lull.loans:
+			if err := p.lend(ctx, loan); err != nil {
+				return fmt.Errorf("lend an idle connection: %w", err)
+			}
 		case <-ended:
 		case <-time.After(left):
 		}
 	}
 }
 
-func (p *Poller) keepAlive(ctx context.Context) error {
+// lend lends the connection until it is returned. If the session ends before that, the borrower closes it, and p.sql becomes nil.
+func (p *Poller) lend(ctx context.Context, loan *pgsession.Loan) error {
+	if err := p.setLendable(ctx, true); err != nil {
+		loan.Refuse()
+		return err
+	}
+	if returned := loan.Grant(ctx, p.sql); !returned {
+		p.sql = nil
+		return ctx.Err()
+	}
+	return nil
+}
+
+// setLendable gives the connection the settings that a borrower expects, or those for polling, unless it has them.
+func (p *Poller) setLendable(ctx context.Context, lendable bool) error {
+	if p.lendable == lendable {
+		return nil
+	}
+	p.lendable = lendable
+
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	return p.sql.Ping(ctx)
+	if lendable {
+		return pgsession.Set(ctx, p.sql.PgConn(), usualSettings...)
+	}
+	return pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...)
 }

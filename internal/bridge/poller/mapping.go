@@ -140,7 +140,7 @@ func (a *agreement) isUnanswered(revision uint64, timeout time.Duration) bool {
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
 // batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping. over is the version that getMapping has just read.
 func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
-	if err := p.begin(ctx, yieldSoon); err != nil {
+	if err := p.begin(ctx); err != nil {
 		return err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {

@@ -8,6 +8,8 @@ type outcome struct {
 	moreRows bool
 	// morePartitions is set if the batch has locked as many partitions as it may, so that others may have rows too.
 	morePartitions bool
+	// outrun is set if other pollers have taken all partitions between the search and the batch.
+	outrun bool
 	// released is set if parked rows have stopped blocking their aggregates since the batch chose its partitions.
 	released bool
 	// These tell why sending ended early, if it did: see errStreamFull, errAtomicRefused and errTimeIsUp.
@@ -19,6 +21,9 @@ func (o outcome) pollAgainAtOnce() bool {
 	switch {
 	case o.atomicRefused || o.timeIsUp:
 		// The batch was cut short, and nothing keeps the next one from sending the rest.
+		return true
+	case o.outrun:
+		// The next search leaves those partitions out, and may find others.
 		return true
 	case o.released:
 		// The partitions were chosen without the rows that have waited until now.

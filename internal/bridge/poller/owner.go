@@ -75,33 +75,46 @@ func (p *presence) isSibling(token, name string, now time.Time) bool {
 	return token == "" && name == p.me.Source && justStarted
 }
 
-// showPresence renews the claim, and answers instances that are starting, if that is due.
+// untilListening returns the time until the pollers next check whether a starting instance asks.
+func (p *presence) untilListening() time.Duration { return time.Until(time.Unix(0, p.listenAt.Load())) }
+
+// takeTurn reports whether the caller is to listen now. It is true for one caller in listenEvery, and at most early before that is due.
+func (p *presence) takeTurn(early time.Duration) bool {
+	now, due := time.Now(), p.listenAt.Load()
+	return now.Add(early).UnixNano() >= due && p.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano())
+}
+
+// showPresence calls listen if that is due.
 func (p *Poller) showPresence(ctx context.Context) error {
-	if p.res.Guard.Due() {
-		if err := p.renewClaim(ctx); err != nil {
-			return err
-		}
-	}
-	now, due := time.Now(), p.presence.listenAt.Load()
-	if now.UnixNano() < due || !p.presence.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano()) {
+	if !p.presence.takeTurn(0) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	return p.listen(ctx)
+}
+
+// listen answers instances that are starting, and renews the claim if that is due.
+func (p *Poller) listen(ctx context.Context) error {
+	now := time.Now()
+	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	peers, err := p.presence.me.Answer(ctx, p.sql)
+	here, peers, err := p.presence.me.Answer(asking, p.sql)
 	for _, peer := range peers {
 		if peer.SameRows && !p.presence.isSibling(peer.Token, peer.Source, now) {
 			p.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}
-	return err
+
+	if err != nil || !p.res.Guard.Due() {
+		return err
+	}
+	return p.renewClaim(ctx, &here)
 }
 
 // rest waits for a time. Meanwhile the first poller keeps calling showPresence, and returns its error.
 func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 	end := time.Now().Add(lasts)
 	for p.first {
-		pause := min(listenEvery, time.Until(time.Unix(0, p.presence.listenAt.Load())))
+		pause := min(listenEvery, p.presence.untilListening())
 		if max(pause, 0) >= time.Until(end) {
 			break
 		}
@@ -115,14 +128,10 @@ func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 	return retry.Sleep(ctx, time.Until(end))
 }
 
-// renewClaim renews the record in NATS that this server owns the source. It fails if the claim is lost or PostgreSQL fails, but not if only the
-// write does. It reads the server each time, because a pooler may have moved the connection.
-func (p *Poller) renewClaim(ctx context.Context) error {
-	here, err := p.res.Source.ReadServer(ctx, p.sql)
-	if err != nil {
-		return err
-	}
-	owns, err := p.res.Guard.Renew(ctx, p.res.Conn, &here)
+// renewClaim renews the record in NATS that this server owns the source. It fails if the claim is lost, but not if only the write does.
+// here must have been read just now, because a pooler may have moved the connection.
+func (p *Poller) renewClaim(ctx context.Context, here *owner.Server) error {
+	owns, err := p.res.Guard.Renew(ctx, p.res.Conn, here)
 	if !owns {
 		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
 	}

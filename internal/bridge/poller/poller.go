@@ -2,8 +2,8 @@
 // them, and then marks or deletes them.
 //
 // Any number of instances share the work, and each has three pollers. A hash of the aggregate divides the rows of an outbox into
-// partitions. In one transaction, a poller locks some partitions, reads their rows, publishes them, and marks them (see
-// publishBatch). So only one poller at a time publishes an aggregate, and its rows keep their order. If a poller fails in between,
+// partitions. A poller searches for partitions with rows (see poll). In one transaction, it then locks some of them, reads their rows,
+// publishes them, and marks them (see publishBatch). So only one poller at a time publishes an aggregate, and its rows keep their order. If a poller fails in between,
 // the rows are still unpublished, and the next one that locks their partition continues. It recognizes rows that the stream
 // already has (see batchRecord).
 package poller
@@ -26,6 +26,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -43,6 +44,8 @@ type Poller struct {
 	counts *sync.Mutex
 	sql    *pgx.Conn
 	tables []*table
+	// lendable is set while sql has usualSettings instead of pollingSettings.
+	lendable bool
 	// sqlLock is a lock on sql that a goroutine can stop waiting for: see withSQL.
 	sqlLock chan struct{}
 	// batchRecords holds the last batch record that this poller knows of each partition, by its key.
@@ -113,7 +116,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams, forComman
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
-	quiet := &lull{ended: make(chan struct{})}
+	quiet := &lull{ended: make(chan struct{}), loans: r.Source.Loans}
 	known := map[string]*progress{}
 	for _, o := range r.Source.Outboxes {
 		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
@@ -224,7 +227,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			if !p.mayPoll(t) {
 				continue
 			}
-			n, again, err := p.publishBatch(ctx, t)
+			n, again, err := p.poll(ctx, t)
 			if err := p.pauseIfDamaged(ctx, err); err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
@@ -327,11 +330,7 @@ func (p *Poller) pauseIfDamaged(ctx context.Context, err error) error {
 		return err
 	}
 	p.res.ReportDamage(err)
-	if p.sql.PgConn().TxStatus() == 'I' {
-		return nil
-	}
-	_, err = p.sql.Exec(ctx, "rollback")
-	return err
+	return p.rollback(ctx)
 }
 
 // connect opens a connection for each of n pollers, or none. A start that lacks one must not record that the source is polled.
@@ -368,6 +367,10 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		return err
 	}
 
+	if err := pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...); err != nil {
+		return err
+	}
+
 	if p.first {
 		if err := p.prepareBucket(ctx); err != nil {
 			return err
@@ -391,7 +394,11 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	if err := p.loadParked(ctx); err != nil || !p.first {
 		return errorpolicy.FromNATS(err)
 	}
-	return p.renewClaim(ctx)
+	here, err := p.res.Source.ReadServer(ctx, p.sql)
+	if err != nil {
+		return err
+	}
+	return p.renewClaim(ctx, &here)
 }
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket. It also records that the

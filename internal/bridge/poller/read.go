@@ -5,9 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"strconv"
-	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -17,39 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// lockPartitions locks up to limit partitions that have unpublished rows, the oldest first. It leaves out those that another poller has
-// locked. With t.sql.Whole, it ignores limit and calls lockAll, whether or not there are rows. The locks last until the transaction ends.
-func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRows, limit int) ([]int32, error) {
-	if t.sql.Whole {
-		return p.lockAll(ctx, t)
-	}
-	began := time.Now()
-	query, args := t.sql.Claim(false), []any{blocked.aggregates, blocked.orderValues, t.Table.Name, limit}
-	from, applies := t.floor.next(began)
-	if applies && !t.sql.ByID {
-		query, args = t.sql.Claim(true), append(args, from)
-	}
-	rows, err := p.sql.Query(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	var (
-		parts []int32
-		heads []int64
-		part  int32
-		head  int64
-	)
-	_, err = pgx.ForEachRow(rows, []any{&part, &head}, func() error {
-		parts, heads = append(parts, part), append(heads, head)
-		return nil
-	})
-	t.floor.searched(applies, heads, began, time.Now())
-	return parts, err
-}
-
 // lockAll locks all free partitions until the transaction ends, or none if partition 0 is taken. A caller that needs every one must count them.
 func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
-	err = p.sql.QueryRow(ctx, outboxsql.ClaimAll(), t.Table.Name).Scan(&parts)
+	err = p.sql.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
 	return parts, err
 }
 
@@ -166,7 +133,7 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 // hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value. It uses a
 // transaction of its own.
 func (p *Poller) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
-	if err := p.begin(ctx); err != nil {
+	if err := p.begin(ctx, waitForLocks); err != nil {
 		return false, err
 	}
 	if t.sql.ByID {

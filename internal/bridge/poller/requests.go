@@ -298,7 +298,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 			}
 		}
 		p.allowAtomic(false)
-		err = p.whileLocked(ctx, stream, func(ctx context.Context) error { return p.publishLate(ctx, items, stream, answer.From) })
+		err = p.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return p.publishLate(ctx, items, stream, answer.From) })
 		if err != nil && !errors.Is(err, errStreamFull) {
 			return false, false, err
 		}

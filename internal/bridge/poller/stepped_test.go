@@ -151,7 +151,7 @@ func (s *stepped) batch(p *Poller, limit int) bool {
 	t := p.tables[0]
 	t.limit = limit
 	t.floor.reset()
-	finished, again, err := p.publishBatch(s.Context(), t)
+	finished, again, err := p.poll(s.Context(), t)
 	s.must(err)
 	return finished > 0 || again
 }

@@ -35,6 +35,8 @@ type table struct {
 	mapping string
 	// layout describes the columns when the table was last locked or, before that, opened.
 	layout outboxsql.Layout
+	// lockedAt is when this poller last had the table's locks. It is zero if the last attempt has failed.
+	lockedAt time.Time
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	// paused is set while the table waits for a damaged record.
@@ -121,13 +123,6 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 		args = append(args, blocked.retried)
 	}
 	return t.sql.Read(retried), args
-}
-
-// begin starts the transaction of a batch, with values in the form that the replication stream has. If this instance dies, the server
-// ends the transaction and frees its locks after idleTimeout. settings are further ones, as for outboxsql.SetLocal.
-func (p *Poller) begin(ctx context.Context, settings ...string) error {
-	settings = append(settings, fmt.Sprintf("idle_in_transaction_session_timeout = '%ds'", int(idleTimeout.Seconds())), "jit = off")
-	return p.sql.PgConn().Exec(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
 }
 
 // progress is what the pollers of an instance know together about an outbox.

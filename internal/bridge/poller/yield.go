@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -17,9 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// yieldSoon makes a batch give up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
-const yieldSoon = "lock_timeout = '250ms'"
-
 // retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
 // one that is needed.
 func retryIfAltered(err error) error {
@@ -29,33 +27,46 @@ func retryIfAltered(err error) error {
 	return err
 }
 
-// lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
-// another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue. The transaction
-// must have begun with yieldSoon. It also sets t.layout, which cannot change while the locks are held.
-func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
-	layout, err := t.described.ReadLayout(ctx, p.sql, t.described.Lock())
+// lockTable is takeLocks without partitions, for a transaction that has begun, or for a check outside any.
+func (p *Poller) lockTable(ctx context.Context, t *table) (locked bool, err error) {
+	_, locked, err = p.takeLocks(ctx, t, "", outboxsql.ClaimNone)
+	return locked, err
+}
+
+// takeLocks takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. In the same
+// round trip it runs the statement before, and claims partitions. It also sets t.layout, which cannot change while the locks are held.
+//
+// If another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue.
+func (p *Poller) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
+	t.lockedAt = time.Time{}
+	layout, parts, err := t.described.TakeLocks(ctx, p.sql, before, claim)
+	if pgerr.Code(err) != "" {
+		if failed := p.rollback(ctx); failed != nil {
+			return nil, false, errors.Join(err, failed)
+		}
+	}
+
 	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
-		return false, p.stopIfGrantWasDropped(ctx, t, err)
+		return nil, false, p.stopIfGrantWasDropped(ctx, t, err)
 	}
 	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the statement that locks may not fit a new type of the mark
-		layout, _ = t.described.ReadLayout(ctx, p.sql, "ROLLBACK")
+		layout, _ = t.described.ReadLayout(ctx, p.sql, "")
 	}
 	if changed := t.changeTo(layout); changed != nil {
-		return false, changed
+		return nil, false, changed
 	}
 
 	locked, why := err == nil, ""
 	if locked {
-		t.layout = layout
+		t.layout, t.lockedAt = layout, time.Now()
 	}
 	if pgsession.IsLockTimeout(err) {
-		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
-		_, err = p.sql.Exec(ctx, "rollback")
+		why, err = "rows of "+t.Table.Name+" are not published while another session locks the table", nil
 	}
 	if p.first {
 		p.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
 	}
-	return locked, err
+	return parts, locked, err
 }
 
 // changeTo returns an error that ends the session if a column has changed since t.layout, and otherwise nil. Statements and messages
@@ -70,10 +81,12 @@ func (t *table) changeTo(now outboxsql.Layout) error {
 	return nil
 }
 
+// prepareFinish are the statements that must precede finishRows. Without SET CONSTRAINTS, a deferred constraint would fail the commit.
+const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish"
+
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
-// because the application may be waiting for those. It keeps trying until ctx ends. The transaction must have begun with yieldSoon.
-func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error) {
-	done, err := p.sql.Exec(ctx, outboxsql.UndoSettings+"; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish") // a deferred constraint would fail the commit
+// because the application may be waiting for those. It keeps trying until ctx ends.
+func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
 	var locked error
 	for err == nil {
 		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
@@ -95,7 +108,7 @@ func (p *Poller) finishRows(ctx context.Context, t *table, statement string, arg
 }
 
 // adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the
-// savepoint of finishRows, so that the catalog can be read. It never returns nil.
+// savepoint of prepareFinish, so that the catalog can be read. It never returns nil.
 func (p *Poller) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
 	if _, err := p.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
 		return errors.Join(refusal, err)

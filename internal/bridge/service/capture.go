@@ -49,6 +49,10 @@ func (s *Service) retryCaptures(ctx context.Context, src *source.Source) (string
 		return "", err
 	}
 	defer src.ReturnSQL(ctx, db)
+	if all, err := capture.List(ctx, db); len(all) == 0 { // one statement is enough for most databases
+		return "", err
+	}
+
 	for written := 1; written > 0; {
 		if written, err = capture.Retry(ctx, db); err != nil { // the changes stay, and are reported below
 			s.log.Debug("captured changes not written", "error", err)

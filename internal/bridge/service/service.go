@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -108,7 +109,9 @@ func (s *Service) Routes(ctx context.Context) http.Handler {
 // Permanent errors are *exitcode.Error.
 func (s *Service) Publish(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	if !s.source.Polls() {
+	if s.source.Polls() {
+		s.source.Loans = make(pgsession.Loans)
+	} else {
 		s.shareSQL()
 		defer s.source.Shared.Reset(ctx)
 	}

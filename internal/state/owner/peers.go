@@ -107,16 +107,17 @@ func (p *Poller) Ask(ctx context.Context, sql *pgx.Conn, within time.Duration) (
 	return p.announce(ctx, sql, true, within)
 }
 
-// Answer shows this instance to those that are asking, if there are any, and returns them.
-func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) ([]Peer, error) {
+// Answer shows this instance to those that are asking, if there are any, and returns them. here is the result of Read, which shares its statement.
+func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) (here Server, asking []Peer, err error) {
 	tableKeys, _ := p.lockKeys()
 	// The exclusive lock is refused while an asking instance holds the shared one.
-	const isAsked = "SELECT coalesce(bool_or(NOT pg_try_advisory_xact_lock($1, key)), false) FROM unnest($2::int[]) key"
+	const isAsked = "(SELECT coalesce(bool_or(NOT pg_try_advisory_xact_lock($1, key)), false) FROM unnest($2::int[]) key)"
 	var asked bool
-	if err := sql.QueryRow(ctx, isAsked, int32(askLock), tableKeys).Scan(&asked); err != nil || !asked {
-		return nil, err
+	if here, err = readWith(ctx, sql, isAsked, &asked, int32(askLock), tableKeys); err != nil || !asked {
+		return here, nil, err
 	}
-	return p.announce(ctx, sql, false, answerFor)
+	asking, err = p.announce(ctx, sql, false, answerFor)
+	return here, asking, err
 }
 
 // announce holds the locks for a time, and returns the instances that hold theirs meanwhile. With asks, it holds askLock too, and

@@ -26,7 +26,7 @@ func TestOwnerSeesEveryRivalThatItAnswers(t *testing.T) {
 
 		var seenByOwner []Peer
 		testkit.Eventually(t, time.Minute, func() bool {
-			peers, err := owner.Answer(t.Context(), ownerSQL)
+			_, peers, err := owner.Answer(t.Context(), ownerSQL)
 			if err != nil {
 				t.Fatal(err)
 			}

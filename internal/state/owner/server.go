@@ -34,8 +34,14 @@ type Server struct {
 }
 
 // Read returns the server of a connection, without its timeline.
-func Read(ctx context.Context, sql *pgx.Conn) (s Server, err error) {
-	err = sql.QueryRow(ctx, "SELECT pg_postmaster_start_time(), oid, datname FROM pg_database WHERE datname = current_database()").Scan(&s.Started, &s.OID, &s.Database)
+func Read(ctx context.Context, sql *pgx.Conn) (Server, error) {
+	return readWith(ctx, sql, "NULL", nil)
+}
+
+// readWith is Read, and also scans an SQL expression with arguments into result, unless that is nil.
+func readWith(ctx context.Context, sql *pgx.Conn, expression string, result any, args ...any) (s Server, err error) {
+	query := "SELECT pg_postmaster_start_time(), oid, datname, " + expression + " FROM pg_database WHERE datname = current_database()"
+	err = sql.QueryRow(ctx, query, args...).Scan(&s.Started, &s.OID, &s.Database, result)
 	if err != nil {
 		return s, fmt.Errorf("read when the server was started: %w", err)
 	}

@@ -1,0 +1,58 @@
+package poller
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+)
+
+// pollingSettings hold for all statements of a poller, so that a search needs no transaction.
+var pollingSettings = []pgsession.Setting{
+	// A poller gives up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
+	{Name: "lock_timeout", Value: "250ms"},
+	// If this instance dies, the server ends its transaction and frees its locks.
+	{Name: "idle_in_transaction_session_timeout", Value: "60s"},
+	// The planner follows the index of unpublished rows: see outboxsql.Polling.Settings.
+	{Name: "enable_sort", Value: "off"},
+	{Name: "enable_bitmapscan", Value: "off"},
+}
+
+// usualSettings undo pollingSettings, for a connection that is lent.
+var usualSettings = []pgsession.Setting{
+	{Name: "lock_timeout", Value: "0"},
+	{Name: "idle_in_transaction_session_timeout", Value: "0"},
+	{Name: "enable_sort"},
+	{Name: "enable_bitmapscan"},
+}
+
+const (
+	// Each statement of a transaction must see what other pollers have committed before it.
+	beginByIndex   = "BEGIN ISOLATION LEVEL READ COMMITTED"
+	beginAsPlanned = beginByIndex + "; " + outboxsql.UndoSettings
+	// waitForLocks is a setting for begin.
+	waitForLocks = "lock_timeout = 0"
+)
+
+// beginBatch returns the statements that begin a batch. Without the index of unpublished rows, the planner knows best.
+func (t *table) beginBatch() string {
+	if t.sql.Indexed {
+		return beginByIndex
+	}
+	return beginAsPlanned
+}
+
+// begin starts a transaction that is no batch. It reads values in the form that the replication stream has. settings are further
+// ones, as for outboxsql.SetLocal.
+func (p *Poller) begin(ctx context.Context, settings ...string) error {
+	return p.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
+}
+
+// rollback ends the transaction, if one is open.
+func (p *Poller) rollback(ctx context.Context) error {
+	if p.sql.PgConn().TxStatus() == 'I' {
+		return nil
+	}
+	_, err := p.sql.Exec(ctx, "rollback")
+	return err
+}
