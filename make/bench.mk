@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
 
-.PHONY: bench bench-durable bench-cluster bench-layers bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
 
 # 0.3.0 and 0.4.0 take turns with today's build.
 RIVALS := bin/released/$(V0_3)/tidegate bin/released/$(V0_4)/tidegate
@@ -24,6 +24,9 @@ bench-layers: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure geo
 	$(LAYERS) -shapes G -distance 4ms -near-nats -rows 100000
 	$(LAYERS) -shapes T
 	$(LAYERS) -shapes G
+
+bench-start: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure how soon a restarted bridge publishes, with both servers 10 ms away, in turn with the last release
+	bench/run -resume -distance 10ms -released bin/released/$(LAST_RELEASE) -rounds $(or $(ROUNDS),7)
 
 bench-cost: servers build $(RIVALS) ## count the statements and blocks that a bridge costs its database
 	bench/run -cost -rows 200000 -duration 30s -released bin/released/$(V0_4)

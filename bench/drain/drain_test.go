@@ -53,6 +53,16 @@ func TestTablesAreMeasured(t *testing.T) {
 	}
 }
 
+// The benchmark fails unless the stream has exactly one message for each row, from before and after the stop.
+func TestResumeIsMeasured(t *testing.T) {
+	testkit.Long(t)
+	var out bytes.Buffer
+	err := run([]string{"-resume", "-distance", "1ms", "-rows", "1000", "-rounds", "1", "-also", "same="}, nil, &out, t.Output())
+	if err != nil || !bytes.Contains(out.Bytes(), []byte("slot to first row")) || !bytes.Contains(out.Bytes(), []byte("tidegate / same")) {
+		t.Fatalf("%v:\n%s", err, &out)
+	}
+}
+
 // The benchmarks fail unless every effect is there once and in order.
 func TestConsumersAreMeasured(t *testing.T) {
 	testkit.Long(t)

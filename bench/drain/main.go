@@ -42,6 +42,9 @@ func run(args []string, in io.Reader, out, log io.Writer) error {
 	if o.spill {
 		return measureSpill(ctx, o, out)
 	}
+	if o.resume {
+		return measureResume(ctx, o, out)
+	}
 	if o.inbox || o.effect {
 		return measureConsumers(ctx, o, out)
 	}

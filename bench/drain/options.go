@@ -37,6 +37,7 @@ type options struct {
 	copy     bool // measure the copy of a table instead
 	cost     bool // count statements and blocks instead
 	spill    bool // measure events beside a backfill instead
+	resume   bool // measure the start of a stopped bridge instead
 	inbox    bool // measure consumers instead
 	effect   bool // measure the time from commit to the consumer's effect instead
 
@@ -219,6 +220,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.copy, "copy", false, "measure instead the copy of a table beside outbox events, and the same rows from the slot")
 	flags.BoolVar(&o.cost, "cost", false, "count instead the statements and blocks of bridges beside -rows published rows, and ten times as many")
 	flags.BoolVar(&o.spill, "spill", false, "measure instead the longest pause of events while -rows rows are written to a table that is not published")
+	flags.BoolVar(&o.resume, "resume", false, fmt.Sprintf("measure instead how soon a bridge that was stopped publishes a backlog (default: %d rows)", resumeRows))
 	flags.IntVar(&o.sources, "sources", 0, "with -cost: count the connections, statements and NATS requests of so many idle sources of each kind")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
@@ -232,7 +234,15 @@ func parse(args []string, log io.Writer) (*options, error) {
 	if flags.NArg() > 0 {
 		return nil, fmt.Errorf("unknown argument %q", flags.Arg(0))
 	}
+	if o.resume && !isGiven(flags, "rows") {
+		o.rows = resumeRows
+	}
 	return o, o.complete(strings.Split(*names, ","), vary)
+}
+
+func isGiven(flags *flag.FlagSet, name string) (given bool) {
+	flags.Visit(func(f *flag.Flag) { given = given || f.Name == name })
+	return given
 }
 
 func parseRival(s string) (rival, error) {
