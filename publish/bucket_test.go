@@ -31,3 +31,22 @@ func TestAnEntryIsChangedOnlyAtTheRevisionThatWasRead(t *testing.T) {
 		t.Errorf("the keys are %v", keys)
 	}
 }
+
+// The record of verification is rewritten all the time, so the sequences of a bucket lie far apart. Each start reads it.
+func TestABucketWithoutSuchKeysIsReadInThreeRequests(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	bucket := must(c.EnsureParkedBucket(ctx, 1, false, "row.a", "answer.a"))
+	must(c.Put(ctx, "answer.a.ids", nil, 0))
+	var revision uint64
+	for range 200 {
+		revision = must(c.Put(ctx, "answer.a.verified", nil, revision))
+	}
+
+	before := c.nc.Stats().OutMsgs
+	for m, err := range bucket.ReadKeys(ctx, "row.a.*") {
+		t.Errorf("read %v, %v", m, err)
+	}
+	if requests := c.nc.Stats().OutMsgs - before; requests > 3 {
+		t.Errorf("%d requests, want at most 3", requests)
+	}
+}

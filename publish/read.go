@@ -71,6 +71,9 @@ const retryReading = 250 * time.Millisecond
 
 // read calls each for the messages that Read returns, until it returns false.
 func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Message) bool) error {
+	if last <= after {
+		return nil
+	}
 	subjects, err := s.subjectsToRead(ctx)
 	if err != nil {
 		return err
@@ -100,7 +103,7 @@ func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Messag
 
 // lastOf asks the leader how far to read: up to the last message in (after, last] that still exists under the subjects, or up to
 // last if there are newer ones. If there is nothing to read, the result is not greater than after.
-func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint64) (end uint64, err error) {
+func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint64) (uint64, error) {
 	info, err := s.conn.mayOverflow(ctx, s.Name, msgGet{})
 	switch {
 	case err != nil:
@@ -116,39 +119,48 @@ func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint
 		return s.searchLast(ctx, ">", after, last)
 	}
 
-	for _, subject := range subjects {
-		m, err := s.conn.getMsg(ctx, s.Name, msgGet{LastFor: subject})
-		if err != nil {
-			return 0, err
-		}
-		if m != nil {
-			end = max(end, min(m.Seq, last))
-			continue
-		}
-
-		// For the subject ">" servers look only at the last sequence, and find nothing if the message there was deleted.
-		found, err := s.searchLast(ctx, subject, after, last)
-		if err != nil {
-			return 0, err
-		}
-		end = max(end, found)
+	var all errgroup.Group
+	all.SetLimit(walkAhead)
+	ends := make([]uint64, len(subjects))
+	for i, subject := range subjects {
+		all.Go(func() (err error) {
+			ends[i], err = s.lastOfSubject(ctx, subject, after, last)
+			return err
+		})
 	}
-	return end, nil
+	if err := all.Wait(); err != nil {
+		return 0, err
+	}
+	return slices.Max(ends), nil
+}
+
+// lastOfSubject is lastOf for one subject, on a connection that can ask for it.
+func (s *Stream) lastOfSubject(ctx context.Context, subject string, after, last uint64) (uint64, error) {
+	m, err := s.conn.getMsg(ctx, s.Name, msgGet{LastFor: subject})
+	if err != nil {
+		return 0, err
+	}
+	if m != nil {
+		return min(m.Seq, last), nil
+	}
+
+	// For the subject ">" servers look only at the last sequence, and find nothing if the message there was deleted.
+	return s.searchLast(ctx, subject, after, last)
 }
 
 // searchLast finds the last existing message in (after, last] by binary search. It returns after if there is none. If the subject has a
 // message beyond last, it returns last, as lastOf does.
 func (s *Stream) searchLast(ctx context.Context, subject string, after, last uint64) (uint64, error) {
-	for after < last {
-		middle := last - (last-after)/2
-		m, err := s.conn.getMsg(ctx, s.Name, msgGet{Seq: middle, NextFor: subject})
+	// The first request covers the whole range, because most subjects that are searched have no message.
+	for from := after + 1; after < last; from = last - (last-after)/2 {
+		m, err := s.conn.getMsg(ctx, s.Name, msgGet{Seq: from, NextFor: subject})
 		if err != nil {
 			return 0, err
 		}
 		if m != nil {
-			after = min(max(m.Seq, middle), last)
+			after = min(max(m.Seq, from), last)
 		} else {
-			last = middle - 1
+			last = from - 1
 		}
 	}
 	return after, nil
@@ -181,6 +193,9 @@ func (s *Stream) subjectsToRead(ctx context.Context) ([]string, error) {
 	}
 	if info, err := s.conn.mayOverflow(ctx, s.Name, msgGet{}); err != nil || info != nil { // lastOf cannot ask for a subject then
 		return all, err
+	}
+	if s.bucket { // read leaves out all other subjects anyway
+		return s.filter, nil
 	}
 	if transforms, err := s.transforms(ctx); err != nil || transforms {
 		return all, err
@@ -256,7 +271,7 @@ func consumerFilter(subjects []string) string {
 	return ""
 }
 
-// walkAhead is the most messages that walk requests at once. One at a time, it would fall behind the workers of a queue.
+// walkAhead is the most messages that walk and lastOf request at once. One at a time, walk would fall behind the workers of a queue.
 const walkAhead = 16
 
 // walk requests each message, with its data. It is for streams that remove consumed messages, which allow no
