@@ -87,11 +87,17 @@ func (d columnDefault) filler() Filler {
 // ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table, and no lock: pg_get_expr would take
 // one if it were given the table. The defaults stay on the server, because their text may not be convertible to UTF-8.
 func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth, error) {
+	growth, _, err := readGrowth(ctx, q, table, nil)
+	return growth, err
+}
+
+// readGrowth is ReadGrowth, and in the same round trip IsUnique for the columns of key.
+func readGrowth(ctx context.Context, q Querier, table string, key []string) (growth map[string]Growth, unique bool, err error) {
 	const query = `SELECT a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
-		coalesce(s.seqcache > 1, false), given IS NOT NULL
+		coalesce(s.seqcache > 1, false), given IS NOT NULL, ` + isUniqueSQL + `
 		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
 		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
 		CROSS JOIN LATERAL (SELECT a.atttypid = 'timestamptz'::regtype AND a.atttypmod IN (-1, 6) AS exact_time) AS typed
@@ -101,14 +107,20 @@ func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth
 			UNION ALL SELECT refobjid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = d.oid
 				AND refclassid = 'pg_class'::regclass) LIMIT 1) AS s ON true
 		WHERE a.attrelid = (` + oidOfName + `) AND a.attnum > 0 AND NOT a.attisdropped`
-	rows, _ := q.Query(ctx, query, table) // CollectRows returns its error
-	defaults, err := pgx.CollectRows(rows, pgx.RowToStructByPos[columnDefault])
-	if err != nil {
-		return nil, fmt.Errorf("read defaults of %s: %w", table, err)
+	type result struct {
+		columnDefault
+		KeyIsUnique bool
 	}
-	growth := make(map[string]Growth, len(defaults))
+	rows, _ := q.Query(ctx, query, table, key) // CollectRows returns its error
+	defaults, err := pgx.CollectRows(rows, pgx.RowToStructByPos[result])
+	if err != nil {
+		return nil, false, fmt.Errorf("read defaults of %s: %w", table, err)
+	}
+
+	growth = make(map[string]Growth, len(defaults))
 	for _, d := range defaults {
 		growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
+		unique = d.KeyIsUnique
 	}
-	return growth, nil
+	return growth, unique, nil
 }

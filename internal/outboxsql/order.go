@@ -47,7 +47,7 @@ func (t *Table) Order() (Order, error) {
 }
 
 // chooseOrder returns the order by order_by, else by seq, else by an integer id, else a guess. Without order_by, the due column comes first. It
-// uses only names and types: readConstraints adds the rest.
+// uses only names and types: addConstraints adds the rest.
 func (t *Table) chooseOrder() Order {
 	o := Order{table: t, Columns: t.OrderBy}
 	switch {
@@ -100,9 +100,9 @@ func (t *Table) leading() []string {
 	return own[:min(1, len(own))]
 }
 
-// readConstraints completes the result of chooseOrder from the catalog. Call it once, after the table's growth was read. Without that, no column
-// counts as nullable, or as filled by a sequence.
-func (o *Order) readConstraints(ctx context.Context, q Querier) error {
+// addConstraints completes the result of chooseOrder. unique is the result of IsUnique for its columns. Call it once, after the table's growth
+// was read. Without that, no column counts as nullable, or as filled by a sequence.
+func (o *Order) addConstraints(unique bool) {
 	for _, name := range o.Columns {
 		g := o.table.GrowthOf(name)
 		if g.Nullable {
@@ -110,22 +110,20 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 		}
 		o.counted = o.counted || g.Sequence != ""
 	}
-	var err error
-	if o.unique, err = IsUnique(ctx, q, o.table.Name, o.Columns); err != nil {
-		return fmt.Errorf("read constraints of column %s of %s: %w", o, o.table.Name, err)
-	}
+	o.unique = unique
 	o.Nullable = slices.Contains(o.nullable, o.Columns[0])
 	if o.counted { // a version from a sequence grows across aggregates
 		o.ByVersion = false
 	}
-	return nil
 }
+
+// isUniqueSQL is the condition of IsUnique. $1 is the table, and $2 the list of columns.
+const isUniqueSQL = `EXISTS (SELECT FROM pg_index WHERE indrelid = (` + oidOfName + `) AND indisunique AND indisvalid AND indpred IS NULL
+	AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indrelid AND attname = ANY ($2::text[])))`
 
 // IsUnique reports whether a unique index of a table has only columns of a list.
 func IsUnique(ctx context.Context, q Querier, table string, columns []string) (unique bool, err error) {
-	const query = `SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = (` + oidOfName + `) AND indisunique AND indisvalid AND indpred IS NULL
-		AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indrelid AND attname = ANY ($2::text[])))`
-	err = q.QueryRow(ctx, query, table, columns).Scan(&unique)
+	err = q.QueryRow(ctx, "SELECT "+isUniqueSQL, table, columns).Scan(&unique)
 	return unique, err
 }
 

@@ -96,11 +96,15 @@ func readOne(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any
 			return err
 		}
 		t, err := Describe(s, columns)
-		if err == nil && args == nil {
-			err = t.order.readConstraints(ctx, tx)
-		}
 		if err != nil {
 			return err
+		}
+		if args == nil {
+			unique, err := IsUnique(ctx, tx, t.Name, t.order.Columns)
+			if err != nil {
+				return fmt.Errorf("read constraints of column %s of %s: %w", t.order, t.Name, err)
+			}
+			t.order.addConstraints(unique)
 		}
 		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
 		r.Binding = t.Binding

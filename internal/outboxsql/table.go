@@ -77,15 +77,15 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 	if err == nil {
 		err = ofKey("time_zone", t.checkZone(ctx, q))
 	}
-	if err == nil {
-		t.growth, err = ReadGrowth(ctx, q, t.Name)
-	}
-	if err == nil {
-		err = t.order.readConstraints(ctx, q)
-	}
 	if err != nil {
 		return nil, err
 	}
+
+	var unique bool
+	if t.growth, unique, err = readGrowth(ctx, q, t.Name, t.order.Columns); err != nil {
+		return nil, err
+	}
+	t.order.addConstraints(unique)
 	return t, nil
 }
 
