@@ -151,19 +151,23 @@ type held struct {
 	confirmed, end decoder.LSN
 }
 
-// readHeld reads the confirmed_flush_lsn of a slot that our own walsender holds, and then the server's WAL end. If pid does
+// readHeld reads the confirmed_flush_lsn of a slot that our own walsender holds, and the server's WAL end. If pid does
 // not hold the slot on this server, the error is a *RefusedError, because the two connections then lead to different servers.
 func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
-	conn, err := ConnectSQL(ctx, c, "position")
-	if err != nil {
-		return h, err
+	conn := pgsession.Lent(ctx)
+	if conn == nil {
+		if conn, err = ConnectSQL(ctx, c, "position"); err != nil {
+			return h, err
+		}
+		defer closeSQL(conn)
 	}
-	defer closeSQL(conn)
-	state, err := readSlot(ctx, conn, c.Slot)
-	if err != nil {
-		return h, classify(err, c)
-	}
-	if state == nil || state.ActivePID != pid {
+
+	const query = `SELECT coalesce(confirmed_flush_lsn, '0/0')::text, pg_current_wal_flush_lsn()::text,
+		coalesce((SELECT ` + slotlock.BackendStart + ` FROM pg_stat_activity a WHERE a.pid = s.active_pid), 0)
+		FROM pg_replication_slots s WHERE slot_name = $1 AND active_pid = $2`
+	var confirmed, end string
+	err = conn.QueryRow(ctx, query, c.Slot, int32(pid)).Scan(&confirmed, &end, &h.walsender.Since)
+	if errors.Is(err, pgx.ErrNoRows) {
 		return h, &RefusedError{
 			Check: "postgres.replication_url",
 			Seen:  fmt.Sprintf("on the server in postgres.url, slot %s is not in use by walsender %d", c.Slot, pid),
@@ -171,13 +175,14 @@ func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
 			Fix:   "point postgres.url and postgres.replication_url to the same server and database",
 		}
 	}
-	h.confirmed = state.Confirmed
-	h.walsender.PID = pid
-	var text string
-	const query = `SELECT pg_current_wal_flush_lsn()::text, coalesce((SELECT ` + slotlock.BackendStart + ` FROM pg_stat_activity a WHERE a.pid = $1), 0)`
-	if err := conn.QueryRow(ctx, query, int32(pid)).Scan(&text, &h.walsender.Since); err != nil {
+	if err != nil {
 		return h, classify(err, c)
 	}
-	h.end, err = decoder.ParseLSN(text)
+
+	h.walsender.PID = pid
+	if h.confirmed, err = decoder.ParseLSN(confirmed); err != nil {
+		return h, err
+	}
+	h.end, err = decoder.ParseLSN(end)
 	return h, err
 }

@@ -3,6 +3,7 @@ package relay_test
 import (
 	"context"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -279,6 +280,26 @@ func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 	if err := second.End(t); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Through a proxy, each new connection costs 11 round trips.
+func TestARestartOpensNoConnectionForASingleStep(t *testing.T) {
+	t.Parallel()
+	s := inprocess.New(t, testkit.SharedPostgres(t), nil)
+	if err := s.Bridge.End(t); err != nil {
+		t.Fatal(err)
+	}
+
+	proxy, through := testkit.ProxyURL(t, s.Config.Postgres.URL)
+	s.Config.Postgres.URL = through
+	name := regexp.MustCompile("application_name\x00tidegate_" + s.Slot + "_(\\w+)")
+	proxy.BeforeSending(func(data []byte) {
+		m := name.FindSubmatch(data)
+		if m != nil && !slices.Contains([]string{"setup", "watch", "bridge_app", "standby"}, string(m[1])) {
+			t.Errorf("it has opened a connection for %s", m[1])
+		}
+	})
+	s.RestartAndCheck(t, 1, 10)
 }
 
 func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {

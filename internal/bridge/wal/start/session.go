@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -56,7 +57,10 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	// 3. Record from which rows on the slot publishes. Only a slot that exists can show that.
 	sql := found.sql
 	boundaries := s.prepareBoundaries(sql, &o, cp)
-	o.BeforeRows = func(ctx context.Context) { s.beginVerifying(ctx, boundaries.Checkpoint) }
+	o.BeforeRows = func(ctx context.Context) {
+		defer found.closeSQL(ctx) // this is its last use
+		s.beginVerifying(ctx, sql, boundaries.Checkpoint)
+	}
 	o.KeepRecords = boundaries.KeepSelections
 	record := func(ctx context.Context) error {
 		if err := s.recordOutboxes(ctx, sql, next, cp, boundaries); err != nil || !lostHistory {
@@ -66,12 +70,8 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 	// Instances without the start lock compete for a slot that is resumed, so only its winner may record. Any other start records first,
 	// because it must save its checkpoint at once when it has the slot: until then, those instances take it for a stranger.
-	resumes := next == pipeline.ModeResume
-	if resumes {
-		o.Record = func(ctx context.Context) error {
-			defer found.closeSQL(ctx)
-			return record(ctx)
-		}
+	if next == pipeline.ModeResume {
+		o.Record = record
 	} else if err := record(ctx); err != nil {
 		return err
 	}
@@ -85,9 +85,6 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	if err := session.ReadTables(ctx, sql); err != nil {
 		return err
 	}
-	if !resumes {
-		found.closeSQL(ctx)
-	}
 	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
 		if err := pipeline.SavePhase(ctx, s.res, nil, next, streams); err != nil {
 			return err
@@ -95,7 +92,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 	s.ownsSlot = true
 	s.Observer.BeforeSession(ctx)
-	err = session.Run(ctx)
+	err = session.Run(pgsession.Lend(ctx, sql))
 	s.rememberEnd(session, err)
 	if o.Created != nil && session.Walsender.PID != 0 {
 		s.usedOwnSlot = true
