@@ -50,21 +50,20 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 	return err
 }
 
-// loadCheckpoint reads the checkpoint, compares it with the server, and reads the messages that were stored after it. The recovery
-// after a crash begins here too. It sets s.saved and s.ledger. In every mode except ModeResume it also writes a checkpoint. The slot must
-// be held.
-func (s *Session) loadCheckpoint(ctx context.Context) error {
+// loadCheckpoint reads the checkpoint, and compares it with the server. The recovery after a crash begins here too. It sets s.saved and
+// s.ledger. In every mode except ModeResume it also writes a checkpoint. The slot must be held. srv is nil at a first start, which has no
+// history to compare.
+func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err error) {
 	cp, err := s.checkpoints().Load(ctx, s.sourceName())
 	if err != nil {
-		return errorpolicy.FromNATS(err)
+		return nil, errorpolicy.FromNATS(err)
 	}
-	resume := s.o.Mode == ModeResume
 	if !s.o.Mode.stillFits(cp, s.o.Baseline, s.o.Tables.Saved) {
-		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
+		return nil, errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
 	if s.o.Record != nil {
 		if err := s.o.Record(ctx); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
@@ -76,7 +75,6 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	}
 
 	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.source().Slot.Slot}
-	var srv *history.Server // nil if there is no history to compare
 	if s.o.Mode.hasHistory() {
 		srv = &history.Server{Identity: me, Timeline: sys.Timeline, WALEnd: sys.WALEnd, Confirmed: s.confirmed, History: s.history}
 	}
@@ -89,17 +87,14 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 		cp, err = s.firstCheckpoint(ctx, cp, me)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	s.saved = *cp
-	if !resume {
+	if s.o.Mode != ModeResume {
 		s.saved.Passed = nil
 	}
 	s.Resources.Copying.Store(cp.Phase != "")
-	if s.o.BeforeRows != nil {
-		s.o.BeforeRows(ctx)
-	}
 	if srv != nil && srv.Horizon(cp).XID != 0 {
 		first := srv.Horizon(cp)
 		s.horizons.first = first
@@ -110,13 +105,18 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	}
 	s.saved.Identity = me // the database may have been renamed
 	s.saved.Server = s.Resources.Server.Encode()
+	return srv, nil
+}
 
+// readTails reads the messages that were stored after the checkpoint, and checks that the database has their rows. srv is the result of
+// loadCheckpoint.
+func (s *Session) readTails(ctx context.Context, srv *history.Server) error {
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
 			return err
 		}
 	}
-	if err := s.checkDatabaseHasTail(ctx, cp, srv); err != nil || !resume {
+	if err := s.checkDatabaseHasTail(ctx, &s.saved, srv); err != nil || s.o.Mode != ModeResume {
 		return err
 	}
 	return s.checkDatabaseHasLedger(ctx, srv)

@@ -81,6 +81,8 @@ type world struct {
 	checked atomic.Uint64
 	// exits takes the error with which a bridge ends. If it is nil, that fails the test.
 	exits chan error
+	// beforeRows is pipeline.Options.BeforeRows.
+	beforeRows func(context.Context)
 
 	began   time.Time
 	journal []string
@@ -274,7 +276,7 @@ func (w *world) session(ctx context.Context, r *instance.Resources) error {
 	}
 
 	o := pipeline.Options{
-		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: append(streams, r.Bucket), Parker: parker.New,
+		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: append(streams, r.Bucket), Parker: parker.New, BeforeRows: w.beforeRows,
 		Tables: pipeline.TablePlan{Reading: tableReading(), Ledger: changes.NewLedger(tableReading(), func(string) string { return "" })},
 		Postgres: pipeline.Postgres{
 			Connect: w.wal.connect, Drift: catalog{&w.checked}, Tables: catalog{},
