@@ -154,7 +154,7 @@ type held struct {
 // readHeld reads the confirmed_flush_lsn of a slot that our own walsender holds, and the server's WAL end. If pid does
 // not hold the slot on this server, the error is a *RefusedError, because the two connections then lead to different servers.
 func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
-	conn := pgsession.Lent(ctx)
+	conn := pgsession.Offered(ctx)
 	if conn == nil {
 		if conn, err = ConnectSQL(ctx, c, "position"); err != nil {
 			return h, err

@@ -92,7 +92,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 	s.ownsSlot = true
 	s.Observer.BeforeSession(ctx)
-	err = session.Run(pgsession.Lend(ctx, sql))
+	err = session.Run(pgsession.Offer(ctx, sql))
 	s.rememberEnd(session, err)
 	if o.Created != nil && session.Walsender.PID != 0 {
 		s.usedOwnSlot = true
