@@ -31,6 +31,17 @@ type delays struct {
 	p50, p99 []float64 // ms
 	// cpu is what the bridge, its PostgreSQL sessions and nats-server use for an event, in µs.
 	cpu []float64
+	// bridgeCPU, postgresCPU and natsCPU are its three parts.
+	bridgeCPU, postgresCPU, natsCPU []float64
+}
+
+// addCPU records the CPU time of one round, which is given in seconds for all of its events.
+func (d *delays) addCPU(events int, bridge, postgres, nats float64) {
+	perEvent := 1e6 / float64(events)
+	d.cpu = append(d.cpu, (bridge+postgres+nats)*perEvent)
+	d.bridgeCPU = append(d.bridgeCPU, bridge*perEvent)
+	d.postgresCPU = append(d.postgresCPU, postgres*perEvent)
+	d.natsCPU = append(d.natsCPU, nats*perEvent)
 }
 
 // measureLatency lets each bridge publish single rows that are committed at fixed rates. It measures the time from when the commit
@@ -74,11 +85,11 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 				return fmt.Errorf("%s at %d commits a second: %w", r.name, d.rate, err)
 			}
 			nats.look()
-			cpu := p.bridgeCPU + nats.cpu + endedChildrenSeconds(e.postgres.PID()) - sessionsBefore
+			sessions := endedChildrenSeconds(e.postgres.PID()) - sessionsBefore
 			for _, writer := range p.writersCPU {
-				cpu -= writer
+				sessions -= writer
 			}
-			d.cpu = append(d.cpu, cpu*1e6/float64(during(warmUp+o.duration, d.rate)))
+			d.addCPU(during(warmUp+o.duration, d.rate), p.bridgeCPU, sessions, nats.cpu)
 			slices.Sort(took)
 			d.p50 = append(d.p50, took[len(took)/2].Seconds()*1000)
 			d.p99 = append(d.p99, took[len(took)*99/100].Seconds()*1000)
@@ -86,9 +97,10 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 		}
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "commits/s\tbridge\tp50 ms (min to max)\tp99 ms (min to max)\tCPU µs/event\t")
+	fmt.Fprintln(w, "commits/s\tbridge\tp50 ms (min to max)\tp99 ms (min to max)\tCPU µs/event\tof the bridge\tof PostgreSQL\tof nats-server\t")
 	for _, d := range results {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t\n", d.rate, d.bridge, ranged(2, d.p50), ranged(2, d.p99), ranged(0, d.cpu))
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", d.rate, d.bridge, ranged(2, d.p50), ranged(2, d.p99),
+			ranged(0, d.cpu), ranged(0, d.bridgeCPU), ranged(0, d.postgresCPU), ranged(0, d.natsCPU))
 	}
 	return w.Flush()
 }
