@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/process/rawio"
 )
 
 // dialer opens connections whose writes must pass the fence, and fail when they make no progress, however large the message is.
@@ -46,7 +47,7 @@ func (d *dialer) Dial(network, address string) (net.Conn, error) {
 	if d.severed {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
-	d.conn = &guarded{Conn: conn, limit: d.stall, fence: d.fence}
+	d.conn = &guarded{Conn: rawio.Wrap(conn), limit: d.stall, fence: d.fence}
 	return d.conn, nil
 }
 

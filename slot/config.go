@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/process/rawio"
 )
 
 // Defaults for zero fields of Config, and the longest time that connecting may take.
@@ -162,13 +163,21 @@ func (c Config) replicationConfig() (*pgconn.Config, error) {
 // prepare applies SetUp, the dialer and the connect timeout. If there are several hosts, it accepts only a primary by default.
 func prepare(pc *pgconn.Config, app string) {
 	SetUp(pc, app)
-	pc.DialFunc = Dialer().DialContext
+	pc.DialFunc = dial
 	pc.ConnectTimeout = min(pc.ConnectTimeout, connectTimeout)
 	for _, f := range pc.Fallbacks {
 		if (f.Host != pc.Host || f.Port != pc.Port) && pc.ValidateConnect == nil {
 			pc.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 		}
 	}
+}
+
+func dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := Dialer().DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return rawio.Wrap(conn), nil
 }
 
 // Dialer returns the dialer for connections to PostgreSQL. Its keepalives detect a vanished peer before a query's

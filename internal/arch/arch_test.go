@@ -147,12 +147,12 @@ var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
-		"internal/pg/slotlock",
+		"internal/pg/slotlock", "internal/process/rawio",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
-		"internal/text/wildcard", "internal/process/natspull",
+		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},
 	"outbox": {"internal/pg/pgquote"},
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
