@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
@@ -178,11 +179,11 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 		}
 		return err
 	})
-	schemas, names := make([]string, len(tables)), make([]string, len(tables))
-	for i, table := range tables {
-		schemas[i], names[i], _ = strings.Cut(table, ".")
+	query := catalogSQL(conn, publication, tables)
+	if err := pgsession.KeepPlan(ctx, conn, query); err != nil {
+		return nil, err
 	}
-	batch.Queue(catalogSQL(conn), publication, schemas, names).Query(c.take)
+	batch.Queue(query).Query(c.take)
 	if pg := conn.PgConn(); pgsession.Pooled(pg) && pg.TxStatus() == 'I' { // a batch gets the settings only from a transaction
 		return c, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return tx.SendBatch(ctx, &batch).Close() })
 	}
@@ -190,23 +191,32 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 }
 
 // catalogSQL returns the query for the server's version. Publications can include schemas from PostgreSQL 15 on.
-func catalogSQL(conn *pgx.Conn) string {
+// The names are constants, so that one plan serves each read.
+func catalogSQL(conn *pgx.Conn, publication string, tables []string) string {
+	var schemas, names []string
+	for _, table := range tables {
+		schema, name, _ := strings.Cut(table, ".")
+		schemas = append(schemas, pgquote.Literal(schema))
+		names = append(names, pgquote.Literal(name))
+	}
+
 	sharded := pgcatalog.Sharded("wanted.oid")
 	omitted := pgcatalog.Excepted("pub", "wanted.oid")
+	bySchema := catalogSchemas
 	if major := majorVersion(conn.PgConn()); major > 0 && major < 15 {
-		return fmt.Sprintf(catalogQuery, sharded, omitted, "")
+		bySchema = ""
 	}
-	return fmt.Sprintf(catalogQuery, sharded, omitted, catalogSchemas)
+	return fmt.Sprintf(catalogQuery, pgquote.Literal(publication), strings.Join(schemas, ", "), strings.Join(names, ", "), sharded, omitted, bySchema)
 }
 
 // catalogQuery selects the rows with their versions. If a transaction has replaced, deleted or locked a row, or tried to,
 // xmax holds its ID. The query asks the server for the outcome of that transaction, because the ID may be a subtransaction's.
 const catalogQuery = `
 WITH RECURSIVE pub AS (
-	SELECT oid, xmin, xmax, puballtables FROM pg_publication WHERE pubname = $1
+	SELECT oid, xmin, xmax, puballtables FROM pg_publication WHERE pubname = %s
 ), wanted AS (
 	SELECT w.schema || '.' || w.name AS name, c.oid, c.xmax, c.relpersistence, c.relnamespace, c.relkind = 'r' AND c.relhassubclass AS inherited
-	  FROM unnest($2::text[], $3::text[]) AS w(schema, name)
+	  FROM unnest(ARRAY[%s]::text[], ARRAY[%s]::text[]) AS w(schema, name)
 	  JOIN pg_namespace n ON n.nspname = w.schema
 	  JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
 ), roots AS (

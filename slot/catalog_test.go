@@ -295,3 +295,34 @@ func TestACommitThatTheSnapshotMayLackLeavesTheCatalogOpen(t *testing.T) {
 		}
 	}
 }
+
+// Planning takes most of the time of a drift check, which runs once a second.
+func TestRepeatedReadsOfTheCatalogShareOnePlan(t *testing.T) {
+	c, conn := newCatalogConfig(t, testkit.SharedPostgres(t))
+	// PostgreSQL 13 does not count the uses of a plan.
+	const query = `SELECT coalesce(sum(coalesce((to_jsonb(p) ->> 'generic_plans')::int, $1)), 0)::int FROM pg_prepared_statements p`
+	for reused := range 4 {
+		currentCatalog(t, c, conn)
+		var got int
+		if err := conn.QueryRow(t.Context(), query, reused).Scan(&got); err != nil || got != reused {
+			t.Fatalf("after %d reads, %d have used a kept plan (%v); want %d", reused+1, got, err, reused)
+		}
+	}
+}
+
+func TestCatalogTakesNamesAsText(t *testing.T) {
+	c, conn := newCatalogConfig(t, testkit.SharedPostgres(t))
+	const name = `it's \ 100%s $1`
+	testkit.Exec(t, c.URL, `CREATE TABLE "`+name+`" (id int); CREATE PUBLICATION "`+name+`" FOR TABLE "`+name+`"`)
+	c.Publication = name
+	c.Tables = []string{"public." + name}
+	for range 2 {
+		if table := currentCatalog(t, c, conn).tables["public."+name]; table == nil || len(table.covers) != 1 {
+			t.Fatalf("table = %+v; want it in the publication", table)
+		}
+	}
+	c.Tables = nil
+	if names := currentCatalog(t, c, conn).Names(); len(names) != 0 {
+		t.Errorf("tables = %q; want none", names)
+	}
+}

@@ -51,7 +51,7 @@ type State struct {
 func (s *State) Lost() bool { return s.WALStatus == "lost" || s.Invalidation != "" }
 
 // ConnectSQL opens an ordinary connection to the slot's database, with the application_name
-// "tidegate_<slot>_<purpose>". It uses no prepared statements, so it works through poolers.
+// "tidegate_<slot>_<purpose>". It works through poolers: behind one, it uses no prepared statements.
 func ConnectSQL(ctx context.Context, c Config, purpose string) (conn *pgx.Conn, err error) {
 	err = c.login(ctx, c.URL, func(url string) error {
 		c.URL = url

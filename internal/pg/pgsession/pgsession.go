@@ -64,6 +64,9 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 		if w, watched := pg.CustomData()[watchKey].(*watch); watched {
 			w.pid.Store(pg.PID())
 		}
+		if !standby && !Proxied(pg) { // nothing has looked for a proxy in front of a standby
+			pg.CustomData()[statementsKey] = map[string]bool{}
+		}
 		return nil
 	}
 
