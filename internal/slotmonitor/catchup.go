@@ -46,6 +46,9 @@ func (p readerProgress) reaches(ctx context.Context, conn *pgx.Conn, s *Slot, ls
 		return await(ctx, min(storeWithin, p.maxWait), storeEvery, func() (bool, error) { return p.storedLSN() >= lsn, nil })
 	}
 	return await(ctx, min(confirmWithin, p.maxWait), confirmEvery, func() (confirmed bool, err error) {
+		if p.storedLSN() >= lsn { // a session of this process has begun meanwhile
+			return true, nil
+		}
 		if confirmed, err = outboxsql.IsConfirmed(ctx, conn, s.Name, lsn); err != nil {
 			return false, fmt.Errorf("read confirmed LSN: %w", err)
 		}
