@@ -25,6 +25,8 @@ type receiver struct {
 
 	// begin is the Begin message of the open transaction.
 	begin decoder.Begin
+	// lastCommit is the end of the last transaction, which has its milestone.
+	lastCommit decoder.LSN
 	// at is the outbox position of the next insert.
 	at event.Position
 	// timeline returns the timeline on which an LSN was written.
@@ -154,6 +156,7 @@ func (s *receiver) commit(end decoder.LSN) {
 		d.End(s.metrics.DirectChanges)
 	}
 	s.pending = inflight.AppendMilestone(s.pending, end, end)
+	s.lastCommit = end
 	s.reached(end)
 }
 
@@ -198,7 +201,9 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 
 // Idle adds a milestone at the end of the server's WAL. It is called while no transaction is open in the stream.
 func (s *receiver) Idle(walEnd decoder.LSN) {
-	s.pending = inflight.AppendMilestone(s.pending, walEnd, 0)
+	if walEnd > s.lastCommit { // a walsender that keeps up repeats the end of each commit, which need not wake transformer and loop again
+		s.pending = inflight.AppendMilestone(s.pending, walEnd, 0)
+	}
 	s.reached(walEnd)
 }
 

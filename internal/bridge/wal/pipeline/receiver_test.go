@@ -195,6 +195,17 @@ func TestRenamedOutboxIsDrift(t *testing.T) {
 	}
 }
 
+func TestOnlyAKeepaliveBeyondTheLastCommitIsPassedOn(t *testing.T) {
+	f := newTestReceiver(t)
+	f.begin()
+	f.commit()
+	f.want("milestone")
+	f.Idle(f.lsn + 0x30)
+	f.want()
+	f.Idle(f.lsn + 0x31)
+	f.want("milestone")
+}
+
 func TestTransactionsWithoutRowsUseNoMemory(t *testing.T) {
 	f := newTestReceiver(t)
 	for range 10_000 {
