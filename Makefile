@@ -80,6 +80,7 @@ lint: servers $(LINT) $(PAGE)/node_modules/.package-lock.json site/node_modules/
 	CGO_ENABLED=0 $(RUN_LINT) --tests=false --disable unused ./area ./geometry ./outbox
 	GOARCH=arm64 $(RUN_LINT) --tests=false ./internal/process/prefetch
 	$(RUN_LINT) --build-tags released ./bench/consumer
+	$(RUN_LINT) --build-tags race ./internal/process/rawio
 	$(RUN_LINT) ./internal/testkit/race.go
 
 fmt: $(LINT) ## format the code
