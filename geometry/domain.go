@@ -41,18 +41,25 @@ func (s *shape) settle() (box [4]float64, ok bool) {
 
 // extent returns the smallest and largest longitude and latitude. A NaN in coords yields NaN.
 func extent(coords []float64, stride int) (west, south, east, north float64) {
-	west, south = coords[0], coords[1]
-	east, north = west, south
-	for i := stride; i < len(coords); i += stride {
-		x, y := coords[i], coords[i+1]
-		if !(x >= west && x <= east) { // min and max of floats are slow
-			west, east = min(west, x), max(east, x)
-		}
-		if !(y >= south && y <= north) {
-			south, north = min(south, y), max(north, y)
+	west, east = extremes(coords, stride)
+	south, north = extremes(coords[1:], stride)
+	return west, south, east, north
+}
+
+// extremes returns the smallest and the largest of every stride-th value. A NaN among them yields NaN.
+func extremes(values []float64, stride int) (least, most float64) {
+	least, most = values[0], values[0]
+	for i := stride; i < len(values); i += stride {
+		switch v := values[i]; { // min and max of floats are slow
+		case v < least:
+			least = v
+		case v > most:
+			most = v
+		case math.IsNaN(v):
+			return v, v
 		}
 	}
-	return west, south, east, north
+	return least, most
 }
 
 func finiteZ(coords []float64, stride int) bool {

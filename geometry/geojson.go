@@ -73,7 +73,7 @@ func (w *writer) part(s *shape, i int) {
 	case typePoint:
 		w.position(s.line(first))
 	case typeLineString:
-		w.line(s.line(first), s.stride)
+		w.line(s.line(first), s.stride, style{})
 	default:
 		for r := first; r < end && !w.full(); r++ {
 			w.separate(r - first)
@@ -95,38 +95,45 @@ func (w *writer) position(p []float64) {
 	w.buf = append(buf, ']')
 }
 
-func (w *writer) line(line []float64, stride int) {
-	for i := 0; i < len(line) && !w.full(); i += stride {
-		w.separate(i)
-		w.position(line[i : i+stride])
-	}
-	w.buf = append(w.buf, ']')
-}
-
 // ring writes a ring: the exterior counter-clockwise, a hole clockwise. A ring without an area gets the direction that
 // ST_ForcePolygonCCW gives it. A ring that rounding would reverse or flatten is written with all its digits.
 func (w *writer) ring(ring []float64, stride int, exterior bool) {
 	area, doubt := signedArea(ring, stride)
-	write := w.position
+	harmed := false
 	if math.Abs(area) <= doubt {
-		var harmed bool
-		if area, harmed = rounded(ring, stride, area); harmed {
-			write = w.precisely
-		}
+		area, harmed = rounded(ring, stride, area)
 	}
-	if area > 0 == exterior {
-		for i := 0; i < len(ring) && !w.full(); i += stride {
-			w.separate(i)
-			write(ring[i : i+stride])
-		}
-	} else {
-		last := len(ring) - stride
-		for i := last; i >= 0 && !w.full(); i -= stride {
-			w.separate(last - i)
-			write(ring[i : i+stride])
-		}
+	w.line(ring, stride, style{backwards: area > 0 != exterior, unrounded: harmed})
+}
+
+// style says how a line is written.
+type style struct {
+	backwards bool
+	unrounded bool // longitudes and latitudes keep all their digits
+}
+
+// line writes the positions of a line string or a ring.
+func (w *writer) line(line []float64, stride int, how style) {
+	i, step := 0, stride
+	if how.backwards {
+		i, step = len(line)-stride, -stride
 	}
-	w.buf = append(w.buf, ']')
+	write := w.position
+	if how.unrounded {
+		write = w.precisely
+	}
+
+	w.buf = append(w.buf, '[')
+	for ; i >= 0 && i < len(line) && !w.full(); i += step {
+		if stride == 2 && !how.unrounded {
+			if w.buf, i = appendUsual(w.buf, line, i, step); i < 0 || i >= len(line) {
+				break
+			}
+		}
+		write(line[i : i+stride])
+		w.buf = append(w.buf, ',')
+	}
+	w.buf[len(w.buf)-1] = ']' // replaces the last comma
 }
 
 // precisely writes a position without rounding its longitude and latitude.

@@ -75,19 +75,16 @@ func (s *shape) widest(cross []float64) (x, y float64, scratch []float64) {
 // scanLine returns the latitude halfway between the vertices nearest to the polygon's middle, at or below it and above it. No
 // vertex lies on the scan line unless the polygon is flat.
 func (s *shape) scanLine(first, end int) float64 {
-	shell := s.line(first)
-	low, high := shell[1], shell[1]
-	for i := 1; i < len(shell); i += s.stride {
-		low, high = min(low, shell[i]), max(high, shell[i])
-	}
+	low, high := extremes(s.line(first)[1:], s.stride)
 	middle := (low + high) / 2
 	for l := first; l < end; l++ {
 		ring := s.line(l)
 		for i := 1; i < len(ring); i += s.stride {
-			if y := ring[i]; y <= middle {
-				low = max(low, y)
-			} else {
-				high = min(high, y)
+			switch y := ring[i]; { // min and max of floats are slow
+			case y <= middle && y > low:
+				low = y
+			case y > middle && y < high:
+				high = y
 			}
 		}
 	}
@@ -97,9 +94,11 @@ func (s *shape) scanLine(first, end int) float64 {
 // appendCrossings appends the longitudes at which the edges of a ring cross the latitude y.
 func appendCrossings(cross, ring []float64, stride int, y float64) []float64 {
 	for i := stride; i < len(ring); i += stride {
-		ax, ay, bx, by := ring[i-stride], ring[i-stride+1], ring[i], ring[i+1]
-		switch {
-		case ay > y && by > y, ay < y && by < y, ay == by:
+		ay, by := ring[i-stride+1], ring[i+1]
+		if ay > y && by > y || ay < y && by < y || ay == by {
+			continue
+		}
+		switch ax, bx := ring[i-stride], ring[i]; {
 		case ay == y && by < y, by == y && ay < y: // a vertex on the line belongs to the edge above it
 		case ax == bx:
 			cross = append(cross, ax)
