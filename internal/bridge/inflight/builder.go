@@ -128,7 +128,7 @@ func (b *Builder) takeBack(r *Row) {
 		return
 	}
 	for g := range r.geo.parts {
-		g.lookup = lookup.Row{}
+		g.lookup.Release()
 		g.feature.Previous, g.feature.JSON = nil, nil
 	}
 	if len(b.spare) < lookup.MostRows {
@@ -148,6 +148,7 @@ func (r *Row) route() error {
 	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
 	r.Pub.DerivedSubject = r.Outbox.Table.Kind == event.KindEvent && !route.Open()
 	hasPrevious := feature != nil && feature.Previous != nil
+	r.borrowBody(feature)
 	err := r.fill(route, feature)
 	if err == nil && r.mayHaveMoved(feature) {
 		var moved bool

@@ -170,11 +170,12 @@ func (p *Pool) Get() *Row {
 // Put takes a finished row back. The caller must not use the row or its slices afterwards. A large row, or one beyond the pool's bounds, is
 // left to the garbage collector.
 func (p *Pool) Put(r *Row) {
+	r.unshare()
+	r.returnBody()
 	if r.Pub.Size > maxKeptBody {
 		return
 	}
 
-	r.unshare()
 	if body := r.Pub.Msg.Body; cap(body) > slimBody+2*len(body) { // with uneven sizes, every row would grow to the largest that it has met
 		r.DropMessages()
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
@@ -45,7 +46,7 @@ type Table struct {
 	Properties []string // columns that are read with the geometry
 }
 
-// Row is one feature to look up. Next fills Feature, which must not be nil. Its slices stay valid until it is filled again.
+// Row is one feature to look up. Next fills Feature, which must not be nil. Its slices stay valid until it is filled again, or until Release.
 type Row struct {
 	Table   *Table
 	ID      []byte      // key of the feature, as text
@@ -67,6 +68,14 @@ type Row struct {
 
 	// postponed is set if the last round has ended before this row.
 	postponed bool
+	// json is the GeoJSON that Next has written last, even if the caller has taken it out of Feature.
+	json []byte
+}
+
+// Release clears r, and lets later look-ups reuse the memory of its GeoJSON, which must not be used any more. Calling it is optional.
+func (r *Row) Release() {
+	buffers.Put(r.json)
+	*r = Row{}
 }
 
 // statementKey is what rows must have in common to be answered by one statement.

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 )
 
 // fill sets r's Feature from one row of the answer. values is indexed by the col constants, with nil for NULL, and is not kept. Unless the
@@ -31,7 +32,7 @@ func fill(r *Row, values [][]byte) {
 	case values[colEWKB] == nil:
 		f.Status = geometry.StatusUnsupported
 	default:
-		encode(f, values[colEWKB], r.Table)
+		encode(r, values[colEWKB])
 	}
 
 	if srid := values[colSRID]; srid != nil {
@@ -51,26 +52,38 @@ func fill(r *Row, values [][]byte) {
 	}
 }
 
-// encoders holds features for their buffers, which are several times as large as the GeoJSON.
+// encoders holds features for the buffers of their decoded geometries.
 var encoders = sync.Pool{New: func() any { return new(geometry.Feature) }}
 
-// encode fills f, which then holds no memory but its GeoJSON. If the encoder cannot read what PostGIS wrote, the kind of geometry is unsupported.
-func encode(f *geometry.Feature, ewkb []byte, t *Table) {
+// encode fills r's Feature, which then holds no memory but its GeoJSON. If the encoder cannot read what PostGIS wrote, the kind of geometry is
+// unsupported.
+func encode(r *Row, ewkb []byte) {
+	f, t := r.Feature, r.Table
 	encoded, _ := encoders.Get().(*geometry.Feature)
 	defer encoders.Put(encoded)
-	if err := geometry.Encode(encoded, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes}); err != nil {
+
+	buf := buffers.Get(min(usualJSON(ewkb), t.maxBytes()))
+	err := geometry.EncodeInto(encoded, buf, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes})
+	r.json, encoded.JSON = encoded.JSON, nil
+	if cap(r.json) != cap(buf) { // there is no GeoJSON, or it has outgrown the buffer
+		buffers.Put(buf)
+	}
+	if err != nil {
 		f.Status = geometry.StatusUnsupported
 		return
 	}
 
-	f.Status, f.JSON = encoded.Status, bytes.Clone(encoded.JSON)
+	f.Status, f.JSON = encoded.Status, r.json
 	f.BBox, f.HasBBox = encoded.BBox, encoded.HasBBox
 	f.Lon, f.Lat, f.HasPoint = encoded.Lon, encoded.Lat, encoded.HasPoint
 }
 
+// usualJSON returns a length that the GeoJSON of a geometry seldom exceeds. A position of 16 bytes becomes at most 28.
+func usualJSON(ewkb []byte) int { return 64 + len(ewkb)/16*28 }
+
 // compare sets the status if the feature's version is not that of the event. A status other than ok stays.
 func compare(f *geometry.Feature, wanted []byte) {
-	if wanted == nil || f.Status != geometry.StatusOK {
+	if wanted == nil || f.Status != geometry.StatusOK || bytes.Equal(f.Version, wanted) {
 		return
 	}
 	switch c := compareVersions(f.Version, wanted); {
