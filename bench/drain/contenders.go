@@ -36,6 +36,7 @@ type figures struct {
 	NATSCPU      float64 `json:"nats_cpu_seconds,omitempty"`
 	WalsenderCPU float64 `json:"walsender_cpu_seconds,omitempty"`
 	QueryCPU     float64 `json:"query_cpu_seconds,omitempty"` // of the backends that look geometries up, or read a table
+	Digest       string  `json:"digest,omitempty"`            // of the messages: see pass.digest
 }
 
 // timed returns the figures that follow from the duration for a number of rows.
@@ -81,6 +82,9 @@ func (p *pass) bridge(ctx context.Context, r rival) (f figures, err error) {
 		return f, err
 	}
 	if err := proc.stop(); err != nil {
+		return f, err
+	}
+	if f.Digest, err = p.digest(ctx, f); err != nil {
 		return f, err
 	}
 	return f, p.dropSlot(ctx, p.slot)

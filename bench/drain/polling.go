@@ -119,6 +119,9 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 		return f, err
 	}
 	f.CPU, f.PeakBytes, f.NATSCPU = bridge.cpu, bridge.peak, nats.cpu
+	if f.Digest, err = p.digest(ctx, f); err != nil {
+		return f, err
+	}
 	return f, proc.stop()
 }
 

@@ -121,6 +121,7 @@ func (r *report) writeText(out io.Writer) error {
 		for _, q := range s.Ratios {
 			fmt.Fprintf(out, "  %s / %s: %.2f (%.2f to %.2f)\n", q.Of, q.To, q.Median, q.Min, q.Max)
 		}
+		s.writeDigests(out)
 	}
 	return nil
 }
