@@ -196,7 +196,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit 
 	// 2. Publish them, and wait for all acknowledgements.
 	var failed error
 	if len(b.rows) > 0 {
-		p.lull.end(time.Now())
+		p.lull.end(time.Now(), len(b.rows))
 		p.recordMarking(ctx, t)
 		failed = p.publish(ctx, b)
 	}

@@ -23,6 +23,9 @@ const (
 
 // lull is a time without rows, in which only the first poller of an instance polls. It ends with the next row, or when that poller
 // is held up.
+//
+// While rows come one by one, there is also a short lull after each pass, for the other pollers whose last pass was empty. A poll
+// right after another one finds little, and polls that are spread evenly let rows wait less.
 type lull struct {
 	// loans has the requests of the bridge's watchers for a connection, which the waiting pollers serve.
 	loans pgsession.Loans
@@ -32,6 +35,8 @@ type lull struct {
 	rowsAt time.Time
 	// until is when the lull ends unless it is extended.
 	until time.Time
+	// shortUntil is when the short lull ends.
+	shortUntil time.Time
 	// ended is closed and replaced when a batch has rows.
 	ended chan struct{}
 }
@@ -45,28 +50,41 @@ func (l *lull) extend(now time.Time, delay time.Duration) {
 	}
 }
 
-// end records that a batch has rows, and wakes the waiting pollers.
-func (l *lull) end(now time.Time) {
+// pauseUntil begins a short lull. Any poller calls it after a pass that has published at most one row.
+func (l *lull) pauseUntil(end time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.shortUntil = end
+}
+
+// end records that a batch has rows, and wakes the waiting pollers. Several rows end a short lull too.
+func (l *lull) end(now time.Time, rows int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.rowsAt = now
 	l.until = now
+	if rows > 1 {
+		l.shortUntil = now
+	}
 	close(l.ended)
 	l.ended = make(chan struct{})
 }
 
-// left returns how long the lull still lasts, and a channel that is closed if it ends earlier.
-func (l *lull) left(now time.Time) (time.Duration, <-chan struct{}) {
+// left returns how long the lull still lasts, and a channel that is closed if it may end earlier. published is the result of the caller's last pass.
+func (l *lull) left(now time.Time, published bool) (time.Duration, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.until.Sub(now), l.ended
+	if published {
+		return l.until.Sub(now), l.ended
+	}
+	return max(l.until.Sub(now), l.shortUntil.Sub(now)), l.ended
 }
 
 // sitOutLull makes every poller but the first wait while a lull lasts. Meanwhile it keeps its connection alive, and lends it.
-func (p *Poller) sitOutLull(ctx context.Context) error {
+func (p *Poller) sitOutLull(ctx context.Context, published bool) error {
 	usedAt := time.Now()
 	for {
-		left, ended := p.lull.left(time.Now())
+		left, ended := p.lull.left(time.Now(), published)
 		if p.first || left <= 0 {
 			return p.setLendable(ctx, false)
 		}

@@ -223,6 +223,7 @@ func (p *Poller) loop(ctx context.Context) error {
 				return fmt.Errorf("read parked rows: %w", err)
 			}
 		}
+		rows := 0
 		for _, t := range tables {
 			if !p.mayPoll(t) {
 				continue
@@ -231,9 +232,10 @@ func (p *Poller) loop(ctx context.Context) error {
 			if err := p.pauseIfDamaged(ctx, err); err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
-			published = published || n > 0
+			rows += n
 			more = more || again
 		}
+		published = published || rows > 0
 		if !p.full.any() {
 			prove()
 		}
@@ -259,10 +261,13 @@ func (p *Poller) loop(ctx context.Context) error {
 		if p.first && p.proven.Load() == pollers {
 			p.lull.extend(time.Now(), delay)
 		}
+		if rows <= 1 {
+			p.lull.pauseUntil(time.Now().Add(min(2*least, most)))
+		}
 		if err := p.rest(ctx, delay); err != nil {
 			return err
 		}
-		if err := p.sitOutLull(ctx); err != nil {
+		if err := p.sitOutLull(ctx, published); err != nil {
 			return err
 		}
 		if !published {
