@@ -32,15 +32,6 @@ func Encode(f *Feature, ewkb []byte, o Options) error {
 	return nil
 }
 
-// EncodeInto is Encode, but it writes JSON to the memory of buf, from its start, as long as that has room.
-func EncodeInto(f *Feature, buf, ewkb []byte, o Options) error {
-	own := f.json
-	f.json = buf
-	err := Encode(f, ewkb, o)
-	f.json = own
-	return err
-}
-
 // publish fills f from its shape, which it may change.
 func (f *Feature) publish(o Options) {
 	box, ok := f.shape.settle()

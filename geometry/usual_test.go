@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/twpayne/go-geom"
 )
 
 // awkwardNumber draws a number of any precision, or one at or beside a half or a limit.
@@ -69,28 +67,21 @@ func TestNumbersThatAreHugeOrNotFiniteAreUnusual(t *testing.T) {
 	}
 }
 
-func TestEncodeIntoWritesTheSameToABufferOfAnySizeAndForgetsIt(t *testing.T) {
+func TestGeoJSONIsTheSameInABufferOfAnySize(t *testing.T) {
 	ewkb := marshal(t, circle(20), binary.LittleEndian)
-	var want, f Feature
+	var want Feature
 	if err := Encode(&want, ewkb, Options{}); err != nil {
 		t.Fatal(err)
 	}
-	point := marshal(t, geom.NewPointFlat(geom.XY, []float64{1, 2}), binary.LittleEndian)
 
 	for size := range 2 * len(want.JSON) {
-		buf := make([]byte, size)
-		if err := EncodeInto(&f, buf, ewkb, Options{MaxBytes: len(want.JSON) - 1}); err != nil || f.Status != StatusOmittedTooLarge {
+		f := Feature{json: make([]byte, size)}
+		if err := Encode(&f, ewkb, Options{MaxBytes: len(want.JSON) - 1}); err != nil || f.Status != StatusOmittedTooLarge {
 			t.Fatalf("%d bytes: status %s: %v", size, f.Status, err)
 		}
-		if err := EncodeInto(&f, buf, ewkb, Options{MaxBytes: len(want.JSON)}); err != nil {
-			t.Fatal(err)
-		}
-		got := f.JSON
-		if err := Encode(&f, point, Options{}); err != nil || !bytes.Equal(got, want.JSON) {
-			t.Fatalf("%d bytes: %s, want %s: %v", size, got, want.JSON, err)
-		}
-		if roomy := size > len(got)+numberSurplus; roomy && &got[0] != &buf[0] {
-			t.Fatalf("a buffer of %d bytes is not used", size)
+		f.json = make([]byte, size)
+		if err := Encode(&f, ewkb, Options{MaxBytes: len(want.JSON)}); err != nil || !bytes.Equal(f.JSON, want.JSON) {
+			t.Fatalf("%d bytes: %s, want %s: %v", size, f.JSON, want.JSON, err)
 		}
 	}
 }

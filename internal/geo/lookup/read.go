@@ -52,7 +52,7 @@ func fill(r *Row, values [][]byte) {
 	}
 }
 
-// encoders holds features for the buffers of their decoded geometries.
+// encoders holds features for their buffers, which are several times as large as the GeoJSON.
 var encoders = sync.Pool{New: func() any { return new(geometry.Feature) }}
 
 // encode fills r's Feature, which then holds no memory but its GeoJSON. If the encoder cannot read what PostGIS wrote, the kind of geometry is
@@ -61,25 +61,19 @@ func encode(r *Row, ewkb []byte) {
 	f, t := r.Feature, r.Table
 	encoded, _ := encoders.Get().(*geometry.Feature)
 	defer encoders.Put(encoded)
-
-	buf := buffers.Get(min(usualJSON(ewkb), t.maxBytes()))
-	err := geometry.EncodeInto(encoded, buf, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes})
-	r.json, encoded.JSON = encoded.JSON, nil
-	if cap(r.json) != cap(buf) { // there is no GeoJSON, or it has outgrown the buffer
-		buffers.Put(buf)
-	}
-	if err != nil {
+	if err := geometry.Encode(encoded, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes}); err != nil {
 		f.Status = geometry.StatusUnsupported
 		return
 	}
 
+	r.json = nil
+	if encoded.JSON != nil {
+		r.json = append(buffers.Get(len(encoded.JSON)), encoded.JSON...)
+	}
 	f.Status, f.JSON = encoded.Status, r.json
 	f.BBox, f.HasBBox = encoded.BBox, encoded.HasBBox
 	f.Lon, f.Lat, f.HasPoint = encoded.Lon, encoded.Lat, encoded.HasPoint
 }
-
-// usualJSON returns a length that the GeoJSON of a geometry seldom exceeds. A position of 16 bytes becomes at most 28.
-func usualJSON(ewkb []byte) int { return 64 + len(ewkb)/16*28 }
 
 // compare sets the status if the feature's version is not that of the event. A status other than ok stays.
 func compare(f *geometry.Feature, wanted []byte) {
