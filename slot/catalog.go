@@ -184,10 +184,7 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 		return nil, err
 	}
 	batch.Queue(query).Query(c.take)
-	if pg := conn.PgConn(); pgsession.Pooled(pg) && pg.TxStatus() == 'I' { // a batch gets the settings only from a transaction
-		return c, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return tx.SendBatch(ctx, &batch).Close() })
-	}
-	return c, conn.SendBatch(ctx, &batch).Close()
+	return c, pgsession.SendBatch(ctx, conn, &batch)
 }
 
 // catalogSQL returns the query for the server's version. Publications can include schemas from PostgreSQL 15 on.

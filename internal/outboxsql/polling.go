@@ -181,6 +181,7 @@ func (p *Polling) orderBy() string {
 
 // Settings returns the settings, as for SetLocal, that make the planner follow the index of unpublished rows. By statistics from an idle moment, any
 // index of pending rows looks empty, and sorting the backlog for each batch looks free. Without our index, the planner knows best.
+// A poller gives its connection the same settings.
 func (p *Polling) Settings() []string {
 	if !p.Indexed {
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -127,10 +128,10 @@ func (c *Counter) count(ctx context.Context, sql *pgx.Conn, t Table, a outboxsql
 
 // byIndex runs a count. Statistics from the time of a backlog would make the planner read the whole table.
 func byIndex(ctx context.Context, sql *pgx.Conn, t Table, count string, limit int, results ...any) error {
-	// The count of another table may have changed the settings of the transaction.
+	// A poller's connection has other settings than these.
 	usual := []string{"enable_seqscan = off", "jit = off", "enable_sort = on", "enable_bitmapscan = on"}
 	var together pgx.Batch // one implicit transaction
 	together.Queue(outboxsql.SetLocal(append(usual, t.SQL.Settings()...)...))
 	together.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
-	return sql.SendBatch(ctx, &together).Close()
+	return pgsession.SendBatch(ctx, sql, &together)
 }

@@ -17,6 +17,10 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 	}
 	p.countedAt = time.Now()
 
+	// A count that waited for a locked outbox would stop the others, and leave its last numbers standing.
+	if err := p.setPolling(ctx, true); err != nil {
+		return err
+	}
 	all, err := p.counter.Count(ctx, p.sql, p.countedTables())
 	if err == nil {
 		p.res.Metrics.Slot.ShowBacklog(all)

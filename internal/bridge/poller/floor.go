@@ -16,7 +16,7 @@ import (
 // unless there are many dead entries.
 type floor struct {
 	mu sync.Mutex
-	// orderValue is that of the oldest due row in the partitions that were locked last, or newest if the outbox is quiet.
+	// orderValue is that of the oldest due row that the last search has found, or newest if the outbox is quiet.
 	orderValue int64
 	// until is the time from which the next search ignores the floor.
 	until time.Time
@@ -52,7 +52,7 @@ func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 	return lowest, false
 }
 
-// searched records a search. heads holds the first order value of each partition that it has locked, the lowest first.
+// searched records a search. heads holds the first order value of each partition that it has found, the lowest first.
 // applied says whether it has used the floor. A search without it decides how long the floor applies next: for example for 300 ms,
 // if it took 30 ms and found rows.
 func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 const (
@@ -24,11 +24,13 @@ const (
 // lull is a time without rows, in which only the first poller of an instance polls. It ends with the next row, or when that poller
 // is held up.
 //
-// While rows come one by one, there is also a short lull after each pass, for the other pollers whose last pass was empty. A poll
+// While rows come one by one, each pass also begins a short lull, for the other pollers whose last pass was empty. A poll
 // right after another one finds little, and polls that are spread evenly let rows wait less.
 type lull struct {
 	// loans has the requests of the bridge's watchers for a connection, which the waiting pollers serve.
 	loans pgsession.Loans
+	// short is how long a short lull lasts.
+	short time.Duration
 
 	mu sync.Mutex
 	// rowsAt is when a batch last had rows.
@@ -50,13 +52,6 @@ func (l *lull) extend(now time.Time, delay time.Duration) {
 	}
 }
 
-// pauseUntil begins a short lull. Any poller calls it after a pass that has published at most one row.
-func (l *lull) pauseUntil(end time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.shortUntil = end
-}
-
 // end records that a batch has rows, and wakes the waiting pollers. Several rows end a short lull too.
 func (l *lull) end(now time.Time, rows int) {
 	l.mu.Lock()
@@ -70,23 +65,32 @@ func (l *lull) end(now time.Time, rows int) {
 	l.ended = make(chan struct{})
 }
 
-// left returns how long the lull still lasts, and a channel that is closed if it may end earlier. published is the result of the caller's last pass.
-func (l *lull) left(now time.Time, published bool) (time.Duration, <-chan struct{}) {
+// enter returns how long a poller must still wait, and a channel that is closed if that may end earlier. published is the result of the
+// poller's last pass. If the poller need not wait, its next pass begins a short lull.
+func (l *lull) enter(now time.Time, first, published bool) (left time.Duration, ended <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if published {
-		return l.until.Sub(now), l.ended
+	switch {
+	case first:
+	case published:
+		left = l.until.Sub(now)
+	default:
+		left = max(l.until.Sub(now), l.shortUntil.Sub(now))
 	}
-	return max(l.until.Sub(now), l.shortUntil.Sub(now)), l.ended
+
+	if left <= 0 {
+		l.shortUntil = now.Add(l.short)
+	}
+	return left, l.ended
 }
 
 // sitOutLull makes every poller but the first wait while a lull lasts. Meanwhile it keeps its connection alive, and lends it.
 func (p *Poller) sitOutLull(ctx context.Context, published bool) error {
 	usedAt := time.Now()
 	for {
-		left, ended := p.lull.left(time.Now(), published)
-		if p.first || left <= 0 {
-			return p.setLendable(ctx, false)
+		left, ended := p.lull.enter(time.Now(), p.first, published)
+		if left <= 0 {
+			return nil
 		}
 
 		if time.Since(usedAt) >= keepAliveEvery {
@@ -115,7 +119,7 @@ func (p *Poller) sitOutLull(ctx context.Context, published bool) error {
 
 // lend lends the connection until it is returned. If the session ends before that, the borrower closes it, and p.sql becomes nil.
 func (p *Poller) lend(ctx context.Context, loan *pgsession.Loan) error {
-	if err := p.setLendable(ctx, true); err != nil {
+	if err := p.setPolling(ctx, false); err != nil {
 		loan.Refuse()
 		return err
 	}
@@ -123,20 +127,20 @@ func (p *Poller) lend(ctx context.Context, loan *pgsession.Loan) error {
 		p.sql = nil
 		return ctx.Err()
 	}
+	if p.sql.IsClosed() { // as after a timeout of the borrower, which must not end the session
+		return p.reconnect(ctx)
+	}
 	return nil
 }
 
-// setLendable gives the connection the settings that a borrower expects, or those for polling, unless it has them.
-func (p *Poller) setLendable(ctx context.Context, lendable bool) error {
-	if p.lendable == lendable {
-		return nil
+// reconnect replaces the connection. It returns errorpolicy.ErrMoved if the new one leads to another server than the session's.
+func (p *Poller) reconnect(ctx context.Context) (err error) {
+	if p.sql, err = p.res.Source.ConnectSQL(ctx, "poll"); err != nil {
+		return err
 	}
-	p.lendable = lendable
-
-	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-	defer cancel()
-	if lendable {
-		return pgsession.Set(ctx, p.sql.PgConn(), usualSettings...)
+	here, err := p.res.Source.ReadServer(ctx, p.sql)
+	if err == nil && !here.Is(&p.presence.server) {
+		return errorpolicy.ErrMoved
 	}
-	return pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...)
+	return err
 }

@@ -61,6 +61,8 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 // presence is how the pollers of a session show that they own the source and its rows.
 type presence struct {
 	me *owner.Poller
+	// server is the one that the session has begun with.
+	server owner.Server
 	// listenAt is when the pollers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
 }
@@ -104,7 +106,7 @@ func (p *Poller) listen(ctx context.Context) error {
 		}
 	}
 
-	if err != nil || !p.res.Guard.Due() {
+	if err != nil || !p.res.Guard.Due(listenEvery) {
 		return err
 	}
 	return p.renewClaim(ctx, &here)

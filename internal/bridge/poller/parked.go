@@ -34,7 +34,7 @@ type parkedRows struct {
 // idleParkedEvery is how often a poller looks for parked rows while it knows none, and has nothing to publish.
 const idleParkedEvery = 3 * time.Second
 
-// isDue reports whether changes are to be read even by a batch that has locked nothing.
+// isDue reports whether changes are to be read even by a poll that has found no rows.
 func (k *parkedRows) isDue() bool { return len(k.rows) > 0 || time.Since(k.readAt) >= idleParkedEvery }
 
 // loadParked replaces p.parked with the source's rows in the bucket. readParked keeps them up to date afterwards.

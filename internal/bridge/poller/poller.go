@@ -26,7 +26,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -44,8 +43,8 @@ type Poller struct {
 	counts *sync.Mutex
 	sql    *pgx.Conn
 	tables []*table
-	// lendable is set while sql has usualSettings instead of pollingSettings.
-	lendable bool
+	// polling is set while sql has pollingSettings instead of usualSettings.
+	polling bool
 	// sqlLock is a lock on sql that a goroutine can stop waiting for: see withSQL.
 	sqlLock chan struct{}
 	// batchRecords holds the last batch record that this poller knows of each partition, by its key.
@@ -116,7 +115,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams, forComman
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
-	quiet := &lull{ended: make(chan struct{}), loans: r.Source.Loans}
+	quiet := &lull{ended: make(chan struct{}), loans: r.Source.Loans, short: min(2*r.Config.Poll.MinDelay, r.Config.Poll.MaxDelay)}
 	known := map[string]*progress{}
 	for _, o := range r.Source.Outboxes {
 		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
@@ -223,7 +222,6 @@ func (p *Poller) loop(ctx context.Context) error {
 				return fmt.Errorf("read parked rows: %w", err)
 			}
 		}
-		rows := 0
 		for _, t := range tables {
 			if !p.mayPoll(t) {
 				continue
@@ -232,10 +230,9 @@ func (p *Poller) loop(ctx context.Context) error {
 			if err := p.pauseIfDamaged(ctx, err); err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
-			rows += n
+			published = published || n > 0
 			more = more || again
 		}
-		published = published || rows > 0
 		if !p.full.any() {
 			prove()
 		}
@@ -260,9 +257,6 @@ func (p *Poller) loop(ctx context.Context) error {
 		}
 		if p.first && p.proven.Load() == pollers {
 			p.lull.extend(time.Now(), delay)
-		}
-		if rows <= 1 {
-			p.lull.pauseUntil(time.Now().Add(min(2*least, most)))
 		}
 		if err := p.rest(ctx, delay); err != nil {
 			return err
@@ -323,6 +317,9 @@ func (p *Poller) checkMapping(ctx context.Context, t *table) (err error) {
 		return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
 	}
 	if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
+		if err := p.setPolling(ctx, false); err != nil {
+			return err
+		}
 		t.as, err = records.Of(p.res.Source, p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
 	}
 	return err
@@ -372,10 +369,6 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	if err := pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...); err != nil {
-		return err
-	}
-
 	if p.first {
 		if err := p.prepareBucket(ctx); err != nil {
 			return err
@@ -399,11 +392,10 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	if err := p.loadParked(ctx); err != nil || !p.first {
 		return errorpolicy.FromNATS(err)
 	}
-	here, err := p.res.Source.ReadServer(ctx, p.sql)
-	if err != nil {
+	if p.presence.server, err = p.res.Source.ReadServer(ctx, p.sql); err != nil {
 		return err
 	}
-	return p.renewClaim(ctx, &here)
+	return p.renewClaim(ctx, &p.presence.server)
 }
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket. It also records that the

@@ -123,6 +123,9 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	if t == nil || t.described.Due == "" || entry.Key == "" {
 		return "", nil
 	}
+	if err := p.setPolling(ctx, false); err != nil {
+		return "", err
+	}
 	row, err := outboxsql.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
 	if outboxsql.NotOfType(err) { // the id's column has changed
 		return "", nil

@@ -21,6 +21,9 @@ func (p *Poller) poll(ctx context.Context, t *table) (n int, again bool, err err
 	defer func() { err = limit.end(ctx, err) }()
 	t.releaseUnkept()
 
+	if err := p.setPolling(ctx, true); err != nil {
+		return 0, false, err
+	}
 	if usable, err := p.checkTable(ctx, t); !usable {
 		return 0, false, inPostgres(ctx, err)
 	}
@@ -77,10 +80,7 @@ func (p *Poller) search(ctx context.Context, t *table) (due []int32, err error) 
 		query, args = t.sql.Search(true, t.layout), append(args, from)
 	}
 
-	rows, err := p.sql.Query(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := p.sql.Query(ctx, query, args...) // ForEachRow returns its error
 	var (
 		heads []int64
 		part  int32
@@ -90,8 +90,12 @@ func (p *Poller) search(ctx context.Context, t *table) (due []int32, err error) 
 		due, heads = append(due, part), append(heads, head)
 		return nil
 	})
+	if err != nil {
+		t.floor.reset()
+		return nil, err
+	}
 	t.floor.searched(applies, heads, began, time.Now())
-	return due, err
+	return due, nil
 }
 
 // explainFailedSearch lets lockTable name the cause if the server has refused a search, such as a lock or a changed column.

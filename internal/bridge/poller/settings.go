@@ -5,9 +5,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// pollingSettings hold for all statements of a poller, so that a search needs no transaction.
+// pollingSettings belong to a poller's connection, so that a search needs no transaction.
 var pollingSettings = []pgsession.Setting{
 	// A poller gives up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
 	{Name: "lock_timeout", Value: "250ms"},
@@ -18,7 +19,7 @@ var pollingSettings = []pgsession.Setting{
 	{Name: "enable_bitmapscan", Value: "off"},
 }
 
-// usualSettings undo pollingSettings, for a connection that is lent.
+// usualSettings undo pollingSettings, for a borrower and for statements that may wait for a lock.
 var usualSettings = []pgsession.Setting{
 	{Name: "lock_timeout", Value: "0"},
 	{Name: "idle_in_transaction_session_timeout", Value: "0"},
@@ -34,6 +35,21 @@ const (
 	waitForLocks = "lock_timeout = 0"
 )
 
+// setPolling gives the connection pollingSettings, or else usualSettings, unless it has them. Call it outside a transaction.
+func (p *Poller) setPolling(ctx context.Context, polling bool) error {
+	if p.polling == polling {
+		return nil
+	}
+	p.polling = polling
+
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if polling {
+		return pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...)
+	}
+	return pgsession.Set(ctx, p.sql.PgConn(), usualSettings...)
+}
+
 // beginBatch returns the statements that begin a batch. Without the index of unpublished rows, the planner knows best.
 func (t *table) beginBatch() string {
 	if t.sql.Indexed {
@@ -45,6 +61,9 @@ func (t *table) beginBatch() string {
 // begin starts a transaction that is no batch. It reads values in the form that the replication stream has. settings are further
 // ones, as for outboxsql.SetLocal.
 func (p *Poller) begin(ctx context.Context, settings ...string) error {
+	if err := p.setPolling(ctx, true); err != nil {
+		return err
+	}
 	return p.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
 }
 

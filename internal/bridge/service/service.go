@@ -56,6 +56,9 @@ func New(cfg *config.Config, log *slog.Logger) (*Service, error) {
 	s := &Service{Resources: res, Relay: r, source: res.Source, config: res.Config, log: res.Log, health: res.Health, metrics: res.Metrics, link: res.Link}
 	s.lastReport.rounds = newRounds()
 	s.unsent.rounds = newRounds()
+	if s.source.Polls() {
+		s.source.Loans = make(pgsession.Loans)
+	}
 
 	r.Observe(s)
 	r.OnBegan(func() { // the slot may have been reported as free or missing
@@ -109,9 +112,7 @@ func (s *Service) Routes(ctx context.Context) http.Handler {
 // Permanent errors are *exitcode.Error.
 func (s *Service) Publish(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	if s.source.Polls() {
-		s.source.Loans = make(pgsession.Loans)
-	} else {
+	if !s.source.Polls() {
 		s.shareSQL()
 		defer s.source.Shared.Reset(ctx)
 	}

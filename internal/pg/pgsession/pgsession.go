@@ -1,8 +1,8 @@
 // Package pgsession gives a PostgreSQL connection settings that hold for all of its statements, and for no other client's.
 //
 // On a direct connection they are settings of the session. A pooler in transaction mode shares its sessions among clients, so
-// there they are sent at the start of each transaction, in the same round trip, and end with it. Behind a pooler, send a batch only
-// inside a transaction, and use neither pipelines nor statements that refuse to run in a transaction.
+// there they are sent at the start of each transaction, in the same round trip, and end with it. Send a batch with SendBatch. Behind a
+// pooler, use neither pipelines nor statements that refuse to run in a transaction.
 package pgsession
 
 import (
@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -78,6 +79,14 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 // Pooled reports whether Detect has found a pooler. The connection must then keep nothing in its session, such as prepared
 // statements or locks.
 func Pooled(pg *pgconn.PgConn) bool { return pg.CustomData()[dataKey] != nil }
+
+// SendBatch sends a batch, and returns its first error. Behind a pooler it opens a transaction for it, because a batch gets the settings only from one.
+func SendBatch(ctx context.Context, conn *pgx.Conn, batch *pgx.Batch) error {
+	if pg := conn.PgConn(); Pooled(pg) && pg.TxStatus() == 'I' {
+		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return tx.SendBatch(ctx, batch).Close() })
+	}
+	return conn.SendBatch(ctx, batch).Close()
+}
 
 // Set changes settings for all later transactions of a connection. Call it outside a transaction.
 // Behind a pooler, most settings are only noted, so a wrong one fails the later statements and not this call. Names are not quoted.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -70,6 +71,13 @@ func TestClientsOfOneSessionKeepTheirSettings(t *testing.T) {
 		if after := text(t, app, pgx.QueryExecModeExec, testkit.SessionState); after != before || after == "" {
 			t.Errorf("the application had %s, and has %s", before, after)
 		}
+	}
+
+	var batch pgx.Batch
+	var inBatch string
+	batch.Queue(view).QueryRow(func(row pgx.Row) error { return row.Scan(&inBatch) })
+	if err := pgsession.SendBatch(t.Context(), ours, &batch); err != nil || inBatch != text(t, reference, pgx.QueryExecModeExec, view) {
+		t.Errorf("a batch has %.120s: %v", inBatch, err)
 	}
 	if strings.Contains(pg.Log()[from:], "WARNING") {
 		t.Error("the server logs warnings")

@@ -164,12 +164,12 @@ func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 	return c, nil
 }
 
-// Due reports whether the caller is to call Renew now.
-// It reports true once in RenewEvery, to one caller, whether or not that renewal succeeds.
-func (g *Guard) Due() bool {
+// Due reports whether the caller is to call Renew now, given that it asks again after the time next.
+// It reports true at least once in RenewEvery, to one caller, whether or not that renewal succeeds.
+func (g *Guard) Due(next time.Duration) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if time.Now().Before(g.renewAt) {
+	if time.Now().Add(next).Before(g.renewAt) {
 		return false
 	}
 	g.renewAt = time.Now().Add(RenewEvery)
