@@ -28,9 +28,9 @@ bench-layers: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure geo
 bench-start: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure how soon a restarted bridge publishes, with both servers 10 ms away, in turn with the last release
 	bench/run -resume -distance 10ms -released bin/released/$(LAST_RELEASE) -rounds $(or $(ROUNDS),7)
 
-bench-cost: servers build $(RIVALS) ## count the statements and blocks that a bridge costs its database
-	bench/run -cost -rows 200000 -duration 30s -released bin/released/$(V0_4)
-	bench/run -cost -sources 20 -duration 30s -released bin/released/$(V0_4)
+bench-cost: servers build bin/released/$(LAST_RELEASE)/tidegate ## count the requests, statements and blocks that a bridge costs its database, beside the last release
+	bench/run -cost -rows 20000 -duration 60s -released bin/released/$(LAST_RELEASE)
+	bench/run -cost -sources 20 -duration 30s -released bin/released/$(LAST_RELEASE)
 
 bench-spill: servers build ## measure the pause of events and the spill files beside a large transaction
 	ROWS=$(or $(ROWS),3000000) bench/run -spill
