@@ -1,5 +1,8 @@
 // Package decoder decodes the messages of the pgoutput plug-in.
 //
+// Begin with [New] and [Decoder.Decode], which fills a [Message]. The package's Example decodes one transaction. To read the messages from
+// a server, use [github.com/tidegate-cdc/tidegate/slot].
+//
 // Protocol: PostgreSQL documentation, "Logical Replication Message Formats", protocol version 1 without streaming, as
 // used by PostgreSQL 13 to 19.
 package decoder

@@ -1,5 +1,8 @@
 // Package router turns an Event and its feature's geometry into the message to publish: subject, headers and body. The
 // same input always yields the same bytes.
+//
+// Begin with [New], which parses the subject template of one outbox, and call [Route.Fill] for each event. The package's Example prints the
+// message of one event. The example JetStream of [github.com/tidegate-cdc/tidegate/slot] routes the rows of a replication slot.
 package router
 
 import (

@@ -3,6 +3,10 @@
 //
 // The order of a session is Inspect, Server.Check, Connect, Start, Run, Finish. This package publishes
 // nothing. The caller reports what is durable with Confirm, and no later LSN is ever confirmed to the server.
+//
+// Begin with [Connect] and [Handler]. The package's first Example prints the inserts into a table. The example JetStream goes the whole way:
+// it reads a row, routes it, stores it, and then confirms its LSN. To publish an outbox in production, use
+// [github.com/tidegate-cdc/tidegate/bridge].
 package slot
 
 import (
