@@ -131,7 +131,7 @@ In ´make chaos´, two bridges are killed, frozen and disconnected, and PostgreS
 and ´tidegate maintain´ and an inbox run. Every other row must reach the stream and the consumer's table, once and in order. NATS is not killed
 while a stream's settings change: it can lose the stream then.
 
-[Its variants](../test/README.md#chaos) cover a slot, polling, hosted services and published tables.
+[Its variants](../test/suites.md#chaos) cover a slot, polling, hosted services and published tables.
 `
 
 // text returns the whole page.
