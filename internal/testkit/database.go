@@ -6,21 +6,34 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 )
 
-// postgisTemplate is the database that Database copies. That is many times faster than installing PostGIS.
-const postgisTemplate = "postgis_template"
+// Template describes a database that is prepared once in a cluster, and then copied for each test. A copy is many times faster than
+// installing PostGIS or running the migrations. A table has the same oid in all copies, so a query of pg_locks must name its database.
+type Template struct {
+	Name    string
+	PostGIS bool
+	// Prepare, if not nil, fills the database at a URL. It must close its connections, because PostgreSQL copies no database in use.
+	Prepare func(t testing.TB, url string)
+}
 
 // Database creates a database with PostGIS for one test and returns its URL. When the test ends, the database is
 // dropped, together with its replication slots and sessions.
 func (pg *PG) Database(t testing.TB) string {
 	t.Helper()
-	pg.makeTemplate(t)
-	return pg.newDatabase(t, postgisTemplate)
+	return pg.DatabaseFrom(t, Template{Name: "postgis_template", PostGIS: true})
+}
+
+// DatabaseFrom does the same as Database, with the contents of a template.
+func (pg *PG) DatabaseFrom(t testing.TB, template Template) string {
+	t.Helper()
+	pg.makeTemplate(t, template)
+	return pg.newDatabase(t, template.Name)
 }
 
 // PlainDatabase does the same as Database, without PostGIS.
@@ -35,16 +48,21 @@ func (pg *PG) EncodedDatabase(t testing.TB, encoding string) string {
 	return pg.newDatabase(t, "template0 LC_COLLATE 'C' LC_CTYPE 'C' ENCODING '"+encoding+"'")
 }
 
-func (pg *PG) makeTemplate(t testing.TB) {
+func (pg *PG) makeTemplate(t testing.TB, template Template) {
 	t.Helper()
 	pg.mu.Lock()
 	defer pg.mu.Unlock()
-	if pg.hasPostGIS {
+	if slices.Contains(pg.templates, template.Name) {
 		return
 	}
-	pg.createDatabase(t, postgisTemplate, "template1")
-	pg.admin(t, postgisTemplate, "CREATE EXTENSION postgis")
-	pg.hasPostGIS = true
+	pg.createDatabase(t, template.Name, "template1")
+	if template.PostGIS {
+		pg.admin(t, template.Name, "CREATE EXTENSION postgis")
+	}
+	if template.Prepare != nil {
+		template.Prepare(t, pg.URL(template.Name))
+	}
+	pg.templates = append(pg.templates, template.Name)
 }
 
 func (pg *PG) newDatabase(t testing.TB, template string) string {
@@ -89,19 +107,19 @@ func (pg *PG) Rename(t testing.TB, at string) (former, renamed string) {
 	return former, u.String()
 }
 
-// dropDatabase drops a database. It does nothing if the test has stopped or removed the cluster.
+// dropDatabase drops a database. It does nothing if the test has stopped the cluster, or if the whole cluster ends with the test.
 func (pg *PG) dropDatabase(t testing.TB, name string) {
-	if pg.PID() == 0 {
+	if pg.PID() == 0 || pg.endsWith == t.Name() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), Patience(stopTimeout))
 	defer cancel()
-	conn, err := pg.Connect(ctx, "postgres")
+	conn, err := pg.takeAdmin(ctx, "postgres")
 	if err != nil {
 		t.Errorf("drop database %s: %v", name, err)
 		return
 	}
-	defer conn.Close(ctx)
+	defer pg.putAdmin(ctx, conn)
 	Eventually(t, stopTimeout, func() bool { return dropSlots(ctx, conn, name) }, "the slots of database %s are dropped", name)
 	if _, err := conn.Exec(ctx, "DROP DATABASE IF EXISTS "+name+" WITH (FORCE)"); err != nil {
 		t.Errorf("drop database %s: %v", name, err)
@@ -126,19 +144,4 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) bool {
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = $1", database)
 	return err == nil
-}
-
-// admin runs a statement as superuser over the Unix socket.
-func (pg *PG) admin(t testing.TB, database, sql string) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience(startTimeout))
-	defer cancel()
-	conn, err := pg.Connect(ctx, database)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, sql); err != nil {
-		t.Fatalf("%s: %v", sql, err)
-	}
 }

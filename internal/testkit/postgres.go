@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
@@ -20,9 +22,14 @@ const (
 type PG struct {
 	*pgcluster.Cluster
 
-	mu         sync.Mutex
-	databases  int
-	hasPostGIS bool // the template database with PostGIS exists
+	// endsWith is the name of the test that has started the cluster for itself, or "".
+	endsWith string
+	// idleAdmins is nil unless the cluster is shared. A test with a cluster of its own may count or limit its sessions.
+	idleAdmins chan *pgx.Conn
+
+	mu        sync.Mutex
+	databases int
+	templates []string // the names of those that exist
 }
 
 // PGOption configures the cluster that Postgres starts.
@@ -62,6 +69,7 @@ func Postgres(t testing.TB, options ...PGOption) *PG {
 	if err != nil {
 		t.Fatal(err)
 	}
+	pg.endsWith = t.Name()
 	t.Cleanup(func() {
 		if err := pg.Remove(); err != nil {
 			t.Error(err)
@@ -86,6 +94,7 @@ func SharedPostgres(t testing.TB) *PG {
 var sharedPG = sync.OnceValues(func() (*PG, error) {
 	pg, err := startPG(nil)
 	if err == nil {
+		pg.idleAdmins = make(chan *pgx.Conn, keptAdmins)
 		shared.add(pg.Remove)
 	}
 	return pg, err
