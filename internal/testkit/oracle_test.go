@@ -1,10 +1,14 @@
 package testkit_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/planted"
@@ -34,6 +38,21 @@ func TestOracleOfOraclesFails(t *testing.T) {
 func TestOracleAllStoredFails(t *testing.T) {
 	s := planted.New(t)
 	s.CheckComparison(t, func(t testing.TB) { testkit.AllStored(t, time.Millisecond, s.URL, s.NATS, env.Stream, s.Table) })
+}
+
+// Row 3 never comes, so an oracle that waited for it would wait for an hour.
+func TestOracleDoesNotWaitAfterAWrongMessage(t *testing.T) {
+	s := planted.New(t)
+	row := func(n int) *nats.Msg { return planted.With(planted.Row(n), event.HeaderEventType, strconv.Itoa(n)) }
+	for reason, messages := range map[string][]*nats.Msg{
+		"duplicates 1,":   {row(1), row(1)},
+		"extra 1,":        {row(1), row(9)},
+		"out of order 1,": {row(2), row(1)},
+	} {
+		s.Store(t, env.Stream, messages...)
+		testkit.CheckOracle(t, reason, func(t testing.TB) { testkit.AllStored(t, time.Hour, s.URL, s.NATS, env.Stream, s.Table) })
+		testkit.CheckOracle(t, `has the messages "\d \d", want "1 2 3"`, func(t testing.TB) { env.NewParking(t, s.URL, s.NATS).WantEvents("a", "1 2 3") })
+	}
 }
 
 func TestOracleOfASystemFails(t *testing.T) {

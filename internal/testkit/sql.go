@@ -78,6 +78,9 @@ func dial(t testing.TB, url string) *pgx.Conn {
 // open holds the tests' idle connections. A new connection costs the server 25 ms, and Eventually queries often.
 var open = idle{conns: map[testing.TB]map[string][]*pgx.Conn{}}
 
+// comparing holds the idle connections of comparisons. They are apart from open, so that no session setting of a test can hide a row.
+var comparing = idle{conns: map[testing.TB]map[string][]*pgx.Conn{}}
+
 type idle struct {
 	mu    sync.Mutex
 	conns map[testing.TB]map[string][]*pgx.Conn

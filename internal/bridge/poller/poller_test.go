@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
-	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -40,16 +39,13 @@ type pollEnv struct {
 
 func newPollEnv(t *testing.T) *pollEnv {
 	t.Helper()
-	return newPollEnvFor(t, testkit.SharedPostgres(t).PlainDatabase(t), pollConfig)
+	return newPollEnvFor(t, testkit.SharedPostgres(t).DatabaseFrom(t, env.Migrated), pollConfig)
 }
 
-// newPollEnvFor returns a pollEnv for an existing database.
+// newPollEnvFor returns a pollEnv for a database that is migrated.
 func newPollEnvFor(t *testing.T, url, config string) *pollEnv {
 	t.Helper()
 	e := &pollEnv{t: t, Parking: env.NewParking(t, url, testkit.NATS(t, leastprivilege.NATS(t, config)))}
-	if _, err := migrations.Up(t.Context(), e.URL, migrations.Options{}); err != nil {
-		t.Fatal(err)
-	}
 	e.role = leastprivilege.New(t, testkit.SharedPostgres(t), e.URL)
 	e.role.Watch(t, e.NATS)
 	e.grant(config)

@@ -133,7 +133,7 @@ type sameRowsEnv struct {
 // newSameRowsEnv returns a sameRowsEnv for a kind: slot, or polling with mark or delete.
 func newSameRowsEnv(t *testing.T, kind string) *sameRowsEnv {
 	t.Helper()
-	url := testkit.SharedPostgres(t).Database(t)
+	url := testkit.SharedPostgres(t).DatabaseFrom(t, env.MigratedWithPostGIS)
 	testkit.Exec(t, url, notesTable)
 	config := sameRowsConfig + "source: {name: app, kind: poll}\npoll: {published: " + kind + "}\n"
 	if kind == "slot" {

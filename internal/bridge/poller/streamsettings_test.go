@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // withOwnStream runs a test with a slot and with polling, on a stream that exists before the bridge starts.
@@ -18,7 +19,7 @@ func withOwnStream(t *testing.T, c jetstream.StreamConfig, test func(e *pollEnv,
 	c.Name, c.Subjects = "OUTBOX", []string{"outbox.>"}
 	for kind, text := range map[string]string{"wal": slotConfig, "poll": pollConfig} {
 		t.Run(kind, func(t *testing.T) {
-			e := newPollEnvFor(t, testkit.SharedPostgres(t).PlainDatabase(t), text)
+			e := newPollEnvFor(t, testkit.SharedPostgres(t).DatabaseFrom(t, env.Migrated), text)
 			test(e, e.NATS.Stream(t, c), func() *bridge {
 				b := e.start(strings.Replace(text, "{{.NATS}}", e.NATS.URL(), 1)) // this user may list consumers
 				if kind == "wal" {

@@ -87,11 +87,20 @@ func (p *Parking) Events(aggregate string) string {
 	return strings.Join(numbers, " ")
 }
 
-// WantEvents waits until Events returns want.
+// WantEvents waits until Events returns want. A stream only appends, so the test fails at once if the messages are not the beginning of
+// want: "1" can still become "1 2", but "2" and "1 1" cannot.
 func (p *Parking) WantEvents(aggregate, want string) {
 	p.t.Helper()
-	testkit.Eventually(p.t, parkingTimeout, func() bool { return p.Events(aggregate) == want },
-		"the messages of aggregate %s change from %q to %q", aggregate, p.Events(aggregate), want)
+	var got string
+	testkit.Drained(parkingTimeout, func() int {
+		if got = p.Events(aggregate); got != want && (got == "" || strings.HasPrefix(want, got+" ")) {
+			return 1
+		}
+		return 0
+	})
+	if got != want {
+		p.t.Fatalf("aggregate %s has the messages %q, want %q", aggregate, got, want)
+	}
 }
 
 // Rows returns the rows in the bucket, as Parked does.

@@ -115,6 +115,21 @@ func (b *Bridge) Ended() bool {
 	}
 }
 
+// Eventually is testkit.Eventually for a condition that needs a running bridge. The test fails as soon as the bridge has ended without it.
+func (b *Bridge) Eventually(t *testing.T, timeout time.Duration, condition func() bool, what string) {
+	t.Helper()
+	testkit.Eventually(t, timeout, func() bool {
+		ended := b.Ended()
+		if condition() {
+			return true
+		}
+		if ended {
+			t.Fatalf("the bridge has ended before %s: %v", what, b.End(t))
+		}
+		return false
+	}, "%s", what)
+}
+
 // WantExit waits until the bridge ends, and checks the exit code, the error, and that the hint names tidegate recover.
 func WantExit(t *testing.T, b *Bridge, within time.Duration, code int, wantText ...string) {
 	t.Helper()

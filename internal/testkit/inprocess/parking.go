@@ -7,7 +7,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
-	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
 // Parking is a source whose stream refuses messages above 1000 bytes, so larger rows are parked.
@@ -20,10 +19,7 @@ type Parking struct {
 // NewParking creates the outboxes of the migrations in a new database of pg. It starts no bridge.
 func NewParking(t *testing.T, pg *testkit.PG) *Parking {
 	t.Helper()
-	p := &Parking{Parking: env.NewParking(t, pg.Database(t), LeastPrivilegeNATS(t))}
-	if _, err := migrations.Up(t.Context(), p.URL, migrations.Options{}); err != nil {
-		t.Fatal(err)
-	}
+	p := &Parking{Parking: env.NewParking(t, pg.DatabaseFrom(t, env.MigratedWithPostGIS), LeastPrivilegeNATS(t))}
 	p.SetMaxMsgSize(1000)
 	p.Slot = testkit.Value[string](t, p.URL, "SELECT current_database()::text")
 	p.Config = LeastPrivilegeConfig(t, pg, p.URL, p.NATS, Config+"slot: {name: "+p.Slot+"}\n")
@@ -34,7 +30,7 @@ func NewParking(t *testing.T, pg *testkit.PG) *Parking {
 func (p *Parking) StartStreaming(t *testing.T) *Bridge {
 	t.Helper()
 	b := Start(t, p.Config)
-	testkit.Eventually(t, 20*time.Second, func() bool {
+	b.Eventually(t, 20*time.Second, func() bool {
 		return Slots(t, p.URL, "active AND confirmed_flush_lsn IS NOT NULL AND slot_name = '"+p.Config.Slot.Name+"'") == 1
 	}, "the slot is active")
 	return b

@@ -37,7 +37,7 @@ func New(t *testing.T, pg *testkit.PG, stream *jetstream.StreamConfig) *System {
 	s.Config = LeastPrivilegeConfig(t, pg, s.URL, s.NATS, Config+"slot: {name: "+s.Slot+"}\n")
 	s.JS = s.NATS.JetStream(t)
 	s.Bridge = Start(t, s.Config)
-	testkit.Eventually(t, 20*time.Second, func() bool { return Slots(t, s.URL, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	s.Bridge.Eventually(t, 20*time.Second, func() bool { return Slots(t, s.URL, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	s.Insert(t, 1, 10)
 	s.WaitConfirmed(t)
 	return s
@@ -84,7 +84,7 @@ func (s *System) RestartAndCheck(t *testing.T, from, to int) {
 	t.Helper()
 	s.Bridge = Start(t, s.Config)
 	s.Insert(t, to+1, to+5)
-	testkit.Eventually(t, 20*time.Second, func() bool { return s.StoredCounts(t)[to+5] > 0 || s.Bridge.Ended() }, "the bridge continues")
+	s.Bridge.Eventually(t, 20*time.Second, func() bool { return s.StoredCounts(t)[to+5] > 0 }, "the new rows are stored")
 	s.WaitConfirmed(t)
 	found := s.StoredCounts(t)
 	for n := from; n <= to+5; n++ {
