@@ -73,11 +73,8 @@ func templatePath(binDir string) (path string, err error) {
 	if dir := os.Getenv(programsEnv); dir != "" {
 		return filepath.Join(dir, name), nil
 	}
-	temp, err := builds()
-	if err != nil {
-		return "", err
-	}
-	return filepath.Join(temp.Dir(), name), nil
+	dir, err := keptDir()
+	return filepath.Join(dir, name), err
 }
 
 // saveTemplate copies a data folder to a path, whole or not at all. If another test binary is faster, its copy stays.
