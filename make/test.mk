@@ -66,7 +66,7 @@ PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
 LONGEST := ./internal/bridge/poller ./internal/bridge/relay ./test/proof ./internal/accounting/unsent ./publish/ordered
 
-# `make test` leaves these out. They test the built program as a whole, how it is installed, upgraded and removed, commands that only
+# `make test` leaves these out. They test the built program as a whole, how it is installed and upgraded, commands that only
 # explain, or the repository and its tools.
 SLOW := \
 	./test/acceptance \
@@ -90,7 +90,6 @@ SLOW := \
 	./test/upgrade \
 	./internal/sandbox/demo \
 	./migrations \
-	./internal/operate/remove \
 	./internal/operate/console \
 	./internal/operate/detect \
 	./internal/operate/grants \

@@ -18,6 +18,16 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
+// beginWithProgram begins a parallel test that runs the built program many times. -short, and so `make test`, leaves it out; .ci/run does not.
+// The tests that use a scene check the rules about what is deleted without that program.
+func beginWithProgram(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("runs the built program many times")
+	}
+	t.Parallel()
+}
+
 // site is a source in a managed database. Its administrator owns the database and has CREATEROLE, and only the bridge has REPLICATION.
 // In its SQL and configuration, {admin}, {app} and {bridge} stand for roles, {db} for the database, and {name} for the source.
 // The outbox, the publication and the stream have the name of the source.
@@ -49,7 +59,7 @@ const (
 
 // withBothKinds runs a test with a slot and with polling, on a source that has published one event.
 func withBothKinds(t *testing.T, test func(site)) {
-	t.Parallel()
+	beginWithProgram(t)
 	for _, kind := range []string{"wal", "poll"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

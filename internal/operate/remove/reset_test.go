@@ -52,7 +52,7 @@ func TestResetLeavesNeighboursWithSimilarNames(t *testing.T) {
 
 // No slot shows that these publications are in use.
 func TestResetLeavesThePublicationsOfOthers(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.exec("{admin}", "CREATE TABLE app_2 (id int); ALTER PUBLICATION app ADD TABLE app_2; CREATE PUBLICATION app_2 FOR TABLE app")
 	s.reset(0, forced...)
@@ -62,7 +62,7 @@ func TestResetLeavesThePublicationsOfOthers(t *testing.T) {
 }
 
 func TestResetOfASourceThatPollsAfterARefusedStartDropsNoSlot(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.Postgres(t, testkit.Conf("max_replication_slots", "1")), testkit.NATS(t))
 	s.exec("{admin}", createOutbox)
 	s.reset(0, forced...)
@@ -78,7 +78,7 @@ func TestResetOfASourceThatPollsAfterARefusedStartDropsNoSlot(t *testing.T) {
 }
 
 func TestResetAcceptsANewServerWithTheSameDatabaseName(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	former := newSite(t, "wal", testkit.Postgres(t), testkit.NATS(t)).withSource("app")
 	s := newSite(t, "wal", testkit.Postgres(t), former.nats)
 	s.exec("{admin}", createOutbox)
@@ -120,7 +120,7 @@ func TestResetNeedsForceForAConsumerOfAnEmptyStream(t *testing.T) {
 }
 
 func TestResetNeedsForceForEventsInTheSlot(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.must(s.stream().Purge(t.Context()))
 	s.exec("{admin}", insertEvent)
@@ -129,7 +129,7 @@ func TestResetNeedsForceForEventsInTheSlot(t *testing.T) {
 }
 
 func TestResetDropsTheSlotWithARoleThatMayReplicate(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.exec("{admin}", "REVOKE CONNECT ON DATABASE {db} FROM PUBLIC, {bridge}")
 	s.reset(0, forced...)
@@ -142,7 +142,7 @@ func TestResetDropsTheSlotWithARoleThatMayReplicate(t *testing.T) {
 }
 
 func TestResetThatCannotFinishDeletesNothingAndItsAdviceCures(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	const appOwnsTable = "ALTER TABLE app OWNER TO {app}; "
 	const appOwnsAll = appOwnsTable + "ALTER PUBLICATION app OWNER TO {app}; "
 	for _, c := range []struct {
@@ -171,7 +171,7 @@ func TestResetThatCannotFinishDeletesNothingAndItsAdviceCures(t *testing.T) {
 }
 
 func TestResetWithTwoOwnersNeedsNoSuperuser(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.exec("{admin}", "DROP TABLE app")
 	s.exec("{app}", createOutbox)
@@ -184,7 +184,7 @@ func TestResetWithTwoOwnersNeedsNoSuperuser(t *testing.T) {
 }
 
 func TestResetOfTheApplicationsInboxNeedsNoSuperuser(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.exec("{admin}", "GRANT CREATE ON DATABASE {db} TO {app}")
 	s.addInbox("{app}")
@@ -194,7 +194,7 @@ func TestResetOfTheApplicationsInboxNeedsNoSuperuser(t *testing.T) {
 }
 
 func TestResetDeletesNothingUntilANewRoleCanLogIn(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.Postgres(t, testkit.Password("secret")), testkit.NATS(t)).withSource("app")
 	s.resetter = "postgres"
 	s.exec("postgres", "DROP OWNED BY {bridge}; DROP ROLE {bridge}")
@@ -206,7 +206,7 @@ func TestResetDeletesNothingUntilANewRoleCanLogIn(t *testing.T) {
 }
 
 func TestResetDeletesNothingIfNATSRefusesWithoutNotice(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	user := testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$JS.API.STREAM.DELETE.*", "$SYS.>"]}}`)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t, user)).withSource("app")
 	s.natsURL = s.nats.BridgeURL()
@@ -214,7 +214,7 @@ func TestResetDeletesNothingIfNATSRefusesWithoutNotice(t *testing.T) {
 }
 
 func TestResetLeavesAForbiddenStreamToTheUser(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	user := testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$JS.API.STREAM.DELETE.*"]}}`)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t, user)).withSource("app")
 	s.natsURL = s.nats.BridgeURL()

@@ -9,7 +9,7 @@ import (
 )
 
 func TestUninstallDropsOnlyRolesWithoutOtherUses(t *testing.T) {
-	t.Parallel()
+	beginWithProgram(t)
 	s := newSite(t, "wal", testkit.SharedPostgres(t), testkit.NATS(t)).withSource("app")
 	s.addInbox("{admin}")
 	s.exec("{admin}", `GRANT USAGE ON SCHEMA tidegate_inbox TO {bridge}; GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO {bridge};
