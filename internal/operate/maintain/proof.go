@@ -77,9 +77,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		return nil, err
 	}
 
-	// A pooler may lead to another server after a failover, where the same ids can belong to other transactions.
-	p := &proof{missing: fmt.Sprintf("pg_postmaster_start_time() <> '%s'", server)}
-	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", server, outboxsql.RowXID, horizon)
+	p := proofBelow(horizon, server)
 	cp, err := m.readCheckpoint(ctx, conn, srv, upto)
 	if err != nil {
 		return nil, err
@@ -92,6 +90,15 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 	}
 	p.parked, err = m.readParked(ctx, conn, cp) // after the streams, which count a parked row as stored
 	return p, err
+}
+
+// proofBelow returns the proof for the rows of the transactions below horizon. It holds only on the server that was started at the given time:
+// a pooler may lead to another server after a failover, where the same ids can belong to other transactions.
+func proofBelow(horizon int64, started string) *proof {
+	return &proof{
+		published: fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", started, outboxsql.RowXID, horizon),
+		missing:   fmt.Sprintf("pg_postmaster_start_time() <> '%s'", started),
+	}
 }
 
 // inspectSlot reads the state of the slot. It returns an error if there is none, or if it cannot be used.

@@ -82,20 +82,26 @@ func (r *Recovery) takeCounts(found *missing.Found) {
 	for i := range found.Tables {
 		c := &found.Tables[i]
 		out := r.outbox(c.Table)
-		out.Missing, out.Extra = c.Missing, c.Extra
-		out.Doubtful = c.LeftOut
-		out.Older = c.NotExamined
-		out.Pending = c.Unpublished + c.Parked
-		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
-		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
-		out.UnknownAge, out.LossEvidence = c.UnknownAge > 0, c.Suspect
-		out.Marked, out.Redated = c.Marked, c.Redated
-		out.OlderDoubtful = c.OlderDoubtful
+		copyCounts(out, c)
+		out.Settles, out.TakenOver = found.Settles(i), found.TakenOver(i)
 		as := found.PublishedAs(i)
 		out.OtherIDs, out.DatedIDs = as.OtherIDs, !as.Keys.IsUUID() && (as.Unrecorded || as.Keys.IsDated())
 	}
 	r.State.Counted, r.State.OnlyGap = true, false
 	r.Compared = slices.Clone(found.Tables)
+}
+
+// copyCounts gives an outbox of the plan the numbers of its comparison.
+func copyCounts(out *incident.Outbox, c *missing.Counts) {
+	out.Missing, out.Extra = c.Missing, c.Extra
+	out.Doubtful = c.LeftOut
+	out.Older = c.NotExamined
+	out.Pending = c.Unpublished + c.Parked
+	out.Unsent, out.Unproven = c.Unsent, c.Unproven
+	out.DoneBefore = c.DoneBefore
+	out.UnknownAge, out.LossEvidence = c.UnknownAge > 0, c.Suspect
+	out.Marked, out.Redated = c.Marked, c.Redated
+	out.OlderDoubtful = c.OlderDoubtful
 }
 
 // More is what a comparison has added to a plan that is being carried out.

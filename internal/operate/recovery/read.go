@@ -145,10 +145,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if err := r.readLost(ctx); err != nil {
 		return err
 	}
-	// Without any trace of the source, rows are the only sign that it may have lost both its slot and its NATS.
-	if s.Unused && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 }) {
-		s.Unused = r.verifier.Source.Config.Slot.Snapshot == "skip" && !s.All
-	}
+	s.Unused = staysUnused(s, r.verifier.Source.Config.Slot.Snapshot)
 
 	var err error
 	switch {
@@ -159,6 +156,14 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	}
 	r.Plan = incident.Make(s)
 	return err
+}
+
+// staysUnused reports whether a source still counts as unused once its outboxes are read. Without any trace of the source, pending rows are the
+// only sign that it may have lost both its slot and its NATS. slot.snapshot: skip explains such rows, unless the operator asks for all.
+func staysUnused(s *incident.State, snapshot string) bool {
+	hasPendingRows := slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 })
+	skipsThem := snapshot == "skip" && !s.All
+	return s.Unused && (!hasPendingRows || skipsThem)
 }
 
 func (r *Recovery) readIncidents(ctx context.Context) error {

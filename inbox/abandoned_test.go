@@ -1,0 +1,52 @@
+package inbox
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// listedStream has consumers of any age, which a real server would have only after a wait.
+type listedStream struct {
+	jetstream.Stream
+	consumers consumerList
+	deleted   []string
+}
+
+func (s *listedStream) ListConsumers(context.Context) jetstream.ConsumerInfoLister {
+	return s.consumers
+}
+
+func (s *listedStream) DeleteConsumer(_ context.Context, name string) error {
+	s.deleted = append(s.deleted, name)
+	return nil
+}
+
+type consumerList chan *jetstream.ConsumerInfo
+
+func (l consumerList) Info() <-chan *jetstream.ConsumerInfo { return l }
+func (l consumerList) Err() error                           { return nil }
+
+func TestOnlyAnAbandonedConsumerOfTheInboxMakesRoom(t *testing.T) {
+	edits := map[string]func(*jetstream.ConsumerInfo){
+		"abandoned": func(*jetstream.ConsumerInfo) {},
+		"foreign":   func(c *jetstream.ConsumerInfo) { c.Config.Description = "ours too" },
+		"durable":   func(c *jetstream.ConsumerInfo) { c.Config.Durable = "durable" },
+		"pulling":   func(c *jetstream.ConsumerInfo) { c.NumWaiting = 1 },
+		"new":       func(c *jetstream.ConsumerInfo) { c.Created = c.TimeStamp.Add(-natsTimeout) },
+	}
+	stream := &listedStream{consumers: make(consumerList, len(edits))}
+	for name, edit := range edits {
+		c := &jetstream.ConsumerInfo{Name: name, Config: jetstream.ConsumerConfig{Description: "ours"}, Created: time.Unix(0, 0), TimeStamp: time.Unix(3600, 0)}
+		edit(c)
+		stream.consumers <- c
+	}
+	close(stream.consumers)
+
+	if !deleteAbandoned(t.Context(), stream, "ours") || !slices.Equal(stream.deleted, []string{"abandoned"}) {
+		t.Errorf("deleted are %q", stream.deleted)
+	}
+}
