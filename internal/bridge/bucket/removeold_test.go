@@ -113,6 +113,18 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		}
 	}
 
+	// Polling instances learn of a release from its entry.
+	b.Source.Config.Source.Kind = "poll"
+	row("polled", event.Position{}, parking.Released, 0)
+	row("newest", at(4), parking.Parked, 0)
+	for _, after := range []time.Duration{50 * time.Minute, 70 * time.Minute} {
+		err := RemoveOld(t.Context(), b, Polled(), time.Now().Add(after))
+		if stays := strings.Contains(keys(), "row.polled"); err != nil || stays != (after < time.Hour) {
+			t.Errorf("%s after its release, a polled row stays: %t; error %v", after, stays, err)
+		}
+	}
+	b.Source.Config.Source.Kind = ""
+
 	// A part is stored before its row, and a row that cannot be read may still need its parts.
 	put(&event.Message{Subject: conn.PutSubject("part.app.next.0")})
 	wantKept := func(wantError bool) {

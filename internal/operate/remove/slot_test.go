@@ -53,6 +53,9 @@ func TestWhichSlotAndPublicationAreDropped(t *testing.T) {
 
 	s.exec("ALTER PUBLICATION app OWNER TO CURRENT_USER")
 	want("the publication has another owner", "slot {db}, you: publication app; risks: 0", s.blank(), nil)
+	want("a reset of another owner's publication", "slot {db}; risks: 1", s.blankReset(), func(r *Removal) { r.admin = r.sql })
+	s.exec("DROP PUBLICATION app; CREATE PUBLICATION app FOR ALL TABLES")
+	want("a reset of a publication of all tables", "slot {db}; risks: 1", s.blankReset(), nil)
 }
 
 func TestTheCheckpointOfARefusedStartClaimsNoSlotOncePollingHasFollowed(t *testing.T) {
