@@ -96,7 +96,7 @@ var banned = map[string][]ban{
 		{"github.com/nats-io", "it knows only a table"},
 		{module + "/internal/config", "it knows only a table"},
 	},
-	"internal/operate/grants": {{module + "/internal/bridge/poller", "package table knows the privileges and the index"}},
+	"internal/operate/grants": {{module + "/internal/bridge/poller", "package outboxsql knows the privileges and the index"}},
 	"internal/sandbox/audit": {
 		{module + "/slot", "it must not share an error with the bridge"},
 		{module + "/publish", "it must not share an error with the bridge"},

@@ -113,8 +113,8 @@ func checkMembership(ctx context.Context, src *source.Source, sql *pgx.Conn, sha
 	return &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 }
 
-// checkReplication opens a replication connection, until that has worked once. A server without a free connection counts as having worked: see
-// isCrowded.
+// checkReplication opens a replication connection, until that has worked once. A server without a free connection counts as having worked,
+// because the active bridge frees its connections before a takeover.
 func (c *Checker) checkReplication(ctx context.Context, src *source.Source) error {
 	if c.replicates {
 		return nil
@@ -122,7 +122,7 @@ func (c *Checker) checkReplication(ctx context.Context, src *source.Source) erro
 	stream, err := slot.Connect(ctx, src.Slot)
 	if err == nil {
 		_ = stream.Close() // nothing was sent on it
-	} else if !pgsession.IsFull(err) { // the active bridge frees its connections before a takeover
+	} else if !pgsession.IsFull(err) {
 		return err
 	}
 	c.replicates = true
