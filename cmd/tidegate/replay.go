@@ -159,6 +159,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		return b.Run(ctx)
 	}
 
+	result := &replay.Result
 	if needed {
 		replay.Progress = f.settings.showProgress
 		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
@@ -175,34 +176,34 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		out.Verdict(screen.Good, "", "Published "+units.Rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
+		out.Verdict(screen.Good, "", "Published "+units.Rows(result.Missing-result.Parked)+" that the streams lacked, and created the slot again.")
 	}
 	if window.IsUnrestricted() {
-		if err := f.finish(ctx, cmd, v, replay); err != nil {
+		if err := f.finish(ctx, cmd, v, result); err != nil {
 			return err
 		}
 	}
 
-	if replay.Parked > 0 {
-		out.Say("Parked %s: tidegate parked lists %s.", units.Rows(replay.Parked), units.Agree(replay.Parked, "it", "them"))
+	if result.Parked > 0 {
+		out.Say("Parked %s: tidegate parked lists %s.", units.Rows(result.Parked), units.Agree(result.Parked, "it", "them"))
 	}
-	if window.Bounded() && replay.Missing > replay.Parked {
-		out.Say("Consumers may get %s after newer events.", units.Agree(replay.Missing-replay.Parked, "it", "them"))
+	if window.Bounded() && result.Missing > result.Parked {
+		out.Say("Consumers may get %s after newer events.", units.Agree(result.Missing-result.Parked, "it", "them"))
 	}
-	if replay.NotExamined > 0 {
+	if result.NotExamined > 0 {
 		out.Say("Not examined: %s without a message, older than the stream or more than a day older than the gap. "+
-			"tidegate recover shows whether any is missing.", units.Rows(replay.NotExamined))
+			"tidegate recover shows whether any is missing.", units.Rows(result.NotExamined))
 	}
-	if replay.Missing > 0 {
+	if result.Missing > 0 {
 		printCaveats(out, f.noLeft)
 	}
 	out.Say(deletedAreLost)
 	f.printLeftOut()
 	if *f.json {
-		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing - replay.Parked, "parked": replay.Parked, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
+		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": result.Missing - result.Parked, "parked": result.Parked, "left_out": f.leftOut, "left_out_rows": result.LeftOut})
 	}
 	if err == nil && !window.Bounded() { // otherwise the operator has chosen where to begin
-		err = doubtfulRowsError(replay.LeftOut)
+		err = doubtfulRowsError(result.LeftOut)
 	}
 	if err == nil {
 		out.Next("start the bridge with tidegate run")
@@ -211,7 +212,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 }
 
 // finish compares the older rows if a replay has not, and adds those that were missing to its counts.
-func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, replay *oldrows.ReplayOptions) error {
+func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, result *oldrows.ReplayResult) error {
 	out := f.settings.out
 	o := verify.RepairOptions{Rate: f.rate, OnPublished: f.showPublished}
 	o.Progress = f.settings.showProgress
@@ -228,13 +229,13 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 		return err
 	}
 
-	replay.Missing += done.Published.Total
-	replay.Parked += done.Published.Total - done.Published.Rows
+	result.Missing += done.Published.Total
+	result.Parked += done.Published.Total - done.Published.Rows
 	if done.Published.Total == 0 {
 		out.Say("Compared %s, and found none missing.", units.Rows(done.Compared))
 	} else {
 		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", units.Rows(done.Compared), done.Published.Rows)
 	}
-	replay.NotExamined = done.NotExamined
+	result.NotExamined = done.NotExamined
 	return nil
 }

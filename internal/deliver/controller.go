@@ -125,7 +125,7 @@ func (c *controller) Await(ctx context.Context, id string) (receiver.Turn, error
 	})
 
 	var waitedLong <-chan time.Time
-	if r.earlier.queue >= retries {
+	if r.earlier.queue.isRetryOrSuspect() {
 		// A parked event comes back through a query, so those of a long queue leave it less often.
 		waitedLong = time.Tick(maxWaitInMemory * time.Duration(1+queued/1000))
 	}

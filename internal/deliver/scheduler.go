@@ -17,6 +17,9 @@ const (
 	queueCount
 )
 
+// isRetryOrSuspect reports whether the events of a queue may be the cause of their own failures.
+func (n queueName) isRetryOrSuspect() bool { return n == retries || n == suspects }
+
 const (
 	// failureWeight is how many times a request counts whose event fails again by its own fault. So bad events get a small part of a busy window.
 	failureWeight = 6
@@ -196,7 +199,7 @@ func (s *scheduler) release(r *request, pause time.Duration, now time.Time) {
 	} else {
 		q.extraPlaces /= 2
 	}
-	if r.earlier.queue <= postponed || r.kind == accepted {
+	if !r.earlier.queue.isRetryOrSuspect() || r.kind == accepted {
 		s.othersReturnAt = latest(s.othersReturnAt, now.Add(r.retryAfter+maxPause))
 	}
 }

@@ -87,7 +87,7 @@ func (all IDs) Of(table string) (missing.PublishedAs, error) {
 	if p, stored := all.ByTable[table]; stored {
 		return p, nil
 	}
-	return missing.PublishedAs{OtherIDs: all.deleted}, cmp.Or(all.damaged[table], all.damaged[""])
+	return missing.PublishedAs{OtherIDs: all.deleted, RecordDeleted: all.deleted}, cmp.Or(all.damaged[table], all.damaged[""])
 }
 
 // StoredIDs returns the id record of an outbox as it is stored.

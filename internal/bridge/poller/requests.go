@@ -237,9 +237,13 @@ func (p *Poller) findStoredRows(ctx context.Context, r *request) (complete bool,
 func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
 	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
+	// An error must not leave the transaction and its lock open. The rollback fails only if ctx or the connection has ended, and then the
+	// session ends too.
+	defer func() { _ = p.rollback(ctx) }()
 	if err := p.begin(ctx); err != nil {
 		return false, false, err
 	}
+
 	var locked bool
 	const lock = "SELECT pg_try_advisory_xact_lock(hashtextextended('tidegate publish ' || $1::text, 0))"
 	if err := p.sql.QueryRow(ctx, lock, p.res.Config.Source.Name).Scan(&locked); err != nil {

@@ -44,10 +44,10 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		}
 
 		if errors.Is(err, pipeline.ErrReplayed) {
-			if r.withSlot.Replay.Missing == 0 {
+			if r.withSlot.Replay.Result.Missing == 0 {
 				return nil
 			}
-			return errorpolicy.ToExit(r.withSlot.Replay.CountParked(ctx, res))
+			return errorpolicy.ToExit(r.withSlot.Replay.Result.CountParked(ctx, res))
 		}
 		if startsAgainAtOnce(err) {
 			delay = backoff.First

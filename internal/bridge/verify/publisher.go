@@ -40,12 +40,13 @@ type publisherOptions struct {
 	check func(*pgx.Conn) error
 }
 
-// publisher returns a publisher, after waiting for the requests of an earlier command. The caller closes it. Errors are *exitcode.Error.
+// publisher returns a publisher, after the requests of an earlier command are done. It may start a bridge in this process. The caller closes
+// the publisher. Errors are *exitcode.Error.
 func (v *Verifier) publisher(ctx context.Context, o publisherOptions) (*publisher, error) {
 	p := &publisher{verifier: v, holder: holderWatch{atOnce: o.atOnce}}
 	err := p.connect(ctx, o.check)
 	if err == nil {
-		err = p.waitForEarlier(ctx)
+		err = p.takeTurn(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), p.close())
@@ -78,8 +79,9 @@ func (p *publisher) connect(ctx context.Context, check func(*pgx.Conn) error) (e
 	return errorpolicy.FromNATS(err)
 }
 
-// waitForEarlier waits until the last request of an earlier command is done. It returns an error if that command then makes another.
-func (p *publisher) waitForEarlier(ctx context.Context) (err error) {
+// takeTurn makes this command the next to write a request. It starts a bridge in this process if none is running, and lets the last request
+// of an earlier command be finished.
+func (p *publisher) takeTurn(ctx context.Context) (err error) {
 	v := p.verifier
 	if p.last, err = parking.Publishing(ctx, v.conn, v.sourceName()); err != nil {
 		return errorpolicy.FromNATS(err)
@@ -87,12 +89,16 @@ func (p *publisher) waitForEarlier(ctx context.Context) (err error) {
 	if err := p.ensureBridge(ctx); err != nil {
 		return err
 	}
-	if err := p.wait(ctx, func() {}); err != nil {
+	if err := p.finishLast(ctx, func() {}); err != nil {
 		return err
 	}
+	return p.waitForEarlier(ctx)
+}
 
+// waitForEarlier waits until an earlier command, whose last request is done, has ended. It returns an error if that command makes another request.
+func (p *publisher) waitForEarlier(ctx context.Context) error {
 	if p.last.More {
-		v.Source.Log.InfoContext(notice.Wait.Mark(ctx), "another repair or replay may be running; waiting for its next request")
+		p.verifier.Source.Log.InfoContext(notice.Wait.Mark(ctx), "another repair or replay may be running; waiting for its next request")
 	}
 	return busyError(p.last.WaitForNext(ctx))
 }
@@ -133,7 +139,7 @@ func (p *publisher) ensureBridge(ctx context.Context) error {
 }
 
 // needsBridge reports whether no bridge seems to be running. It judges by repeated calls, and remembers each. With polling, it is true
-// unusedAfter after the first call since wait last began.
+// unusedAfter after the first call since finishLast last began.
 func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error) {
 	if p.verifier.Source.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
 		if p.silentSince.IsZero() {
@@ -149,8 +155,8 @@ func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error
 	return p.holder.absent(srv.Slot, now), nil
 }
 
-// wait returns when the bridge has finished the last request. It calls onProgress meanwhile.
-func (p *publisher) wait(ctx context.Context, onProgress func()) error {
+// finishLast returns when a bridge has finished the last request. If no bridge is running, it starts one in this process. It calls onProgress meanwhile.
+func (p *publisher) finishLast(ctx context.Context, onProgress func()) error {
 	p.silentSince = time.Time{}
 	for !p.last.Done {
 		if err := p.ensureBridge(ctx); err != nil {

@@ -150,7 +150,7 @@ func (j *job) awaitRequest(ctx context.Context) error {
 			j.onPublished(j.done)
 		}
 	}
-	if err := j.wait(ctx, report); err != nil {
+	if err := j.finishLast(ctx, report); err != nil {
 		return err
 	}
 	report()

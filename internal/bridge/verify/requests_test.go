@@ -37,7 +37,7 @@ func newJob(t *testing.T) *job {
 	cfg := &config.Config{}
 	cfg.Source.Name, cfg.Source.Kind = "app", "poll"
 	p := &publisher{verifier: &Verifier{Source: &source.Source{Config: cfg}, conn: conn, inBridge: true}}
-	must(t, p.waitForEarlier(t.Context()))
+	must(t, p.takeTurn(t.Context()))
 	return &job{publisher: p, request: parking.Request{Late: event.LateReplay, Run: "monday"}}
 }
 

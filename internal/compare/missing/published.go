@@ -19,6 +19,8 @@ type PublishedAs struct {
 	Stream string            `json:"stream"`
 	// OtherIDs is set if some rows may have been published under other message ids than they have now.
 	OtherIDs bool `json:"other_ids,omitempty"`
+	// RecordDeleted is set if there is no record, and an operator has deleted one to allow other ids. Next clears it.
+	RecordDeleted bool `json:"-"`
 	// Unrecorded is set by Next if there was no record.
 	Unrecorded bool `json:"-"`
 	// Redated is the highest time in the key of a row whose message may have another time in its key, or none.
@@ -34,14 +36,13 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 	next.Table = t.Name
 	next.Stream = stream
 	next.Unrecorded = p.Table == ""
+	next.RecordDeleted = false
 	next.Keys, err = t.KeyForm(ctx, conn)
 	if err != nil {
 		return next, err
 	}
-	// Without a record, OtherIDs means that an operator has deleted one to allow other ids. The old messages cannot be found then.
-	underOtherIDs := next.Unrecorded && p.OtherIDs
 	inOtherStream := !next.Unrecorded && p.Stream != stream
-	if underOtherIDs || inOtherStream {
+	if p.RecordDeleted || inOtherStream { // the old messages cannot be found any more
 		if err := conn.QueryRow(ctx, "SELECT now()").Scan(&next.Moved); err != nil {
 			return next, err
 		}

@@ -32,7 +32,7 @@ func TestAChangeOfStreamOrKeysIsRecordedOnceAndKept(t *testing.T) {
 	}{
 		"the first record":      {got: first},
 		"another stream":        {got: next(first, "FAR"), moved: true},
-		"other ids are allowed": {got: next(missing.PublishedAs{OtherIDs: true}, "OUT"), moved: true, otherIDs: true},
+		"other ids are allowed": {got: next(missing.PublishedAs{OtherIDs: true, RecordDeleted: true}, "OUT"), moved: true, otherIDs: true},
 		"created_at is mapped":  {got: next(undated, "OUT"), otherIDs: true, redated: createdAt(3)},
 	} {
 		if c.got.Moved.IsZero() == c.moved || c.got.OtherIDs != c.otherIDs || !c.got.Redated.Equal(c.redated) {

@@ -184,11 +184,11 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	o.Whole = !r.State.OnlyGap
 	o.OnWhole = r.o.OnWhole
 	o.Replan = func(found *missing.Found) { r.replan(found, false) }
-	r.lastReplay = o
+	r.lastReplay = &o.Result
 	if err := relay.Replay(ctx, r.verifier.Source, o, r.lock); err != nil {
 		return err
 	}
-	done.Published += o.Missing - o.Parked
+	done.Published += o.Result.Missing - o.Result.Parked
 	return ctx.Err()
 }
 

@@ -62,7 +62,7 @@ type Recovery struct {
 	lock       *slotlock.Lock         // the start lock while a step needs it, and otherwise nil
 	memory     missing.Memory         // so that each stream is read once
 	overtaken  int                    // see isOvertaken
-	lastReplay *oldrows.ReplayOptions // nil before the first
+	lastReplay *oldrows.ReplayResult // nil before the first
 }
 
 // Read inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -18,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -42,24 +40,12 @@ type ReplayOptions struct {
 	// Replan, if set, then receives a comparison that counts the doubtful rows, before any is published.
 	Replan func(*missing.Found)
 
-	// OnlyGap is set by CopyMissing if it has left the older rows to a later comparison. A gap with the cause missing.NotCompared is then open.
-	OnlyGap bool
-	// Gap is the gap whose rows CopyMissing has published, and Streams holds the state of each outbox's stream before that.
-	Gap     *missing.Gap
-	Streams []publish.State
-	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
-	Missing, LeftOut int64
-	// NotExamined counts the rows without a message that were too old to be judged.
-	NotExamined int64
-	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
-	Parked int64
-
-	// bucketEnd is the last revision in the bucket of parked rows before the first row was published.
-	bucketEnd uint64
+	// Result is the only output. CopyMissing runs deep inside a session, so it cannot return a result to the command.
+	Result ReplayResult
 }
 
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
-// slot was lost. It is a pipeline.OldRows.
+// slot was lost. It is a pipeline.OldRows, and sets r.Result before it publishes the first row.
 func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
 		now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now") // the connection that has exported the snapshot is closed by now
@@ -80,7 +66,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 
 		resumes := open == missing.NotCompared && r.Window.IsUnrestricted()
 		otherGap := open != "" && !resumes
-		found, err := r.compare(ctx, s, *c, otherGap)
+		found, onlyGap, err := r.compare(ctx, s, *c, otherGap)
 		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
 			warnIfRewritten(s.Log, err)
 			return err
@@ -90,24 +76,20 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		defer func() { _ = found.Close() }()
 
-		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
-		r.NotExamined = found.NotExamined()
-		r.Gap, r.Streams = gap, found.Streams
-		bucket, err := s.Resources.Bucket.Info(ctx)
+		result, err := newResult(ctx, s.Resources, gap, found)
 		if err != nil {
-			return errorpolicy.FromNATS(err)
+			return err
 		}
-		r.bucketEnd = bucket.Last
-		if r.LeftOut > 0 {
-			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
+		r.Result = result
+		if result.LeftOut > 0 {
+			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", result.LeftOut)
 		}
 
-		leavesWantedRows := r.LeftOut > 0 && !r.Window.Bounded()
-		if r.OnlyGap {
+		if onlyGap {
 			gap.Why = missing.NotCompared
 		}
-		rowsMayBeMissing := r.OnlyGap || otherGap || leavesWantedRows
-		if rowsMayBeMissing || r.Window.Recovery { // a recovery closes the gap when it has verified it
+		covered := coverage{onlyGap: onlyGap, otherGap: otherGap, leftOut: result.LeftOut, bounded: r.Window.Bounded(), recovery: r.Window.Recovery}
+		if covered.gapStaysOpen() {
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}
@@ -117,7 +99,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			return err
 		}
 
-		s.Log.Info("rows missing from the streams", "rows", r.Missing, "not_examined", r.NotExamined)
+		s.Log.Info("rows missing from the streams", "rows", result.Missing, "not_examined", result.NotExamined)
 		for i := range found.Tables {
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "events of the gap are lost if their rows were already deleted; they cannot be counted",
 				"table", found.Tables[i].Table, "since", gap.Since)
@@ -129,35 +111,27 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	})
 }
 
-// IsPushedOut reports whether a stream had begun to remove the replay's messages by the time of a later comparison. later must have
-// compared the same outboxes in the same order.
-func (r *ReplayOptions) IsPushedOut(later *missing.Found) bool {
-	for i, before := range r.Streams {
-		if later.Streams[i].First > before.Last+1 {
-			return true
-		}
-	}
-	return false
+// coverage is all that decides whether a replay leaves a gap open.
+type coverage struct {
+	// onlyGap is set if the rows that are older than the gap were left to a later comparison.
+	onlyGap bool
+	// otherGap is set if an earlier incident has left a gap open, which this replay does not continue.
+	otherGap bool
+	// leftOut counts the rows that the streams lack, and that are not published because they may have been published before.
+	leftOut int64
+	// bounded is set if the operator has chosen where the replay begins.
+	bounded bool
+	// recovery is set if the replay is a step of tidegate recover.
+	recovery bool
 }
 
-// CountParked sets Parked to the number of rows that were read from an outbox, and whose entries were written during the replay. That includes
-// an older entry that was written again, because it compares Revision and not Queue. It is called after the replay.
-func (r *ReplayOptions) CountParked(ctx context.Context, res *instance.Resources) error {
-	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
-	if err != nil {
-		return errorpolicy.FromNATS(err)
+// gapStaysOpen reports whether the gap must be recorded as open, because the replay does not prove that no row is missing.
+func (c coverage) gapStaysOpen() bool {
+	if c.recovery { // a recovery closes the gap when it has verified it
+		return true
 	}
-
-	r.Parked = 0
-	for _, row := range rows {
-		readFromOutbox := row.Position.IsZero()
-		isRedelivery := row.Run != ""
-		parkedByReplay := readFromOutbox && !isRedelivery && row.Revision > r.bucketEnd
-		if row.State.Unresolved() && parkedByReplay {
-			r.Parked++
-		}
-	}
-	return nil
+	leavesWantedRows := c.leftOut > 0 && !c.bounded
+	return c.onlyGap || c.otherGap || leavesWantedRows
 }
 
 // keepOpen records a gap that the replay does not close.
@@ -174,21 +148,21 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 // compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open. The
 // gap is the range of transactions that the lost slot did not deliver, and missing.CompareGap decides about the proof.
 //
-// It sets r.OnlyGap. After a call of Replan it sets r.Whole, so that a replay that begins again does not plan again. The caller closes the
-// result.
-func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (*missing.Found, error) {
-	r.OnlyGap = false
+// onlyGap reports that the older rows are left to a later comparison. After a call of Replan, compare sets r.Whole, so that a replay that begins
+// again does not plan again. The caller closes found.
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (found *missing.Found, onlyGap bool, err error) {
 	if r.Whole || len(c.Sides) == 0 {
-		return missing.Compare(ctx, c)
+		found, err = missing.Compare(ctx, c)
+		return found, false, err
 	}
 
 	why := "an earlier gap is open"
 	if !otherGap {
-		found, err := missing.CompareGap(ctx, c)
+		found, err = missing.CompareGap(ctx, c)
 		noProof, lacksProof := errors.AsType[*missing.NoProofError](err)
 		if !lacksProof {
-			r.OnlyGap = !r.Window.Bounded() // otherwise the operator wants no older row
-			return found, err
+			onlyGap = !r.Window.Bounded() // otherwise the operator wants no older row
+			return found, onlyGap, err
 		}
 		why = noProof.Why
 	}
@@ -200,15 +174,16 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c miss
 	if r.Replan != nil {
 		counting := c
 		counting.Window.Doubtful, counting.Recent = false, false
-		found, err := missing.Compare(ctx, counting)
+		counted, err := missing.Compare(ctx, counting)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		r.Replan(found)
+		r.Replan(counted)
 		r.Whole = true
-		_ = found.Close() // only its counts were needed
+		_ = counted.Close() // only its counts were needed
 	}
-	return missing.Compare(ctx, c)
+	found, err = missing.Compare(ctx, c)
+	return found, false, err
 }
 
 // comparison returns the input of a comparison, without the snapshot and the gap. An outbox that cannot be replayed is logged and left out.
@@ -268,7 +243,7 @@ func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx
 	for _, out := range s.Resources.Source.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, s.Resources.Conn.MaxPayload(), func(row outboxsql.Row) error {
 			count++
-			report(missing.Progress{Doing: "publishing", Done: count, Of: r.Missing})
+			report(missing.Progress{Doing: "publishing", Done: count, Of: r.Result.Missing})
 			if err := retry.AtRate(ctx, began, count-1, r.Rate); err != nil {
 				return err
 			}

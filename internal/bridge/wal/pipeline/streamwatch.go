@@ -19,7 +19,7 @@ import (
 const checkTimeout = 5 * time.Second
 
 // watchStreams ends the session if NATS has lost what it acknowledged, if a stream no longer covers its subjects or has other
-// settings, or if another instance has written the checkpoint.
+// settings, or if another instance has written the checkpoint. After each check that has passed, it also calls refreshReports.
 func (s *Session) watchStreams(work context.Context) error {
 	ticker := time.NewTicker(instance.CheckEvery)
 	defer ticker.Stop()
@@ -52,12 +52,18 @@ func (s *Session) watchStreams(work context.Context) error {
 			continue
 		}
 
-		s.Resources.RefreshDamage(work)
-		s.Resources.RefreshGap(work)
+		s.refreshReports(work)
 		if err := s.Resources.CheckSettings(work, s.streamChecker.Outdated); err != nil {
 			return err
 		}
 	}
+}
+
+// refreshReports stops reporting a damaged record that was written again since, and a gap that a command has closed. These records are in
+// NATS, so watchStreams does not call it after a check that NATS has not answered.
+func (s *Session) refreshReports(ctx context.Context) {
+	s.Resources.RefreshDamage(ctx)
+	s.Resources.RefreshGap(ctx)
 }
 
 // isFinding reports whether a check has found a fault. After any other error the result is unknown, and the next check decides.
