@@ -120,7 +120,7 @@ func cutLine(line []float64, stride int, ring bool) (stretches [][]float64, arou
 }
 
 // edge adds the edge from a to b, cut where it crosses the antimeridian.
-func (k *lineCutter) edge(a, b place) {
+func (c *lineCutter) edge(a, b place) {
 	way := cmp.Compare(b.unrolled(), a.unrolled()) // 1 is east
 	// from and to are the turns of the stretches in which the edge begins and ends. An end on the antimeridian belongs to the side
 	// on which the edge runs: the edge from 180 east to 190 lies wholly in turn 1, as -180 to -170.
@@ -133,41 +133,41 @@ func (k *lineCutter) edge(a, b place) {
 		if b.lon == float64(-180*way) {
 			to -= way
 		}
-	case math.Abs(a.lon) == 180 && k.ring:
-		k.open = false
+	case math.Abs(a.lon) == 180 && c.ring:
+		c.open = false
 		return
-	case math.Abs(a.lon) == 180 && k.open:
-		from, to = k.turns, k.turns
+	case math.Abs(a.lon) == 180 && c.open:
+		from, to = c.turns, c.turns
 	default:
 		to = from
 	}
 
-	if !k.open || k.turns != from {
-		k.begin(a, from)
+	if !c.open || c.turns != from {
+		c.begin(a, from)
 	}
-	for k.turns != to {
-		seam := place{lon: float64(180 * way), turns: k.turns}
+	for c.turns != to {
+		seam := place{lon: float64(180 * way), turns: c.turns}
 		part := (seam.unrolled() - a.unrolled()) / (b.unrolled() - a.unrolled())
 		seam.lat, seam.z = a.lat+part*(b.lat-a.lat), a.z+part*(b.z-a.z)
-		k.add(seam)
-		k.begin(seam, k.turns+way)
+		c.add(seam)
+		c.begin(seam, c.turns+way)
 	}
-	k.add(b)
+	c.add(b)
 }
 
 // begin starts a new stretch at p.
-func (k *lineCutter) begin(p place, turns int) {
-	if len(k.stretches) == 0 {
-		k.began = turns
+func (c *lineCutter) begin(p place, turns int) {
+	if len(c.stretches) == 0 {
+		c.began = turns
 	}
-	k.stretches = append(k.stretches, nil)
-	k.turns, k.open = turns, true
-	k.add(p)
+	c.stretches = append(c.stretches, nil)
+	c.turns, c.open = turns, true
+	c.add(p)
 }
 
 // add appends p to the last stretch, with the longitude that it has from there.
-func (k *lineCutter) add(p place) {
-	last := &k.stretches[len(k.stretches)-1]
-	position := [3]float64{p.lon + 360*float64(p.turns-k.turns), p.lat, p.z}
-	*last = append(*last, position[:k.stride]...)
+func (c *lineCutter) add(p place) {
+	last := &c.stretches[len(c.stretches)-1]
+	position := [3]float64{p.lon + 360*float64(p.turns-c.turns), p.lat, p.z}
+	*last = append(*last, position[:c.stride]...)
 }

@@ -65,36 +65,36 @@ func newSender(s *session, starting, handling context.Context) *sender {
 }
 
 // dispatch gives each lane a goroutine, until the session ends. The receiver limits the requests, so a lane that waits delays no other.
-func (d *sender) dispatch(start func(func() error)) error {
-	if err := d.unmarkParked(); err != nil {
+func (s *sender) dispatch(start func(func() error)) error {
+	if err := s.unmarkParked(); err != nil {
 		return err
 	}
 	for {
 		select {
-		case l := <-d.queue.ready:
+		case l := <-s.queue.ready:
 			if l.parked {
-				start(func() error { return d.releaseLane(l) })
+				start(func() error { return s.releaseLane(l) })
 			} else {
-				start(func() error { return d.sendLane(l) })
+				start(func() error { return s.sendLane(l) })
 			}
-		case <-d.starting.Done():
+		case <-s.starting.Done():
 			return nil
 		}
 	}
 }
 
 // sendLane finishes the first events of a lane, and hands the lane back. After an error it keeps the lane, because the session ends.
-func (d *sender) sendLane(l *lane) error {
-	events := d.queue.peek(l, checkAtOnce)
-	skipped, err := d.checks.do(events...)
+func (s *sender) sendLane(l *lane) error {
+	events := s.queue.peek(l, checkAtOnce)
+	skipped, err := s.checks.do(events...)
 	if err != nil {
 		return err
 	}
 
 	// A repeat is only counted. If the aggregate has parked events, all of these are stored behind them.
-	behindRequest := d.isSending(events[0])
+	behindRequest := s.isSending(events[0])
 	isSkipped := func(e *Event) bool { return behindRequest || skipped[e.key] }
-	if err := d.parkWaiting(events, isSkipped); err != nil {
+	if err := s.parkWaiting(events, isSkipped); err != nil {
 		return err
 	}
 
@@ -104,110 +104,110 @@ func (d *sender) sendLane(l *lane) error {
 		switch {
 		case isSkipped(e):
 		case sent[e.key]:
-			d.stats.duplicates.Add(1)
+			s.stats.duplicates.Add(1)
 		default:
-			if parked, err = d.send(e); err != nil {
+			if parked, err = s.send(e); err != nil {
 				return err
 			}
 			sent[e.key] = true
 		}
-		d.queue.advance(l)
+		s.queue.advance(l)
 		if parked { // The others are checked again, and wait behind it.
 			break
 		}
 	}
-	d.queue.finishFirst(l, 0)
+	s.queue.finishFirst(l, 0)
 	return nil
 }
 
-func (d *sender) isSending(e *Event) bool {
-	_, own := d.sending.Load(e.aggregate)
-	_, marker := d.sending.Load(e.markers)
+func (s *sender) isSending(e *Event) bool {
+	_, own := s.sending.Load(e.aggregate)
+	_, marker := s.sending.Load(e.markers)
 	return own || marker
 }
 
 // send returns once an event is accepted and recorded, or parked. Other outcomes are repeated without a limit, after the delay that the
 // receiver names. After an error the event is unfinished, parked means nothing, and the next session may send it again.
-func (d *sender) send(e *Event) (parked bool, err error) {
+func (s *sender) send(e *Event) (parked bool, err error) {
 	for {
-		result, err := d.attempt(e)
+		result, err := s.attempt(e)
 		if err != nil {
 			return false, err
 		}
 
 		switch {
 		case result.Outcome == receiver.Accepted:
-			_, err := d.records.do(e)
+			_, err := s.records.do(e)
 			return false, err
 		case result.Outcome == receiver.Failed:
-			return true, d.retryStatement(e, func() error { return d.park(d.handling, e, &failure{err: errors.New(result.Reason)}) })
-		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && d.refusalsFillMemory():
-			return true, d.retryStatement(e, func() error { return d.setAside(e, result) })
+			return true, s.retryStatement(e, func() error { return s.park(s.handling, e, &failure{err: errors.New(result.Reason)}) })
+		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && s.refusalsFillMemory():
+			return true, s.retryStatement(e, func() error { return s.setAside(e, result) })
 		}
 
-		if !wait(d.starting, result.After) {
-			return false, d.starting.Err()
+		if !wait(s.starting, result.After) {
+			return false, s.starting.Err()
 		}
 	}
 }
 
 // attempt sends an event from memory once, unless it has to make room. Then, or if the receiver gives it no turn, nothing is sent, and the
 // outcome is receiver.Aside: the caller parks it without counting an attempt.
-func (d *sender) attempt(e *Event) (receiver.Result, error) {
+func (s *sender) attempt(e *Event) (receiver.Result, error) {
 	aside := receiver.Result{Outcome: receiver.Aside}
 	// After an outage every event is old, although its aggregate is not slow.
-	if d.blocksReading(e) && time.Since(*d.waitedAt.Load()) > d.maxBlocking {
+	if s.blocksReading(e) && time.Since(*s.waitedAt.Load()) > s.maxBlocking {
 		return aside, nil
 	}
 
-	turn, err := d.await(e.key)
+	turn, err := s.await(e.key)
 	if errors.Is(err, receiver.ErrAside) {
 		return aside, nil
 	}
 	if err != nil {
 		return receiver.Result{}, err
 	}
-	return d.request(turn, e)
+	return s.request(turn, e)
 }
 
 // await returns the turn of an event, at a time at which the lease cannot have expired. A turn is the receiver's permission for one
 // request. The caller must use it with Send, or Cancel it.
-func (d *sender) await(key string) (receiver.Turn, error) {
+func (s *sender) await(key string) (receiver.Turn, error) {
 	for {
-		turn, err := d.receiver.Await(d.starting, key)
-		if err != nil || time.Since(*d.leasedAt.Load()) < d.expiry {
+		turn, err := s.receiver.Await(s.starting, key)
+		if err != nil || time.Since(*s.leasedAt.Load()) < s.expiry {
 			return turn, err
 		}
 		turn.Cancel()
-		if !wait(d.starting, d.beat) {
-			return nil, d.starting.Err()
+		if !wait(s.starting, s.beat) {
+			return nil, s.starting.Err()
 		}
 	}
 }
 
-func (d *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) {
-	result := turn.Send(d.handling, &receiver.Event{ID: e.ID, Subject: e.Subject, Header: e.Header, Body: e.Data})
-	return result, d.handling.Err() // An abandoned request says nothing about its event.
+func (s *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) {
+	result := turn.Send(s.handling, &receiver.Event{ID: e.ID, Subject: e.Subject, Header: e.Header, Body: e.Data})
+	return result, s.handling.Err() // An abandoned request says nothing about its event.
 }
 
 // refusalsFillMemory reports whether the application refuses all events in memory, but might accept those that cannot be read meanwhile.
-func (d *sender) refusalsFillMemory() bool {
-	w := d.receiver.Waiting()
-	return w.Cause != "" && time.Since(w.Since) > d.maxBlocking && d.queue.isFull()
+func (s *sender) refusalsFillMemory() bool {
+	w := s.receiver.Waiting()
+	return w.Cause != "" && time.Since(w.Since) > s.maxBlocking && s.queue.isFull()
 }
 
 // setAside parks an event without counting an attempt.
-func (d *sender) setAside(e *Event, result receiver.Result) error {
+func (s *sender) setAside(e *Event, result receiver.Result) error {
 	var cause error
 	if result.Outcome == receiver.Aside && result.Reason != "" {
 		cause = errors.New(result.Reason)
 	}
-	_, err := d.parkAs(d.handling, e, 0, cause, float64(result.After.Milliseconds()))
+	_, err := s.parkAs(s.handling, e, 0, cause, float64(result.After.Milliseconds()))
 	return err
 }
 
 // parkWaiting stores the chosen events to wait, unless they were claimed before.
-func (d *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
+func (s *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 	var distinct []*Event
 	seen := map[string]bool{}
 	for _, e := range events {
@@ -220,61 +220,61 @@ func (d *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 		return nil
 	}
 
-	return d.retryStatement(distinct[0], func() error {
-		ctx, cancel := context.WithTimeout(d.handling, d.cfg.Timeout)
+	return s.retryStatement(distinct[0], func() error {
+		ctx, cancel := context.WithTimeout(s.handling, s.cfg.Timeout)
 		defer cancel()
-		_, err := d.parkAll(ctx, distinct, chosen)
+		_, err := s.parkAll(ctx, distinct, chosen)
 		return err
 	})
 }
 
 // checkAll returns the keys of the events that must not be sent now: they are repeats, or wait behind parked events.
-func (d *sender) checkAll(events []*Event) (skipped map[string]bool, err error) {
+func (s *sender) checkAll(events []*Event) (skipped map[string]bool, err error) {
 	rows := make([]batchRow, len(events))
 	for i, e := range events {
 		rows[i] = batchRow{ID: e.key, Aggregate: e.aggregate, Markers: e.markers}
 	}
-	err = d.runUnderLease(events[0], []any{fromJSON{&skipped}}, checkSQL, toJSON(rows))
+	err = s.runUnderLease(events[0], []any{fromJSON{&skipped}}, checkSQL, toJSON(rows))
 	return skipped, err
 }
 
 // recordAll stores the ids of events that were accepted.
-func (d *sender) recordAll(events []*Event) (struct{}, error) {
+func (s *sender) recordAll(events []*Event) (struct{}, error) {
 	keys := make([]string, len(events))
 	for i, e := range events {
 		keys[i] = e.key
 	}
-	err := d.runUnderLease(events[0], nil, recordSQL, toJSON(keys))
+	err := s.runUnderLease(events[0], nil, recordSQL, toJSON(keys))
 	if err == nil {
-		d.countHandled(events...)
+		s.countHandled(events...)
 	}
 	return struct{}{}, err
 }
 
 // runUnderLease runs a statement about e that is safe to repeat. $1 and $2 are those of leasedSQL, which must be its first column. dest and
 // args are the other columns and parameters. Without the lease, the error is errTakenOver. e is only named in the log.
-func (d *sender) runUnderLease(e *Event, dest []any, text string, args ...any) error {
+func (s *sender) runUnderLease(e *Event, dest []any, text string, args ...any) error {
 	var leased bool
 	dest = append([]any{&leased}, dest...)
-	args = append([]any{d.cfg.Name, d.lease.holder}, args...)
+	args = append([]any{s.cfg.Name, s.lease.holder}, args...)
 
-	err := d.retryStatement(e, func() error { return d.statement(dest, text, args...) })
+	err := s.retryStatement(e, func() error { return s.statement(dest, text, args...) })
 	if err == nil && !leased {
 		return errTakenOver
 	}
 	return err
 }
 
-func (d *sender) statement(dest []any, text string, args ...any) error {
-	ctx, cancel := context.WithTimeout(d.handling, d.cfg.Timeout)
+func (s *sender) statement(dest []any, text string, args ...any) error {
+	ctx, cancel := context.WithTimeout(s.handling, s.cfg.Timeout)
 	defer cancel()
-	if store, ok := d.store.(*pgxStore); ok {
+	if store, ok := s.store.(*pgxStore); ok {
 		return store.statement(ctx, dest, text, args...)
 	}
-	return query(ctx, d.store, dest, text, args...)
+	return query(ctx, s.store, dest, text, args...)
 }
 
 // retryStatement repeats a statement about e for as long as that may help.
-func (d *sender) retryStatement(e *Event, statement func() error) error {
-	return d.repeat(d.handling, e, statement(), statement)
+func (s *sender) retryStatement(e *Event, statement func() error) error {
+	return s.repeat(s.handling, e, statement(), statement)
 }

@@ -30,29 +30,29 @@ var (
 )
 
 // unmarkParked makes the events due that an earlier instance was sending. Otherwise Discard would wait for them during an outage.
-func (d *sender) unmarkParked() error { return d.runUnderLease(&Event{}, nil, unmarkSQL) }
+func (s *sender) unmarkParked() error { return s.runUnderLease(&Event{}, nil, unmarkSQL) }
 
 // releaseLane sends the first parked event of an aggregate if it is due, and hands the lane back.
-func (d *sender) releaseLane(l *lane) error {
-	accepted, err := d.sendParked(l.aggregate)
+func (s *sender) releaseLane(l *lane) error {
+	accepted, err := s.sendParked(l.aggregate)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return err
 	}
-	d.queue.released(l, accepted)
+	s.queue.released(l, accepted)
 	return nil
 }
 
 // sendParked makes one attempt with the first parked event of an aggregate. It deletes the row if the event is accepted, and postpones it
 // after any other answer. It returns sql.ErrNoRows if no event is due, or the lease was lost before the request. After another error the
 // row may stay marked as being sent, until the next session calls unmarkParked.
-func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
-	id, key, err := d.nextParked(aggregate)
+func (s *sender) sendParked(aggregate string) (accepted bool, err error) {
+	id, key, err := s.nextParked(aggregate)
 	if err != nil {
 		return false, err
 	}
 
 	// The wait may be long. So the row is marked and read only afterwards, and an operator can still discard or correct it.
-	turn, err := d.await(key)
+	turn, err := s.await(key)
 	if errors.Is(err, receiver.ErrAside) { // The next beat finds the row again, or its successor if it was discarded.
 		return false, nil
 	}
@@ -60,64 +60,64 @@ func (d *sender) sendParked(aggregate string) (accepted bool, err error) {
 		return false, err
 	}
 
-	d.sending.Store(aggregate, true)
-	defer d.sending.Delete(aggregate)
+	s.sending.Store(aggregate, true)
+	defer s.sending.Delete(aggregate)
 	var attempts int
 	row := batchRow{Aggregate: aggregate}
-	err = d.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, d.cfg.Name, aggregate, d.lease.holder, id)
+	err = s.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, s.cfg.Name, aggregate, s.lease.holder, id)
 	if err != nil {
 		turn.Cancel()
 		return false, err
 	}
 
 	e := parkedEvent(row)
-	result, err := d.request(turn, e)
+	result, err := s.request(turn, e)
 	if err != nil {
 		return false, err
 	}
 	if result.Outcome != receiver.Accepted {
-		return false, d.postpone(e, id, attempts, result)
+		return false, s.postpone(e, id, attempts, result)
 	}
 
-	if err := d.runUnderLease(e, nil, deliveredSQL, aggregate, id); err != nil {
+	if err := s.runUnderLease(e, nil, deliveredSQL, aggregate, id); err != nil {
 		return false, err
 	}
-	d.countHandled(e)
+	s.countHandled(e)
 	return true, nil
 }
 
 // nextParked returns the number and the key of an aggregate's first parked event, or sql.ErrNoRows if that is not due.
-func (d *sender) nextParked(aggregate string) (id int64, key string, err error) {
-	d.lookingUp.Lock()
-	defer d.lookingUp.Unlock()
-	if ended(d.starting) {
-		return 0, "", d.starting.Err()
+func (s *sender) nextParked(aggregate string) (id int64, key string, err error) {
+	s.lookingUp.Lock()
+	defer s.lookingUp.Unlock()
+	if ended(s.starting) {
+		return 0, "", s.starting.Err()
 	}
 
-	err = d.statement([]any{&id, &key}, nextParkedSQL, d.cfg.Name, aggregate, d.lease.holder)
+	err = s.statement([]any{&id, &key}, nextParkedSQL, s.cfg.Name, aggregate, s.lease.holder)
 	return id, key, err
 }
 
 // postpone stores the result of a request that was not accepted in the row of its event. That also ends the mark of markSQL. attempts is
 // the count before the request, and only receiver.Failed raises it.
-func (d *sender) postpone(e *Event, id int64, attempts int, result receiver.Result) (err error) {
+func (s *sender) postpone(e *Event, id int64, attempts int, result receiver.Result) (err error) {
 	cause := errors.New(result.Reason)
 	var reason any
 	if result.Outcome != receiver.Later && result.Reason != "" {
-		if reason, err = d.errorText(d.handling, cause); err != nil {
+		if reason, err = s.errorText(s.handling, cause); err != nil {
 			return err
 		}
 	}
 
 	if result.Outcome != receiver.Failed {
-		return d.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, float64(result.After.Milliseconds()))
+		return s.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, float64(result.After.Milliseconds()))
 	}
 
 	attempts++
-	pause := d.retryDelay(attempts)
-	if err := d.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
+	pause := s.retryDelay(attempts)
+	if err := s.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
 		return err
 	}
-	d.reportFailure(e, attempts, pause, cause)
+	s.reportFailure(e, attempts, pause, cause)
 	return nil
 }

@@ -21,24 +21,24 @@ type round[T, R any] struct {
 }
 
 // do returns the result of a statement that has begun after the call, and that includes items.
-func (t *sharedStatement[T, R]) do(items ...T) (R, error) {
-	t.mu.Lock()
-	isFirst := t.next == nil
+func (s *sharedStatement[T, R]) do(items ...T) (R, error) {
+	s.mu.Lock()
+	isFirst := s.next == nil
 	if isFirst {
-		t.next = &round[T, R]{done: make(chan struct{})}
+		s.next = &round[T, R]{done: make(chan struct{})}
 	}
-	r := t.next
+	r := s.next
 	r.items = append(r.items, items...)
-	t.mu.Unlock()
+	s.mu.Unlock()
 
 	// The first caller runs the statement for all. Others can join its round while it waits for the statement before.
 	if isFirst {
-		t.running.Lock()
-		t.mu.Lock()
-		t.next = nil
-		t.mu.Unlock()
-		r.result, r.err = t.run(r.items)
-		t.running.Unlock()
+		s.running.Lock()
+		s.mu.Lock()
+		s.next = nil
+		s.mu.Unlock()
+		r.result, r.err = s.run(r.items)
+		s.running.Unlock()
 		close(r.done)
 	}
 

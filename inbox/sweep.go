@@ -94,35 +94,35 @@ func newSweep(wanted, all uint64) *sweep {
 }
 
 // count records a message of size bytes, behind which the stream has pending more. It returns an error if the sweep is to end.
-func (w *sweep) count(selected bool, size int, pending uint64) error {
+func (s *sweep) count(selected bool, size int, pending uint64) error {
 	if selected {
-		w.wanted.Add(-1)
-		w.excess = max(0, w.excess-(sweepRatio-1))
-		w.excessBytes = max(0, w.excessBytes-sweepAllowance)
-		w.selected++
+		s.wanted.Add(-1)
+		s.excess = max(0, s.excess-(sweepRatio-1))
+		s.excessBytes = max(0, s.excessBytes-sweepAllowance)
+		s.selected++
 	} else {
-		w.others.Add(-1)
-		w.excess++
-		w.excessBytes += max(0, size-sweepSmall)
+		s.others.Add(-1)
+		s.excess++
+		s.excessBytes += max(0, size-sweepSmall)
 	}
 	switch {
-	case w.wanted.Load() <= 0 || pending == 0:
+	case s.wanted.Load() <= 0 || pending == 0:
 		return errSwept
-	case w.excessBytes >= sweepBytes:
+	case s.excessBytes >= sweepBytes:
 		return errBulky
-	case w.excess >= sweepSlack:
+	case s.excess >= sweepSlack:
 		return errSparse
 	}
 	return nil
 }
 
 // lag returns how many of a reader's unread messages are for the consumer. All that were stored during a sweep count.
-func (w *sweep) lag(unread uint64) uint64 {
-	if w == nil {
+func (s *sweep) lag(unread uint64) uint64 {
+	if s == nil {
 		return unread
 	}
 	// The stream may have dropped messages that either counter includes.
-	lag := max(int64(unread)-w.others.Load(), w.wanted.Load(), 0)
+	lag := max(int64(unread)-s.others.Load(), s.wanted.Load(), 0)
 	return min(uint64(lag), unread)
 }
 

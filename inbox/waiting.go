@@ -15,28 +15,28 @@ const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_fo
 
 // renewed is called after each renewal of the lease, with the time at which that began. It lets await hand out turns for the length of a
 // lease, and stores or removes the reason why events wait. Only heartbeat calls it.
-func (d *sender) renewed(ctx context.Context, conn Store, began time.Time) {
-	d.leasedAt.Store(&began)
+func (s *sender) renewed(ctx context.Context, conn Store, began time.Time) {
+	s.leasedAt.Store(&began)
 
-	w := d.receiver.Waiting()
+	w := s.receiver.Waiting()
 	waits := w.Cause != ""
 	if waits {
-		d.waitedAt.Store(&began)
+		s.waitedAt.Store(&began)
 	}
 
 	// A rate limit makes events wait for moments, which nobody needs to see.
-	lasts := waits && time.Since(w.Since) >= d.beat
-	if !lasts && !d.shown {
+	lasts := waits && time.Since(w.Since) >= s.beat
+	if !lasts && !s.shown {
 		return
 	}
-	if err := d.showWaiting(ctx, conn, w, lasts); err != nil {
-		d.log.Warn("cannot record why events wait", "error", err)
+	if err := s.showWaiting(ctx, conn, w, lasts); err != nil {
+		s.log.Warn("cannot record why events wait", "error", err)
 	}
-	d.shown = lasts
+	s.shown = lasts
 }
 
 // showWaiting stores w for tidegate consumers, or removes it. It does nothing if the table has no column for that.
-func (d *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, show bool) (err error) {
+func (s *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, show bool) (err error) {
 	var hasColumn bool
 	if err := query(ctx, conn, []any{&hasColumn}, "SELECT "+receiver.HasWaitingSQL); err != nil || !hasColumn {
 		return err
@@ -44,10 +44,10 @@ func (d *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, s
 
 	var shown any
 	if show {
-		if w.Reason, err = d.errorText(ctx, errors.New(w.Reason)); err != nil {
+		if w.Reason, err = s.errorText(ctx, errors.New(w.Reason)); err != nil {
 			return err
 		}
 		shown = toJSON(w)
 	}
-	return query(ctx, conn, []any{new(int)}, showWaitingSQL, d.cfg.Name, d.lease.holder, shown)
+	return query(ctx, conn, []any{new(int)}, showWaitingSQL, s.cfg.Name, s.lease.holder, shown)
 }

@@ -48,38 +48,38 @@ func WriteFeature(ctx context.Context, tx any, f *Feature, change func() error) 
 	return Features{}.Write(ctx, tx, f, change)
 }
 
-// Write runs change and writes the feature's event in tx, with the tables that o names. [WriteFeature] describes locks, versions and privileges.
-func (o Features) Write(ctx context.Context, tx any, f *Feature, change func() error) error {
-	o = Features{
-		Table: qualified(o.Table, "public.features"), Outbox: qualified(o.Outbox, "public.feature_outbox"),
-		ID: cmp.Or(o.ID, "id"), Version: cmp.Or(o.Version, "version"), Geometry: cmp.Or(o.Geometry, "geom"),
-		Resolution: cmp.Or(o.Resolution, 8), Centroid: o.Centroid,
+// Write runs change and writes the feature's event in tx, with the tables that f names. [WriteFeature] describes locks, versions and privileges.
+func (f Features) Write(ctx context.Context, tx any, feature *Feature, change func() error) error {
+	f = Features{
+		Table: qualified(f.Table, "public.features"), Outbox: qualified(f.Outbox, "public.feature_outbox"),
+		ID: cmp.Or(f.ID, "id"), Version: cmp.Or(f.Version, "version"), Geometry: cmp.Or(f.Geometry, "geom"),
+		Resolution: cmp.Or(f.Resolution, 8), Centroid: f.Centroid,
 	}
 	t, err := transactionOf(tx)
 	if err == nil {
-		if err = checkText(f.Type); err != nil {
+		if err = checkText(feature.Type); err != nil {
 			err = fmt.Errorf("the event type %w", err)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("write event %q of a feature: %w", f.Type, err)
+		return fmt.Errorf("write event %q of a feature: %w", feature.Type, err)
 	}
-	before, after, err := o.around(ctx, t, f, change)
+	before, after, err := f.around(ctx, t, feature, change)
 	if err != nil {
 		return err
 	}
-	if err := o.insert(ctx, t, f, before, after); err != nil {
-		return fmt.Errorf("write event %q of feature %v to %s: %w", f.Type, f.ID, o.Outbox, err)
+	if err := f.insert(ctx, t, feature, before, after); err != nil {
+		return fmt.Errorf("write event %q of feature %v to %s: %w", feature.Type, feature.ID, f.Outbox, err)
 	}
 	return nil
 }
 
 // around runs change and returns the feature's state before and after it. While change runs, capture triggers write no events.
-func (o Features) around(ctx context.Context, t transaction, f *Feature, change func() error) (before, after state, err error) {
-	query := o.query()
-	before, err = o.read(ctx, t, query, f.ID, nil)
+func (f Features) around(ctx context.Context, t transaction, feature *Feature, change func() error) (before, after state, err error) {
+	query := f.query()
+	before, err = f.read(ctx, t, query, feature.ID, nil)
 	if err != nil {
-		return before, after, fmt.Errorf("read feature %v of %s: %w", f.ID, o.Table, err)
+		return before, after, fmt.Errorf("read feature %v of %s: %w", feature.ID, f.Table, err)
 	}
 	done := false
 	defer func() {
@@ -94,9 +94,9 @@ func (o Features) around(ctx context.Context, t transaction, f *Feature, change 
 	if err := change(); err != nil {
 		return before, after, err
 	}
-	after, err = o.read(ctx, t, query, f.ID, before.announced)
+	after, err = f.read(ctx, t, query, feature.ID, before.announced)
 	if err != nil {
-		return before, after, fmt.Errorf("read feature %v of %s: %w", f.ID, o.Table, err)
+		return before, after, fmt.Errorf("read feature %v of %s: %w", feature.ID, f.Table, err)
 	}
 	done = true
 	return before, after, nil
@@ -110,20 +110,20 @@ type state struct {
 	lon, lat  *float64 // of the point; nil if it has none, or if only the bridge can compute it
 }
 
-func (o Features) read(ctx context.Context, t transaction, query string, id, announced any) (s state, err error) {
+func (f Features) read(ctx context.Context, t transaction, query string, id, announced any) (s state, err error) {
 	var refine *bool
 	if err := t.row(ctx, query, id, announced).Scan(&s.announced, new(string), &s.version, &s.place, &s.lon, &s.lat, &refine); err != nil || refine == nil || !*refine {
 		return s, err
 	}
 	// Only the bridge can compute the point of a place with more than nine elements. Otherwise seven are enough, which every release can read.
 	x := 2
-	if o.Centroid {
+	if f.Centroid {
 		x = 8
 	}
 	query = fmt.Sprintf(`SELECT (CASE WHEN point IS NULL THEN place ELSE place[1] || point || place[4:7] END)::text, point[1], point[2]
   FROM (SELECT place, CASE WHEN place[1] = 4326 AND cardinality(place) = 9 THEN place[%d:%d] END AS point
           FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s = $1 OFFSET 0) AS feature) AS placed`,
-		x, x+1, quote(o.Geometry), quote(o.Table), quote(o.ID))
+		x, x+1, quote(f.Geometry), quote(f.Table), quote(f.ID))
 	err = t.row(ctx, query, id).Scan(&s.place, &s.lon, &s.lat)
 	return s, err
 }
@@ -135,13 +135,13 @@ func (o Features) read(ctx context.Context, t transaction, query string, id, ann
 //
 // The last column says whether tidegate.previous_place has to choose the point instead, because the bridge would choose another one than this
 // statement. It is false if the database lacks that function.
-func (o Features) query() string {
+func (f Features) query() string {
 	point := "ST_PointOnSurface"
-	if o.Centroid {
+	if f.Centroid {
 		point = "ST_Centroid"
 	}
-	return strings.NewReplacer("{table}", quote(o.Table), "{name}", pgquote.Literal(o.Table), "{id}", quote(o.ID),
-		"{version}", quote(o.Version), "{geom}", quote(o.Geometry), "{point}", point).Replace(`
+	return strings.NewReplacer("{table}", quote(f.Table), "{name}", pgquote.Literal(f.Table), "{id}", quote(f.ID),
+		"{version}", quote(f.Version), "{geom}", quote(f.Geometry), "{point}", point).Replace(`
 SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''), {name})), true),
        version, place::text, ST_X(degrees), ST_Y(degrees),
        CASE WHEN NOT plain THEN EXISTS (SELECT FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = pronamespace
@@ -162,16 +162,16 @@ SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(
        OFFSET 0) AS found ON true`)
 }
 
-func (o Features) insert(ctx context.Context, t transaction, f *Feature, before, after state) error {
+func (f Features) insert(ctx context.Context, t transaction, feature *Feature, before, after state) error {
 	var version, key, previous any
 	switch {
 	case after.version != nil && before.version != nil && !raised(*before.version, *after.version):
 		return fmt.Errorf("the change left the feature's version at %s (it was %s), so consumers would ignore the event: add SET %s = %[3]s + 1 to the change",
-			*after.version, *before.version, quote(o.Version))
+			*after.version, *before.version, quote(f.Version))
 	case after.version != nil:
 		version = *after.version
 		if after.lon != nil && after.lat != nil {
-			key = orNull(cell(*after.lon, *after.lat, o.Resolution))
+			key = orNull(cell(*after.lon, *after.lat, f.Resolution))
 		}
 	case before.version != nil:
 		version = next(*before.version)
@@ -181,8 +181,8 @@ func (o Features) insert(ctx context.Context, t transaction, f *Feature, before,
 	if before.place != nil && (after.place == nil || *after.place != *before.place) {
 		previous = *before.place
 	}
-	return t.exec(ctx, "INSERT INTO "+quote(o.Outbox)+` (feature_id, feature_version, event_type, routing_key, schema_version, previous_place)
-		VALUES ($1, $2, $3, $4, $5, $6)`, f.ID, version, f.Type, key, cmp.Or(f.SchemaVersion, 2), previous)
+	return t.exec(ctx, "INSERT INTO "+quote(f.Outbox)+` (feature_id, feature_version, event_type, routing_key, schema_version, previous_place)
+		VALUES ($1, $2, $3, $4, $5, $6)`, feature.ID, version, feature.Type, key, cmp.Or(feature.SchemaVersion, 2), previous)
 }
 
 // raised reports whether a version has grown. Versions that are no numbers, such as timestamps, only have to differ.

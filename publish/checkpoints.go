@@ -58,31 +58,31 @@ func OpenCheckpoints(ctx context.Context, c *Conn, replicas int, storage jetstre
 //
 // Load may be called again for the same source. An entry that was deleted or set back since is then a *LostCheckpointError. An entry that
 // cannot be decoded, or belongs to another source, is a *CheckpointError.
-func (k *Checkpoints) Load(ctx context.Context, source string) (*Checkpoint, error) {
+func (c *Checkpoints) Load(ctx context.Context, source string) (*Checkpoint, error) {
 	if err := checkSource(source); err != nil {
 		return nil, err
 	}
-	k.source = source
+	c.source = source
 	var cp *Checkpoint
 	err := ConfirmLoss(ctx, nil, func() (err error) {
-		cp, err = k.load(ctx)
+		cp, err = c.load(ctx)
 		return err
 	})
 	return cp, err
 }
 
 // load is one attempt of Load. After an error, revision and known are unchanged, so that ConfirmLoss can repeat it.
-func (k *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
-	source := k.source
-	data, revision, err := k.read(ctx)
+func (c *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
+	source := c.source
+	data, revision, err := c.read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if data == nil {
-		if err := k.gone(); err != nil {
+		if err := c.gone(); err != nil {
 			return nil, err
 		}
-		k.revision = revision
+		c.revision = revision
 		return nil, nil
 	}
 	cp, _, err := decodeCheckpoint(data)
@@ -91,57 +91,57 @@ func (k *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
 		return nil, &CheckpointError{Source: source, Err: err}
 	case cp.Source != source:
 		return nil, &CheckpointError{Source: source, Err: fmt.Errorf("it belongs to source %q", cp.Source)}
-	case k.isBehind(cp):
-		return nil, k.setBack(cp)
+	case c.isBehind(cp):
+		return nil, c.setBack(cp)
 	}
-	k.revision, k.known = revision, copied(cp)
+	c.revision, c.known = revision, copied(cp)
 	return cp, nil
 }
 
 // Verify checks that the entry is still the one that was last read or written. The error is a *LostCheckpointError if it was
 // deleted or set back, and a *ConflictError if another process has written it. Verify changes nothing. It asks once, so a loss needs
 // ConfirmLoss. Before any entry was read or written, it returns nil.
-func (k *Checkpoints) Verify(ctx context.Context) error {
-	k.lock <- struct{}{}
-	defer func() { <-k.lock }()
-	if k.known == nil {
+func (c *Checkpoints) Verify(ctx context.Context) error {
+	c.lock <- struct{}{}
+	defer func() { <-c.lock }()
+	if c.known == nil {
 		return nil
 	}
-	data, revision, err := k.read(ctx)
-	if err != nil || revision == k.revision {
+	data, revision, err := c.read(ctx)
+	if err != nil || revision == c.revision {
 		return err
 	}
-	return k.checkUnexpectedRevision(data, revision)
+	return c.checkUnexpectedRevision(data, revision)
 }
 
 // checkUnexpectedRevision returns an error for an entry at an unexpected revision, unless it is a write of this process that was applied
 // late. data is nil if there is no entry. An older entry is a loss regardless of its writer, and one that cannot be decoded is a conflict.
-func (k *Checkpoints) checkUnexpectedRevision(data []byte, revision uint64) error {
-	if data == nil && k.known != nil {
-		return k.gone()
+func (c *Checkpoints) checkUnexpectedRevision(data []byte, revision uint64) error {
+	if data == nil && c.known != nil {
+		return c.gone()
 	}
 	cp, writer, err := decodeCheckpoint(data)
 	switch {
-	case err == nil && k.isBehind(cp):
-		return k.setBack(cp)
-	case err != nil || writer != k.writer:
-		return &ConflictError{Source: k.source, Revision: revision}
+	case err == nil && c.isBehind(cp):
+		return c.setBack(cp)
+	case err != nil || writer != c.writer:
+		return &ConflictError{Source: c.source, Revision: revision}
 	}
 	return nil
 }
 
-func (k *Checkpoints) isBehind(cp *Checkpoint) bool { return k.known != nil && cp.Behind(k.known) }
+func (c *Checkpoints) isBehind(cp *Checkpoint) bool { return c.known != nil && cp.Behind(c.known) }
 
-func (k *Checkpoints) setBack(cp *Checkpoint) error {
-	return &LostCheckpointError{Source: k.source, Reason: "it was reset to an older state", Known: k.known, Now: cp}
+func (c *Checkpoints) setBack(cp *Checkpoint) error {
+	return &LostCheckpointError{Source: c.source, Reason: "it was reset to an older state", Known: c.known, Now: cp}
 }
 
 // gone returns the error for a deleted entry, nil if there was none before.
-func (k *Checkpoints) gone() error {
-	if k.known == nil {
+func (c *Checkpoints) gone() error {
+	if c.known == nil {
 		return nil
 	}
-	return &LostCheckpointError{Source: k.source, Reason: "the key " + k.source + " of KV bucket " + Bucket + " was deleted", Known: k.known}
+	return &LostCheckpointError{Source: c.source, Reason: "the key " + c.source + " of KV bucket " + Bucket + " was deleted", Known: c.known}
 }
 
 // copied returns a shallow copy. That is enough, because the maps of a checkpoint are replaced and never changed.
@@ -149,73 +149,73 @@ func copied(cp *Checkpoint) *Checkpoint { return cp.Normalized() }
 
 // Save writes the checkpoint. The error is a *ConflictError if another process has written the entry, and a *LostCheckpointError if
 // the entry was deleted or set back. After any other error the outcome is unknown, and the next Save resolves it.
-func (k *Checkpoints) Save(ctx context.Context, cp *Checkpoint) error {
-	if cp.Source != k.source {
-		return fmt.Errorf("write checkpoint of source %q: %q was loaded", cp.Source, k.source)
+func (c *Checkpoints) Save(ctx context.Context, cp *Checkpoint) error {
+	if cp.Source != c.source {
+		return fmt.Errorf("write checkpoint of source %q: %q was loaded", cp.Source, c.source)
 	}
-	data, err := cp.encode(k.writer)
+	data, err := cp.encode(c.writer)
 	if err != nil {
 		return err
 	}
 
-	k.lock <- struct{}{}
-	defer func() { <-k.lock }()
+	c.lock <- struct{}{}
+	defer func() { <-c.lock }()
 
 	// A second attempt is needed if an earlier write of this process was applied late: the entry's revision is then a newer one.
 	for range 2 {
-		revision, writeErr := k.update(ctx, data)
+		revision, writeErr := c.update(ctx, data)
 		if writeErr == nil {
-			k.revision, k.known = revision, copied(cp)
+			c.revision, c.known = revision, copied(cp)
 			return nil
 		}
 
 		var written bool
 		err := ConfirmLoss(ctx, nil, func() (err error) {
-			written, err = k.settle(ctx, data)
+			written, err = c.settle(ctx, data)
 			return err
 		})
 		if written {
-			k.known = copied(cp)
+			c.known = copied(cp)
 		}
 		if err != nil || written {
 			return err
 		}
 		if !isWrongRevision(writeErr) {
-			return fmt.Errorf("write checkpoint of source %q: %w", k.source, writeErr)
+			return fmt.Errorf("write checkpoint of source %q: %w", c.source, writeErr)
 		}
 	}
-	return fmt.Errorf("write checkpoint of source %q: %w", k.source, errIncomplete)
+	return fmt.Errorf("write checkpoint of source %q: %w", c.source, errIncomplete)
 }
 
-func (k *Checkpoints) update(ctx context.Context, data []byte) (revision uint64, err error) {
-	ctx, cancel := k.conn.bounded(ctx)
+func (c *Checkpoints) update(ctx context.Context, data []byte) (revision uint64, err error) {
+	ctx, cancel := c.conn.bounded(ctx)
 	defer cancel()
-	revision, err = k.kv.Update(ctx, k.source, data, k.revision)
+	revision, err = c.kv.Update(ctx, c.source, data, c.revision)
 	return revision, causeOf(ctx, err)
 }
 
 // settle reads the entry after a failed write, and reports whether data was written after all. It adopts a new revision only if this
 // process wrote it, which may also have been an earlier Save. The caller holds the lock.
-func (k *Checkpoints) settle(ctx context.Context, data []byte) (written bool, err error) {
-	current, revision, err := k.read(ctx)
-	if err != nil || revision == k.revision {
+func (c *Checkpoints) settle(ctx context.Context, data []byte) (written bool, err error) {
+	current, revision, err := c.read(ctx)
+	if err != nil || revision == c.revision {
 		return false, err
 	}
-	if err := k.checkUnexpectedRevision(current, revision); err != nil {
+	if err := c.checkUnexpectedRevision(current, revision); err != nil {
 		return false, err
 	}
-	k.revision = revision
+	c.revision = revision
 	return bytes.Equal(current, data), nil
 }
 
 // read returns the entry, nil if it does not exist or was deleted, and the revision that the next write must expect.
-func (k *Checkpoints) read(ctx context.Context) (data []byte, revision uint64, err error) {
-	m, err := k.conn.getMsg(ctx, "KV_"+Bucket, msgGet{LastFor: "$KV." + Bucket + "." + k.source})
-	if k.known != nil && errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, 0, &LostCheckpointError{Source: k.source, Reason: "KV bucket " + Bucket + " was deleted", Known: k.known}
+func (c *Checkpoints) read(ctx context.Context) (data []byte, revision uint64, err error) {
+	m, err := c.conn.getMsg(ctx, "KV_"+Bucket, msgGet{LastFor: "$KV." + Bucket + "." + c.source})
+	if c.known != nil && errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, 0, &LostCheckpointError{Source: c.source, Reason: "KV bucket " + Bucket + " was deleted", Known: c.known}
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("read checkpoint of source %q: %w", k.source, err)
+		return nil, 0, fmt.Errorf("read checkpoint of source %q: %w", c.source, err)
 	}
 	switch {
 	case m == nil:

@@ -46,17 +46,17 @@ func (s *Stream) Watch(w Witness) *Watch { return s.NewVerifier(w) }
 // Witness returns what the last successful check saw.
 //
 // Deprecated: Use [Verifier.Fingerprint].
-func (w *Verifier) Witness() Witness { return w.Fingerprint() }
+func (v *Verifier) Witness() Witness { return v.Fingerprint() }
 
 // Look checks the stream.
 //
 // Deprecated: Use [Verifier.Check].
-func (w *Verifier) Look(ctx context.Context, m Mark) error { return w.Check(ctx, m) }
+func (v *Verifier) Look(ctx context.Context, m Mark) error { return v.Check(ctx, m) }
 
 // Glance checks the stream with fewer requests.
 //
 // Deprecated: Use [Verifier.QuickCheck].
-func (w *Verifier) Glance(ctx context.Context, m Mark) error { return w.QuickCheck(ctx, m) }
+func (v *Verifier) Glance(ctx context.Context, m Mark) error { return v.QuickCheck(ctx, m) }
 
 // Own returns the subjects to which the bridge publishes.
 //

@@ -86,22 +86,22 @@ const (
 
 // Write offers p in parts of gulpSize, each with a short deadline. Missing that is no error: the rest of p then goes in parts of pieceSize,
 // each with the full limit. The fence is asked before every part, so a prefix of p may be written when it refuses.
-func (c *guarded) Write(p []byte) (written int, err error) {
+func (g *guarded) Write(p []byte) (written int, err error) {
 	for most := gulpSize; ; {
-		if c.fence != nil {
-			if err := c.fence(); err != nil {
+		if g.fence != nil {
+			if err := g.fence(); err != nil {
 				return written, err
 			}
 		}
 		size := min(len(p), most)
-		limit := c.limit
+		limit := g.limit
 		if size > pieceSize {
 			limit /= 16
 		}
-		if err := c.SetWriteDeadline(time.Now().Add(limit)); err != nil {
+		if err := g.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 			return written, err
 		}
-		n, err := c.Conn.Write(p[:size])
+		n, err := g.Conn.Write(p[:size])
 		if size > pieceSize && errors.Is(err, os.ErrDeadlineExceeded) {
 			most = pieceSize
 			err = nil

@@ -27,22 +27,22 @@ type Fingerprint struct {
 }
 
 // recordStream records everything except the message.
-func (w *Fingerprint) recordStream(i *streamInfo) {
+func (f *Fingerprint) recordStream(i *streamInfo) {
 	c := &i.config
-	w.Created = i.created
-	w.First, w.FirstAt = i.state.First, i.state.FirstAt
-	w.MaxAge = c.MaxAge
+	f.Created = i.created
+	f.First, f.FirstAt = i.state.First, i.state.FirstAt
+	f.MaxAge = c.MaxAge
 	supersedes := c.MaxMsgsPerSubject > 0 || c.AllowRollup
 	dropsOldest := c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0)
-	w.Limited = supersedes || dropsOldest
-	w.Consumed = c.Retention != jetstream.LimitsPolicy
+	f.Limited = supersedes || dropsOldest
+	f.Consumed = c.Retention != jetstream.LimitsPolicy
 }
 
 // forMessage returns a fingerprint of another message, with what the last check saw of the same stream. If there was no such check, it
 // has the stream's current limits, and no message counts as checked.
-func (w *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
-	other := *w
-	if !w.Created.Equal(i.created) {
+func (f *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
+	other := *f
+	if !f.Created.Equal(i.created) {
 		other.recordStream(i)
 		other.First = 0
 	}
@@ -53,27 +53,27 @@ func (w *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) 
 }
 
 // hasLimitsOf reports whether the stream's limits are still the recorded ones.
-func (w *Fingerprint) hasLimitsOf(i *streamInfo) bool {
+func (f *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 	var now Fingerprint
 	now.recordStream(i)
-	return now.MaxAge == w.MaxAge && now.Limited == w.Limited && now.Consumed == w.Consumed
+	return now.MaxAge == f.MaxAge && now.Limited == f.Limited && now.Consumed == f.Consumed
 }
 
 // provesIntact reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single
 // messages have to be checked.
-func (w *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
-	needsFirstMessage := w.Seq == 0 && m.MsgID != ""
-	if needsFirstMessage || !w.hasLimitsOf(i) {
+func (f *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
+	needsFirstMessage := f.Seq == 0 && m.MsgID != ""
+	if needsFirstMessage || !f.hasLimitsOf(i) {
 		return false
 	}
-	if !w.Created.Equal(i.created) || i.state.Last < m.Seq {
+	if !f.Created.Equal(i.created) || i.state.Last < m.Seq {
 		return false
 	}
-	if w.Consumed { // consumers may remove every message, so the beginning shows nothing
+	if f.Consumed { // consumers may remove every message, so the beginning shows nothing
 		return true
 	}
-	keepsItsBeginning := i.state.First <= max(w.First, 1)
-	return i.state.Messages > 0 && (w.Limited || keepsItsBeginning)
+	keepsItsBeginning := i.state.First <= max(f.First, 1)
+	return i.state.Messages > 0 && (f.Limited || keepsItsBeginning)
 }
 
 const (
@@ -86,31 +86,31 @@ const (
 // isPurged reports whether the message, which is no longer in the stream, was certainly purged. It returns false if the stream's
 // settings, then or now, may have removed the message, if an earlier check has accepted its removal, or if it was deleted on its own
 // while older messages remain. m is the bridge's newest acknowledged message. true is reported as a loss, so every doubt gives false.
-func (w *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
-	now := *w
+func (f *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
+	now := *f
 	now.recordStream(i)
 	empty := i.state.Messages == 0
 	switch {
-	case w.Seq < w.First:
+	case f.Seq < f.First:
 		return false
-	case w.Consumed || now.Consumed, w.expires(i, w.MaxAge), w.expires(i, now.MaxAge):
+	case f.Consumed || now.Consumed, f.expires(i, f.MaxAge), f.expires(i, now.MaxAge):
 		return false
-	case i.state.First <= w.Seq && !empty:
+	case i.state.First <= f.Seq && !empty:
 		return false
-	case w.Limited || now.Limited: // these limits never remove the last message, and that was ours
+	case f.Limited || now.Limited: // these limits never remove the last message, and that was ours
 		return empty && i.state.Last == m.Seq
 	}
 	return true
 }
 
 // expires reports whether a stream with this maximum age may have removed the message.
-func (w *Fingerprint) expires(i *streamInfo, maxAge time.Duration) bool {
-	if w.StoredAt.IsZero() { // unknown, so any maximum age may have removed it
+func (f *Fingerprint) expires(i *streamInfo, maxAge time.Duration) bool {
+	if f.StoredAt.IsZero() { // unknown, so any maximum age may have removed it
 		return maxAge > 0
 	}
 	now, slack := i.now, ageSlack
 	if now.IsZero() {
 		now, slack = time.Now(), clockSlack
 	}
-	return maxAge > 0 && now.Sub(w.StoredAt) >= maxAge-slack
+	return maxAge > 0 && now.Sub(f.StoredAt) >= maxAge-slack
 }

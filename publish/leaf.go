@@ -114,21 +114,21 @@ func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, e
 	return nil, fmt.Errorf("read message %d of stream %s: a replica lags: %w", q.Seq, stream, errIncomplete)
 }
 
-// isOutside reports whether a stream's state shows that q finds nothing.
-func (q msgGet) isOutside(s State) bool {
-	if s.Messages == 0 || q.Seq > s.Last {
+// isOutside reports whether a stream's state shows that g finds nothing.
+func (g msgGet) isOutside(s State) bool {
+	if s.Messages == 0 || g.Seq > s.Last {
 		return true
 	}
-	return !q.searches() && q.Seq < s.First
+	return !g.searches() && g.Seq < s.First
 }
 
-// isInside reports whether a stream's state shows that q finds a message.
-func (q msgGet) isInside(s State) bool {
-	return !q.isOutside(s) && s.Deleted == 0 && cmp.Or(q.LastFor, q.NextFor, ">") == ">"
+// isInside reports whether a stream's state shows that g finds a message.
+func (g msgGet) isInside(s State) bool {
+	return !g.isOutside(s) && s.Deleted == 0 && cmp.Or(g.LastFor, g.NextFor, ">") == ">"
 }
 
-// searches reports whether q asks by subject, so that a message after q.Seq may answer it.
-func (q msgGet) searches() bool { return q.LastFor != "" || q.NextFor != "" }
+// searches reports whether g asks by subject, so that a message after g.Seq may answer it.
+func (g msgGet) searches() bool { return g.LastFor != "" || g.NextFor != "" }
 
 // currentEntry asks the leader, because keys are overwritten, unless the entry that a replica has returned is too large for that. m is that
 // entry. If it is nil after a search, later searches from there on count as small.

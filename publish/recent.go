@@ -44,16 +44,16 @@ func (s *Stream) ForgetAcknowledged(upTo uint64) {
 
 // checkRecent returns an error if the stream's recent message was purged. That message then becomes the fingerprint, so a
 // process that starts from the fingerprint finds the purge too.
-func (w *Verifier) checkRecent(info *streamInfo, m Mark) error {
-	recent := w.stream.recent.Load()
+func (v *Verifier) checkRecent(info *streamInfo, m Mark) error {
+	recent := v.stream.recent.Load()
 	if recent == nil || recent.Seq > m.Seq { // info may be older than the message
 		return nil
 	}
-	if !w.fingerprint.Created.Equal(info.created) || info.state.Last < m.Seq { // compare names these losses
+	if !v.fingerprint.Created.Equal(info.created) || info.state.Last < m.Seq { // compare names these losses
 		return nil
 	}
 
-	seen := w.fingerprint
+	seen := v.fingerprint
 	seen.Seq, seen.MsgID = recent.Seq, recent.MsgID
 	seen.StoredAt = recent.sent
 	if !info.now.IsZero() {
@@ -63,12 +63,12 @@ func (w *Verifier) checkRecent(info *streamInfo, m Mark) error {
 		seen.First, seen.FirstAt = recent.Seq, seen.StoredAt
 	}
 	if seen.isPurged(info, m) {
-		w.fingerprint = seen
-		return w.purged(info, m, recent.Seq)
+		v.fingerprint = seen
+		return v.purged(info, m, recent.Seq)
 	}
 
 	if info.state.First > recent.Seq { // a limit has removed it
-		w.stream.ForgetAcknowledged(recent.Seq)
+		v.stream.ForgetAcknowledged(recent.Seq)
 	}
 	return nil
 }

@@ -30,16 +30,16 @@ type Verifier struct {
 func (s *Stream) NewVerifier(w Fingerprint) *Verifier { return &Verifier{stream: s, fingerprint: w} }
 
 // Stream returns the stream that is verified.
-func (w *Verifier) Stream() *Stream { return w.stream }
+func (v *Verifier) Stream() *Stream { return v.stream }
 
 // Fingerprint returns what the last successful check saw. After a purge, it may describe a purged message instead.
-func (w *Verifier) Fingerprint() Fingerprint { return w.fingerprint }
+func (v *Verifier) Fingerprint() Fingerprint { return v.fingerprint }
 
 // State returns what the stream held at the last successful Check, or later.
-func (w *Verifier) State() State { return w.state }
+func (v *Verifier) State() State { return v.state }
 
 // Outdated is [Stream.Outdated] as of the last check. It sends no request.
-func (w *Verifier) Outdated() bool { return w.last != nil && w.stream.differsFrom(w.last) }
+func (v *Verifier) Outdated() bool { return v.last != nil && v.stream.differsFrom(v.last) }
 
 // Check asks the stream's leader, with one small request unless something has changed. m is the newest message of the bridge that
 // was acknowledged before the call. The error is a *LostError if the stream was deleted, created again, restored to an older
@@ -47,116 +47,116 @@ func (w *Verifier) Outdated() bool { return w.last != nil && w.stream.differsFro
 // stream's own limits can explain is not detected: see Fingerprint.
 //
 // A successful check moves the fingerprint to m, if m has an id. One *LostError is only a suspicion, so call Check through ConfirmLoss.
-func (w *Verifier) Check(ctx context.Context, m Mark) error {
-	info, err := w.readInfo(ctx, m)
+func (v *Verifier) Check(ctx context.Context, m Mark) error {
+	info, err := v.readInfo(ctx, m)
 	if err != nil {
 		return err
 	}
-	if err := w.checkRecent(info, m); err != nil {
+	if err := v.checkRecent(info, m); err != nil {
 		return err
 	}
 
-	unchanged := w.fingerprint.Seq == m.Seq && w.stream.checkOwn(info) == nil && info.state == w.state
-	if unchanged && w.fingerprint.provesIntact(info, m) {
+	unchanged := v.fingerprint.Seq == m.Seq && v.stream.checkOwn(info) == nil && info.state == v.state
+	if unchanged && v.fingerprint.provesIntact(info, m) {
 		return nil
 	}
-	if err := w.compare(ctx, info, m); err != nil {
+	if err := v.compare(ctx, info, m); err != nil {
 		return err
 	}
-	if err := w.stream.checkOwn(info); err != nil {
+	if err := v.stream.checkOwn(info); err != nil {
 		return err
 	}
-	return w.updateFingerprint(ctx, info, m)
+	return v.updateFingerprint(ctx, info, m)
 }
 
 // QuickCheck is Check without the subjects, and without requests for single messages unless there is a reason for doubt. It is
 // fast enough to run before every checkpoint. Without such a reason, Fingerprint and State stay as they were.
-func (w *Verifier) QuickCheck(ctx context.Context, m Mark) error {
-	info, err := w.readInfo(ctx, m)
+func (v *Verifier) QuickCheck(ctx context.Context, m Mark) error {
+	info, err := v.readInfo(ctx, m)
 	if err != nil {
 		return err
 	}
-	if err := w.checkRecent(info, m); err != nil {
+	if err := v.checkRecent(info, m); err != nil {
 		return err
 	}
 
-	if w.fingerprint.provesIntact(info, m) {
+	if v.fingerprint.provesIntact(info, m) {
 		return nil
 	}
-	if err := w.compare(ctx, info, m); err != nil {
+	if err := v.compare(ctx, info, m); err != nil {
 		return err
 	}
-	return w.updateFingerprint(ctx, info, m)
+	return v.updateFingerprint(ctx, info, m)
 }
 
 // readInfo asks for the stream's state, and remembers the answer for Outdated. The first answer also sets began and from, the baseline
 // against which checkWithoutFingerprint detects a purge.
 //
 // If the stream does not exist, the error is a *LostError up to m. That is only a suspicion, because readInfo asks once: see ConfirmLoss.
-func (w *Verifier) readInfo(ctx context.Context, m Mark) (*streamInfo, error) {
-	info, err := w.stream.conn.streamInfo(ctx, w.stream.Name)
+func (v *Verifier) readInfo(ctx context.Context, m Mark) (*streamInfo, error) {
+	info, err := v.stream.conn.streamInfo(ctx, v.stream.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, w.lost(m, "it does not exist any more")
+		return nil, v.lost(m, "it does not exist any more")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read state of stream %s: %w", w.stream.Name, err)
+		return nil, fmt.Errorf("read state of stream %s: %w", v.stream.Name, err)
 	}
-	w.last = info
-	if w.began.IsZero() {
-		w.began, w.from = info.now, info.state.Last
-		if w.began.IsZero() {
-			w.began = time.Now()
+	v.last = info
+	if v.began.IsZero() {
+		v.began, v.from = info.now, info.state.Last
+		if v.began.IsZero() {
+			v.began = time.Now()
 		}
 	}
 	return info, nil
 }
 
 // lost returns the error for the loss of everything that the stream held at the last check.
-func (w *Verifier) lost(m Mark, reason string) *LostError {
+func (v *Verifier) lost(m Mark, reason string) *LostError {
 	return &LostError{
-		Stream: w.stream.Name, From: max(1, w.fingerprint.First), To: m.Seq,
-		After: w.fingerprint.FirstAt, Until: w.fingerprint.StoredAt, Reason: reason,
+		Stream: v.stream.Name, From: max(1, v.fingerprint.First), To: m.Seq,
+		After: v.fingerprint.FirstAt, Until: v.fingerprint.StoredAt, Reason: reason,
 	}
 }
 
 // compare checks the stream's state against the mark and the fingerprint. It returns a *LostError, or the error of a request. A new
 // creation time alone is no loss, because the stream may have been restored completely.
-func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error {
-	known := w.fingerprint.Seq > 0 || m.MsgID != ""
-	createdAgain := known && !w.fingerprint.Created.IsZero() && !w.fingerprint.Created.Equal(info.created)
+func (v *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error {
+	known := v.fingerprint.Seq > 0 || m.MsgID != ""
+	createdAgain := known && !v.fingerprint.Created.IsZero() && !v.fingerprint.Created.Equal(info.created)
 	switch {
 	case info.state.Last < m.Seq && createdAgain:
-		return w.lost(m, fmt.Sprintf("it was recreated at %s: its last sequence is %d and it has acknowledged %d",
+		return v.lost(m, fmt.Sprintf("it was recreated at %s: its last sequence is %d and it has acknowledged %d",
 			info.created.UTC().Format(time.RFC3339), info.state.Last, m.Seq))
 	case info.state.Last < m.Seq:
-		return w.lostAfterLast(ctx, info, m)
-	case info.state.Last < w.fingerprint.Seq && !createdAgain: // a checkpoint's mark stays behind while rows are in flight
-		return w.lostAfterLast(ctx, info, Mark{Seq: w.fingerprint.Seq})
-	case w.fingerprint.Seq == 0:
-		return w.checkWithoutFingerprint(info, m)
+		return v.lostAfterLast(ctx, info, m)
+	case info.state.Last < v.fingerprint.Seq && !createdAgain: // a checkpoint's mark stays behind while rows are in flight
+		return v.lostAfterLast(ctx, info, Mark{Seq: v.fingerprint.Seq})
+	case v.fingerprint.Seq == 0:
+		return v.checkWithoutFingerprint(info, m)
 	}
-	return w.checkFingerprint(ctx, info, m, createdAgain)
+	return v.checkFingerprint(ctx, info, m, createdAgain)
 }
 
 // checkWithoutFingerprint checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
 // own limits must have removed it. Messages that were already gone at the last check are left out.
-func (w *Verifier) checkWithoutFingerprint(info *streamInfo, m Mark) error {
-	first := w.fingerprint.forMessage(info, w.from+1, w.began)
+func (v *Verifier) checkWithoutFingerprint(info *streamInfo, m Mark) error {
+	first := v.fingerprint.forMessage(info, v.from+1, v.began)
 	first.Seq = max(first.Seq, first.First)
 	if m.Seq >= first.Seq && first.isPurged(info, m) {
-		return w.purged(info, m, first.Seq)
+		return v.purged(info, m, first.Seq)
 	}
 	return nil
 }
 
 // lostAfterLast returns the error for the loss of everything after the stream's last message, and describes that message. If the message
 // cannot be read, it returns that error instead.
-func (w *Verifier) lostAfterLast(ctx context.Context, info *streamInfo, m Mark) error {
+func (v *Verifier) lostAfterLast(ctx context.Context, info *streamInfo, m Mark) error {
 	reason := endsBeforeReason(info.state, m)
 	var last *Message
 	if info.state.Last > 0 {
 		var err error
-		if last, err = w.stream.get(ctx, info.state.Last); err != nil {
+		if last, err = v.stream.get(ctx, info.state.Last); err != nil {
 			return err
 		}
 	}
@@ -164,33 +164,33 @@ func (w *Verifier) lostAfterLast(ctx context.Context, info *streamInfo, m Mark) 
 		reason += fmt.Sprintf(" (its last event was committed at %s, position %s)",
 			last.Header.Get(event.HeaderCommittedAt), last.Header.Get(event.HeaderPosition))
 	}
-	lost := w.lost(m, reason)
+	lost := v.lost(m, reason)
 	lost.From, lost.After = info.state.Last+1, info.state.LastAt
 	return lost
 }
 
 // checkFingerprint checks whether the stream still has the fingerprint's message, or a reason for not having it.
-func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mark, createdAgain bool) error {
-	stored, err := w.stream.get(ctx, w.fingerprint.Seq)
+func (v *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mark, createdAgain bool) error {
+	stored, err := v.stream.get(ctx, v.fingerprint.Seq)
 	switch {
 	case err != nil:
 		return err
-	case stored != nil && stored.hasID(w.fingerprint.MsgID):
+	case stored != nil && stored.hasID(v.fingerprint.MsgID):
 		return nil // this includes a stream that was restored completely
 	case stored != nil:
-		return w.recreated(ctx, m, w.lost(m, otherMessageReason(stored, w.fingerprint.MsgID)))
+		return v.recreated(ctx, m, v.lost(m, otherMessageReason(stored, v.fingerprint.MsgID)))
 	case createdAgain:
-		return w.recreated(ctx, m, w.lost(m, fmt.Sprintf("it was recreated at %s", info.created.UTC().Format(time.RFC3339))))
+		return v.recreated(ctx, m, v.lost(m, fmt.Sprintf("it was recreated at %s", info.created.UTC().Format(time.RFC3339))))
 	}
-	return w.checkGone(ctx, w.fingerprint, info, m)
+	return v.checkGone(ctx, v.fingerprint, info, m)
 }
 
 // checkGone returns an error if the message of a fingerprint, which was just found missing, was purged. info was read before that, so
 // it does not show a purge in between. Such a purge must be noticed now, because the fingerprint is about to be replaced.
-func (w *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *streamInfo, m Mark) error {
+func (v *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *streamInfo, m Mark) error {
 	mayBeOutdated := info.state.Messages > 0 && info.state.First <= gone.Seq
 	if mayBeOutdated {
-		now, err := w.readInfo(ctx, m)
+		now, err := v.readInfo(ctx, m)
 		if err != nil {
 			return err
 		}
@@ -199,24 +199,24 @@ func (w *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *stream
 		}
 	}
 	if gone.isPurged(info, m) {
-		return w.purged(info, m, gone.Seq)
+		return v.purged(info, m, gone.Seq)
 	}
 	return nil
 }
 
 // recreated corrects how far the loss reaches in a stream that was created again. It reaches to the mark, or to the fingerprint's
 // message if that is newer or if the message at the mark is the new stream's own. It returns lost or the error of a request, never nil.
-func (w *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error {
-	if m.Seq < w.fingerprint.Seq {
-		lost.To = w.fingerprint.Seq
+func (v *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error {
+	if m.Seq < v.fingerprint.Seq {
+		lost.To = v.fingerprint.Seq
 		return lost
 	}
-	newest, err := w.stream.get(ctx, m.Seq)
+	newest, err := v.stream.get(ctx, m.Seq)
 	if err != nil {
 		return err
 	}
 	if newest != nil && newest.hasID(m.MsgID) && m.MsgID != "" {
-		lost.To = w.fingerprint.Seq
+		lost.To = v.fingerprint.Seq
 	}
 	return lost
 }
@@ -224,39 +224,39 @@ func (w *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error
 // updateFingerprint takes the fingerprint of the bridge's newest message. It returns an error if another message is there. If the message is
 // gone, the fingerprint is empty. A purge is then only detected if the message's age has a bound: it was the stream's last message,
 // or it is newer than the previous fingerprint's.
-func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Mark) error {
-	next := w.fingerprint
+func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Mark) error {
+	next := v.fingerprint
 	if m.MsgID != "" && (m.Seq != next.Seq || m.MsgID != next.MsgID) {
 		next = Fingerprint{}
-		stored, err := w.stream.get(ctx, m.Seq)
+		stored, err := v.stream.get(ctx, m.Seq)
 		wasLastInStream := info.state.Last == m.Seq
-		followsFingerprint := w.fingerprint.Seq > 0 && w.fingerprint.Seq < m.Seq
+		followsFingerprint := v.fingerprint.Seq > 0 && v.fingerprint.Seq < m.Seq
 		switch {
 		case err != nil:
 			return err
 		case stored != nil && !stored.hasID(m.MsgID):
-			return w.lost(m, otherMessageReason(stored, m.MsgID))
+			return v.lost(m, otherMessageReason(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
 		case wasLastInStream || followsFingerprint:
-			gone := w.fingerprint.forMessage(info, m.Seq, w.fingerprint.StoredAt)
+			gone := v.fingerprint.forMessage(info, m.Seq, v.fingerprint.StoredAt)
 			if wasLastInStream {
 				gone.StoredAt = info.state.LastAt
 			}
-			if err := w.checkGone(ctx, gone, info, m); err != nil {
+			if err := v.checkGone(ctx, gone, info, m); err != nil {
 				return err
 			}
 		}
 	}
 	next.recordStream(info)
-	w.fingerprint, w.state = next, info.state
-	w.stream.ForgetAcknowledged(next.Seq) // the fingerprint covers them now
+	v.fingerprint, v.state = next, info.state
+	v.stream.ForgetAcknowledged(next.Seq) // the fingerprint covers them now
 	return nil
 }
 
 // purged returns the error for the loss of everything before the stream's first message. seq is the stream sequence that showed the purge.
-func (w *Verifier) purged(info *streamInfo, m Mark, seq uint64) error {
-	lost := w.lost(m, fmt.Sprintf("it was purged: it begins at sequence %d, and its limits do not explain the loss of sequence %d",
+func (v *Verifier) purged(info *streamInfo, m Mark, seq uint64) error {
+	lost := v.lost(m, fmt.Sprintf("it was purged: it begins at sequence %d, and its limits do not explain the loss of sequence %d",
 		info.state.First, seq))
 	lost.To = info.state.First - 1
 	return errkind.Purged.Mark(lost)

@@ -146,13 +146,13 @@ type creationResult struct {
 
 // run sends the command, and waits for its result, the timeout or the end of ctx. The command itself is not cancelled with ctx: giveUp
 // terminates its walsender, and needs the result to know whether the slot is ours to drop. The caller closes both connections.
-func (k creation) run(ctx context.Context, command string) (*Created, error) {
+func (c creation) run(ctx context.Context, command string) (*Created, error) {
 	done := make(chan creationResult, 1)
 	go func() {
-		slot, err := pglogrepl.ParseCreateReplicationSlot(k.pg.Exec(context.WithoutCancel(ctx), command))
+		slot, err := pglogrepl.ParseCreateReplicationSlot(c.pg.Exec(context.WithoutCancel(ctx), command))
 		done <- creationResult{slot, err}
 	}()
-	timer := time.NewTimer(k.cfg.createTimeout())
+	timer := time.NewTimer(c.cfg.createTimeout())
 	ticker := time.NewTicker(time.Second)
 	defer timer.Stop()
 	defer ticker.Stop()
@@ -160,65 +160,65 @@ func (k creation) run(ctx context.Context, command string) (*Created, error) {
 		select {
 		case r := <-done:
 			if isSnapshotTooLarge(r.err) {
-				return nil, k.explainLargeSnapshot(ctx, r.err)
+				return nil, c.explainLargeSnapshot(ctx, r.err)
 			}
-			return k.finish(r)
+			return c.finish(r)
 		case <-ticker.C:
-			k.reportBlockers(ctx)
+			c.reportBlockers(ctx)
 		case <-timer.C:
-			blockers, err := Blockers(ctx, k.sql, k.pg.PID())
-			return nil, k.giveUp(ctx, done, errors.Join(&CreateTimeoutError{k.cfg.Slot, k.cfg.createTimeout(), blockers}, err))
+			blockers, err := Blockers(ctx, c.sql, c.pg.PID())
+			return nil, c.giveUp(ctx, done, errors.Join(&CreateTimeoutError{c.cfg.Slot, c.cfg.createTimeout(), blockers}, err))
 		case <-ctx.Done():
-			return nil, k.giveUp(ctx, done, context.Cause(ctx))
+			return nil, c.giveUp(ctx, done, context.Cause(ctx))
 		}
 	}
 }
 
 // reportBlockers passes the blocking transactions to Config.CreateWaits. If they cannot be read it does nothing, because then the creation
 // itself fails too. It ignores a cancelled ctx: ending the query would close the connection that giveUp needs to remove the slot.
-func (k creation) reportBlockers(ctx context.Context) {
-	if k.cfg.CreateWaits == nil {
+func (c creation) reportBlockers(ctx context.Context) {
+	if c.cfg.CreateWaits == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	if blockers, err := Blockers(ctx, k.sql, k.pg.PID()); err == nil && len(blockers) > 0 {
-		k.cfg.CreateWaits(blockers)
+	if blockers, err := Blockers(ctx, c.sql, c.pg.PID()); err == nil && len(blockers) > 0 {
+		c.cfg.CreateWaits(blockers)
 	}
 }
 
-func (k creation) finish(r creationResult) (*Created, error) {
+func (c creation) finish(r creationResult) (*Created, error) {
 	if r.err != nil {
-		return nil, fmt.Errorf("create slot %s: %w", k.cfg.Slot, classify(r.err, k.cfg))
+		return nil, fmt.Errorf("create slot %s: %w", c.cfg.Slot, classify(r.err, c.cfg))
 	}
 	point, err := decoder.ParseLSN(r.slot.ConsistentPoint)
 	if err != nil {
-		return nil, fmt.Errorf("create slot %s: %w", k.cfg.Slot, err)
+		return nil, fmt.Errorf("create slot %s: %w", c.cfg.Slot, err)
 	}
 	return &Created{ConsistentPoint: point, Snapshot: r.slot.SnapshotName}, nil
 }
 
 // giveUp ends the creation and removes the slot. It returns why, with a warning if the slot may be left behind.
-func (k creation) giveUp(ctx context.Context, done <-chan creationResult, why error) error {
+func (c creation) giveUp(ctx context.Context, done <-chan creationResult, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	if err := k.undo(ctx, done); err != nil {
-		return fmt.Errorf("%w (the slot may still exist: %w; look for %s in pg_replication_slots, and find out whether another program created it before you drop it)", why, err, k.cfg.Slot)
+	if err := c.undo(ctx, done); err != nil {
+		return fmt.Errorf("%w (the slot may still exist: %w; look for %s in pg_replication_slots, and find out whether another program created it before you drop it)", why, err, c.cfg.Slot)
 	}
 	return why
 }
 
 // undo terminates the creation, and drops the slot if one of its LSNs proves that this creation has made it. The server itself removes a
 // slot whose creation has not finished, and another process may have created one of the same name since.
-func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
+func (c creation) undo(ctx context.Context, done <-chan creationResult) error {
 	const reserved = `SELECT coalesce(min(restart_lsn::text), '') FROM pg_replication_slots WHERE slot_name = $1 AND active_pid = $2`
 	var restart string
-	err := k.sql.QueryRow(ctx, reserved, k.cfg.Slot, int32(k.pg.PID())).Scan(&restart)
+	err := c.sql.QueryRow(ctx, reserved, c.cfg.Slot, int32(c.pg.PID())).Scan(&restart)
 	if err == nil {
-		err = k.terminate(ctx)
+		err = c.terminate(ctx)
 	}
 	if err != nil {
-		_ = k.pg.Conn().Close() // the command must end before its connection is used or closed
+		_ = c.pg.Conn().Close() // the command must end before its connection is used or closed
 		<-done
 		return err
 	}
@@ -231,7 +231,7 @@ func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
 	const drop = `SELECT count(*), count(CASE WHEN restart_lsn::text = $2 OR confirmed_flush_lsn::text = $3 THEN pg_drop_replication_slot(slot_name) END)
 		FROM pg_replication_slots WHERE slot_name = $1`
 	var found, dropped int
-	err = k.sql.QueryRow(ctx, drop, k.cfg.Slot, restart, result.slot.ConsistentPoint).Scan(&found, &dropped)
+	err = c.sql.QueryRow(ctx, drop, c.cfg.Slot, restart, result.slot.ConsistentPoint).Scan(&found, &dropped)
 	if err == nil && dropped < found {
 		return errors.New("nothing shows that this process has created it")
 	}
@@ -239,11 +239,11 @@ func (k creation) undo(ctx context.Context, done <-chan creationResult) error {
 }
 
 // terminate ends the walsender that is creating the slot, and waits until it is gone.
-func (k creation) terminate(ctx context.Context) error {
+func (c creation) terminate(ctx context.Context) error {
 	for {
 		var alive bool
-		err := k.sql.QueryRow(ctx, `SELECT count(pg_terminate_backend(pid)) > 0 FROM pg_stat_activity WHERE pid = $1`,
-			int32(k.pg.PID())).Scan(&alive)
+		err := c.sql.QueryRow(ctx, `SELECT count(pg_terminate_backend(pid)) > 0 FROM pg_stat_activity WHERE pid = $1`,
+			int32(c.pg.PID())).Scan(&alive)
 		if err != nil || !alive {
 			return err
 		}

@@ -22,10 +22,10 @@ func isSnapshotTooLarge(err error) bool {
 }
 
 // explainLargeSnapshot adds the cause and the oldest open transactions to that error.
-func (k creation) explainLargeSnapshot(ctx context.Context, refusal error) error {
+func (c creation) explainLargeSnapshot(ctx context.Context, refusal error) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	open, _ := Blockers(ctx, k.sql, k.pg.PID()) // the cause is of use without them too
+	open, _ := Blockers(ctx, c.sql, c.pg.PID()) // the cause is of use without them too
 
 	var names []string
 	for _, b := range open {
@@ -40,7 +40,7 @@ func (k creation) explainLargeSnapshot(ctx context.Context, refusal error) error
 		seen += "; the oldest that are open now: " + strings.Join(names, "; ")
 	}
 	return errkind.SnapshotTooLarge.Mark(&RefusedError{
-		Check: "snapshot of slot " + k.cfg.Slot,
+		Check: "snapshot of slot " + c.cfg.Slot,
 		Seen:  seen,
 		Fix:   "pause the jobs that use a savepoint or an EXCEPTION block for each row, such as imports, until the slot is created. If the command has ended, run it again",
 		Err:   refusal,

@@ -83,60 +83,60 @@ func (s *Stream) sift() (done bool, err error) {
 }
 
 // write takes the next bytes of the message. They may end anywhere, so headers are collected byte by byte.
-func (v *sieve) write(data []byte) {
-	v.missing -= len(data)
+func (s *sieve) write(data []byte) {
+	s.missing -= len(data)
 	for len(data) > 0 {
-		n := min(v.value, len(data))
-		if v.keep {
-			v.out = append(v.out, data[:n]...)
+		n := min(s.value, len(data))
+		if s.keep {
+			s.out = append(s.out, data[:n]...)
 		}
-		v.value -= n
+		s.value -= n
 		data = data[n:]
 		if len(data) > 0 {
-			v.head = append(v.head, data[0])
+			s.head = append(s.head, data[0])
 			data = data[1:]
-			v.readHeader()
+			s.readHeader()
 		}
 	}
 }
 
 // readHeader begins a tuple or a value, once its header is whole.
-func (v *sieve) readHeader() {
+func (s *sieve) readHeader() {
 	const (
 		tupleHeader = 1 + 2 // its kind and the number of its columns
 		valueHeader = 1 + 4 // its kind and its length
 	)
-	inTuple := v.column < v.columns
-	kind := decoder.ValueKind(v.head[0])
+	inTuple := s.column < s.columns
+	kind := decoder.ValueKind(s.head[0])
 	switch {
-	case !inTuple && len(v.head) == tupleHeader:
-		v.column = 0
-		v.columns = int(binary.BigEndian.Uint16(v.head[1:]))
-		v.room = v.row.Max
+	case !inTuple && len(s.head) == tupleHeader:
+		s.column = 0
+		s.columns = int(binary.BigEndian.Uint16(s.head[1:]))
+		s.room = s.row.Max
 	case inTuple && (kind == decoder.ValueNull || kind == decoder.ValueUnchanged):
-		v.column++
-	case len(v.head) == valueHeader:
-		v.beginValue(int(binary.BigEndian.Uint32(v.head[1:])))
-		v.column++
+		s.column++
+	case len(s.head) == valueHeader:
+		s.beginValue(int(binary.BigEndian.Uint32(s.head[1:])))
+		s.column++
 	default:
 		return
 	}
-	v.out = append(v.out, v.head...)
-	v.head = v.head[:0]
+	s.out = append(s.out, s.head...)
+	s.head = s.head[:0]
 }
 
 // beginValue decides whether a value is kept. If it is not, its header becomes that of an unchanged value, which has no bytes.
-func (v *sieve) beginValue(size int) {
-	wanted := slices.Contains(v.wanted, v.column)
-	wantedAndFits := wanted && size <= v.room
-	v.value = size
-	v.keep = wantedAndFits || slices.Contains(v.key, v.column)
-	if v.keep {
-		v.room -= size
+func (s *sieve) beginValue(size int) {
+	wanted := slices.Contains(s.wanted, s.column)
+	wantedAndFits := wanted && size <= s.room
+	s.value = size
+	s.keep = wantedAndFits || slices.Contains(s.key, s.column)
+	if s.keep {
+		s.room -= size
 		return
 	}
-	v.head = append(v.head[:0], byte(decoder.ValueUnchanged))
+	s.head = append(s.head[:0], byte(decoder.ValueUnchanged))
 	if wanted {
-		v.incomplete = true
+		s.incomplete = true
 	}
 }

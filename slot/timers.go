@@ -140,20 +140,20 @@ func (s *Stream) interruptWhenDone(ctx context.Context) (release func()) {
 }
 
 // arm sets the deadline of the next read, and returns false if the read must not start because of an interrupt.
-func (g *signals) arm(conn net.Conn, due time.Time) bool {
-	if g.interrupted.Swap(false) {
-		g.disarm()
+func (s *signals) arm(conn net.Conn, due time.Time) bool {
+	if s.interrupted.Swap(false) {
+		s.disarm()
 		return false
 	}
-	if due.Equal(g.armed) {
+	if due.Equal(s.armed) {
 		return true
 	}
 	_ = conn.SetReadDeadline(due)
-	g.armed = due
-	return !g.interrupted.Load()
+	s.armed = due
+	return !s.interrupted.Load()
 }
 
-func (g *signals) disarm() { g.armed = time.Time{} }
+func (s *signals) disarm() { s.armed = time.Time{} }
 
 // wantsEarlyStatus reports whether the next status is due after progressPause. Either there is progress to report, or nothing is
 // being read, so that only a write can show that the session has ended.

@@ -17,13 +17,13 @@ func warnDeprecated(errs *screen.Screen, what, instead string) {
 }
 
 // addNoWait adds --no-wait, which overrides --timeout. It takes cmd.PreRun.
-func (q *parkedRequest) addNoWait(cmd *cobra.Command) {
+func (r *parkedRequest) addNoWait(cmd *cobra.Command) {
 	const instead = "use --timeout 0"
 	noWait := cmd.Flags().Bool("no-wait", false, "deprecated: "+instead)
 	cmd.PreRun = func(*cobra.Command, []string) {
 		if *noWait {
-			warnDeprecated(q.settings.errs, "--no-wait", instead)
-			q.timeout = 0
+			warnDeprecated(r.settings.errs, "--no-wait", instead)
+			r.timeout = 0
 		}
 	}
 }

@@ -30,8 +30,8 @@ func readLikeConfig(cmd *cobra.Command) {
 // configForm is a duration that may be written as 1 day, or a number that a leading zero does not make octal.
 type configForm struct{ pflag.Value }
 
-func (v configForm) Set(text string) error {
-	if v.Type() == "duration" {
+func (f configForm) Set(text string) error {
+	if f.Type() == "duration" {
 		d, err := config.ParseDuration(text)
 		if err != nil {
 			return errors.New("want a duration like 500ms, 10s, 5m, 12h or 7d")
@@ -40,7 +40,7 @@ func (v configForm) Set(text string) error {
 	} else if n, err := strconv.Atoi(text); err == nil {
 		text = strconv.Itoa(n)
 	}
-	return v.Value.Set(text)
+	return f.Value.Set(text)
 }
 
 // sameCommand returns the running command for a shell, without some of its flags. URLs lose their passwords.

@@ -29,15 +29,15 @@ func newPrompter(in io.Reader, out io.Writer, quiet bool) *prompter {
 }
 
 // ask asks the questions of the outboxes. From the first that the user leaves open, all of that outbox stay open.
-func (a *prompter) ask(ctx context.Context, outboxes []detect.Find) (setup.Answers, error) {
+func (p *prompter) ask(ctx context.Context, outboxes []detect.Find) (setup.Answers, error) {
 	answers := setup.Answers{}
-	if a.in == nil {
+	if p.in == nil {
 		return answers, nil
 	}
 
 	for _, outbox := range outboxes {
 		for _, question := range outbox.Questions {
-			answer, err := a.choose(ctx, outbox.Table, question)
+			answer, err := p.choose(ctx, outbox.Table, question)
 			if err != nil {
 				return nil, err
 			}
@@ -51,21 +51,21 @@ func (a *prompter) ask(ctx context.Context, outboxes []detect.Find) (setup.Answe
 }
 
 // choose returns the answer that the user types, or nil if the question stays open.
-func (a *prompter) choose(ctx context.Context, table string, q config.Question) (*config.Answer, error) {
-	fmt.Fprintln(a.out, screen.Printable(table+": "+q.Text))
+func (p *prompter) choose(ctx context.Context, table string, q config.Question) (*config.Answer, error) {
+	fmt.Fprintln(p.out, screen.Printable(table+": "+q.Text))
 	for i, answer := range q.Answers {
-		fmt.Fprintf(a.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
+		fmt.Fprintf(p.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
 	}
 
 	for {
-		fmt.Fprint(a.out, "Type a number, or press Enter to decide in the file: ")
-		line, err := a.readLine(ctx)
+		fmt.Fprint(p.out, "Type a number, or press Enter to decide in the file: ")
+		line, err := p.readLine(ctx)
 		if line == "" {
-			fmt.Fprintln(a.out)
+			fmt.Fprintln(p.out)
 			return nil, err
 		}
 		if n, _ := strconv.Atoi(line); n >= 1 && n <= len(q.Answers) {
-			fmt.Fprintln(a.out)
+			fmt.Fprintln(p.out)
 			return &q.Answers[n-1], nil
 		}
 	}
@@ -73,10 +73,10 @@ func (a *prompter) choose(ctx context.Context, table string, q config.Question) 
 
 // readLine returns the next line, or "" at the end of the input. A signal ends the wait.
 // The read then stays pending, so the prompter must not be used after an error.
-func (a *prompter) readLine(ctx context.Context) (string, error) {
+func (p *prompter) readLine(ctx context.Context) (string, error) {
 	read := make(chan string, 1)
 	go func() {
-		line, _ := a.in.ReadString('\n') // after an error the question stays open
+		line, _ := p.in.ReadString('\n') // after an error the question stays open
 		read <- line
 	}()
 	select {

@@ -76,77 +76,77 @@ func newParkedForgetCmd(s *settings) *cobra.Command {
 }
 
 // addTo gives cmd the shared flags, Args and RunE, and returns it. An empty filter is refused where it would widen a discard or a forget.
-func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
-	q.settings = s
-	q.filter.addFlags(cmd)
-	cmd.Flags().BoolVar(&q.all, "all", false, "every "+string(q.state)+" row")
-	cmd.Flags().DurationVar(&q.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
-	if q.action != parking.Forget {
-		q.addNoWait(cmd)
+func (r *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
+	r.settings = s
+	r.filter.addFlags(cmd)
+	cmd.Flags().BoolVar(&r.all, "all", false, "every "+string(r.state)+" row")
+	cmd.Flags().DurationVar(&r.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
+	if r.action != parking.Forget {
+		r.addNoWait(cmd)
 	}
-	q.json = addJSON(cmd)
+	r.json = addJSON(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if chosen := q.all || q.filter != (parkedFilter{}); chosen == (len(args) > 0) {
+		if chosen := r.all || r.filter != (parkedFilter{}); chosen == (len(args) > 0) {
 			return usage(cmd.CommandPath()+": name rows, or select them by flags", "such as 17, public.outbox:42, --aggregate order/1001 or --all")
 		}
 		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		empty := emptyFlags(cmd, "aggregate", "table")
-		if q.action == parking.Retry || len(args) > 0 {
+		if r.action == parking.Retry || len(args) > 0 {
 			s.warnOfEmpty(empty)
 		} else if err := refuseEmpty(cmd, empty); err != nil {
 			return err
 		}
 
 		return s.withParked(cmd, func(ctx context.Context, p *parked) error {
-			rows, err := q.choose(p, args)
+			rows, err := r.choose(p, args)
 			if err != nil {
 				return err
 			}
-			if !q.yes {
-				return q.preview(cmd, rows)
+			if !r.yes {
+				return r.preview(cmd, rows)
 			}
-			return q.send(ctx, cmd, p, rows)
+			return r.send(ctx, cmd, p, rows)
 		})
 	}
 	return cmd
 }
 
 // preview prints the rows that --yes would discard or forget. It always returns a usage error, because nothing was done.
-func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
+func (r *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
 	listed, pronoun := units.Rows(len(chosen)), units.Agree(len(chosen), "it", "them")
 	effect := "it discards " + listed + ". A discarded row is never published, and the rows that wait behind it are"
 	err := usage("discard parked rows: nothing was done without --yes", "this command with --yes discards "+pronoun+"; tidegate parked show prints what is in a row")
-	if q.action == parking.Forget {
+	if r.action == parking.Forget {
 		effect = "it forgets " + listed + ": tidegate verify then reports " + pronoun + " as missing, and a repair or a replay may publish " + pronoun
 		err = usage("forget discarded rows: nothing was done without --yes", "this command with --yes forgets "+pronoun)
 	}
-	if *q.json {
+	if *r.json {
 		return errors.Join(printParkedJSON(cmd.OutOrStdout(), chosen, 0), err)
 	}
-	q.settings.out.Verdict(screen.Doubtful, "", "Nothing was done without --yes.")
-	q.settings.out.Say("With --yes, %s.", effect)
-	printParked(q.settings.out, chosen, 0)
-	return q.settings.conclude(err)
+	r.settings.out.Verdict(screen.Doubtful, "", "Nothing was done without --yes.")
+	r.settings.out.Say("With --yes, %s.", effect)
+	printParked(r.settings.out, chosen, 0)
+	return r.settings.conclude(err)
 }
 
-// choose returns the named rows, or those in q.state that the flags select. Rows waiting behind parked ones need no request.
+// choose returns the named rows, or those in r.state that the flags select. Rows waiting behind parked ones need no request.
 // A named row may be in any state, which resolve checks. No row at all is a usage error.
-func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, err error) {
+func (r *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, err error) {
 	if len(args) == 0 {
-		rows = q.filter.choose(p.rows, string(q.state))
+		rows = r.filter.choose(p.rows, string(r.state))
 	}
 	for _, ref := range args {
-		r, err := p.find(ref)
+		row, err := p.find(ref)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.Contains(rows, r) {
-			rows = append(rows, r)
+		if !slices.Contains(rows, row) {
+			rows = append(rows, row)
 		}
 	}
-	if len(rows) == 0 && q.action == parking.Forget {
+	if len(rows) == 0 && r.action == parking.Forget {
 		return nil, usage("no such row is discarded", "tidegate parked list --state discarded lists them")
 	}
 	if len(rows) == 0 {
@@ -156,103 +156,103 @@ func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, e
 }
 
 // resolve asks the bridge. If the state of one row rules the action out, it refuses all rows and writes no request.
-func (q *parkedRequest) resolve(ctx context.Context, p *parked, rows []*parking.Row) (*parking.Outcome, error) {
-	if i := slices.IndexFunc(rows, func(r *parking.Row) bool { return q.whyNot(r) != "" }); i >= 0 {
+func (r *parkedRequest) resolve(ctx context.Context, p *parked, rows []*parking.Row) (*parking.Outcome, error) {
+	if i := slices.IndexFunc(rows, func(row *parking.Row) bool { return r.whyNot(row) != "" }); i >= 0 {
 		refused := map[uint64]string{}
-		for _, r := range rows {
-			refused[r.Queue] = cmp.Or(q.whyNot(r), fmt.Sprintf("it was named together with row %d; repeat the command without that row", rows[i].Queue))
+		for _, row := range rows {
+			refused[row.Queue] = cmp.Or(r.whyNot(row), fmt.Sprintf("it was named together with row %d; repeat the command without that row", rows[i].Queue))
 		}
 		return &parking.Outcome{Answered: true, Refused: refused}, nil
 	}
-	defer q.settings.working("waiting for the bridge, at most " + q.timeout.String())()
-	return parking.Resolve(ctx, p.conn, p.source, q.action, rows, q.timeout)
+	defer r.settings.working("waiting for the bridge, at most " + r.timeout.String())()
+	return parking.Resolve(ctx, p.conn, p.source, r.action, rows, r.timeout)
 }
 
 // whyNot returns why the state of a row rules the action out, or "". A row that already has the state that was asked for is not ruled out.
-func (q *parkedRequest) whyNot(r *parking.Row) string {
+func (r *parkedRequest) whyNot(row *parking.Row) string {
 	switch {
-	case q.action == parking.Forget && r.State != parking.Discarded:
-		return "it is " + string(r.State) + ", not discarded"
-	case q.action == parking.Retry && r.State == parking.Discarded, q.action == parking.Discard && r.State == parking.Released:
-		return "it is " + string(r.State) + " already"
+	case r.action == parking.Forget && row.State != parking.Discarded:
+		return "it is " + string(row.State) + ", not discarded"
+	case r.action == parking.Retry && row.State == parking.Discarded, r.action == parking.Discard && row.State == parking.Released:
+		return "it is " + string(row.State) + " already"
 	}
 	return ""
 }
 
 // send writes requests for the rows, waits for the answers and prints them.
 // The exit code is 3 if a row is refused, or if no bridge answers in time. With a timeout of 0, no answer is expected.
-func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
-	outcome, err := q.resolve(ctx, p, rows)
+func (r *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
+	outcome, err := r.resolve(ctx, p, rows)
 	if err != nil {
 		return natsError(err)
 	}
 
 	refused := map[uint64]string{}
-	for _, r := range rows {
-		if why := outcome.Refused[r.Queue]; why != "" {
-			refused[r.Queue] = screen.Printable(why)
+	for _, row := range rows {
+		if why := outcome.Refused[row.Queue]; why != "" {
+			refused[row.Queue] = screen.Printable(why)
 		}
 	}
 
 	w := cmd.OutOrStdout()
 	answered := outcome.Answered
 	switch {
-	case *q.json && q.action == parking.Forget:
+	case *r.json && r.action == parking.Forget:
 		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})
-	case *q.json:
+	case *r.json:
 		err = printJSON(w, map[string]any{
 			"rows": len(rows), "refused": refused, "answered": answered,
-			"wish": q.action, "note": requestNote(answered), // deprecated
+			"wish": r.action, "note": requestNote(answered), // deprecated
 		})
 	default:
-		q.printAnswer(rows, refused, answered)
+		r.printAnswer(rows, refused, answered)
 	}
 	unanswered := "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows"
 	fix := "fix the cause and retry, or discard the rows; after a change of the configuration or of max_payload, restart the bridge first"
-	if q.action == parking.Forget {
+	if r.action == parking.Forget {
 		unanswered = "the request is stored: start the bridge, upgrade it if it is older than this command, or read its log"
 		fix = "these rows stay in the bucket for the reasons printed; tidegate parked list --state discarded lists what is left"
 	}
 	switch {
 	case err != nil:
-	case !answered && q.timeout > 0:
+	case !answered && r.timeout > 0:
 		err = &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: no answer from a bridge within %s", q.action, q.timeout),
+			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: no answer from a bridge within %s", r.action, r.timeout),
 			Hint: unanswered,
 		}
 	case len(refused) > 0:
 		err = &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: %d of %d refused", q.action, len(refused), len(rows)),
+			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: %d of %d refused", r.action, len(refused), len(rows)),
 			Hint: fix,
 		}
 	}
 	if exitcode.Code(err) == exitcode.Found {
-		return q.settings.conclude(err)
+		return r.settings.conclude(err)
 	}
 	return err
 }
 
-func (q *parkedRequest) printAnswer(asked []*parking.Row, refused map[uint64]string, answered bool) {
-	out, done := q.settings.out, units.Rows(len(asked)-len(refused))
-	verb := map[parking.Action]string{parking.Retry: "Published", parking.Discard: "Discarded", parking.Forget: "Forgot"}[q.action]
+func (r *parkedRequest) printAnswer(asked []*parking.Row, refused map[uint64]string, answered bool) {
+	out, done := r.settings.out, units.Rows(len(asked)-len(refused))
+	verb := map[parking.Action]string{parking.Retry: "Published", parking.Discard: "Discarded", parking.Forget: "Forgot"}[r.action]
 	switch {
 	case !answered:
-		out.Verdict(screen.Doubtful, "", fmt.Sprintf("Asked to %s %s. No bridge has finished that yet; the running or the next one will.", q.action, done))
+		out.Verdict(screen.Doubtful, "", fmt.Sprintf("Asked to %s %s. No bridge has finished that yet; the running or the next one will.", r.action, done))
 	case len(refused) > 0:
 		out.Verdict(screen.Bad, "", fmt.Sprintf("%s %s; %d of %d refused.", verb, done, len(refused), len(asked)))
 		out.Break()
-	case q.action == parking.Discard:
+	case r.action == parking.Discard:
 		out.Verdict(screen.Good, "", "Discarded "+done+".")
 		out.Say("A discarded row is never published. The bridge now publishes the rows that waited behind it.")
-	case q.action == parking.Forget:
+	case r.action == parking.Forget:
 		out.Verdict(screen.Good, "", "Forgot "+done+".")
 		out.Say("Only the record of the discard is gone. Delete such a row from its table too, or a repair may publish it.")
 	default:
 		out.Verdict(screen.Good, "", "Published "+done+".")
 	}
-	for _, r := range asked {
-		if why := refused[r.Queue]; why != "" {
-			out.Labelled(screen.Bad, "refused: ", fmt.Sprintf("row %d (%s): %s", r.Queue, rowName(r), reasonText(r, why)))
+	for _, row := range asked {
+		if why := refused[row.Queue]; why != "" {
+			out.Labelled(screen.Bad, "refused: ", fmt.Sprintf("row %d (%s): %s", row.Queue, rowName(row), reasonText(row, why)))
 		}
 	}
 }

@@ -107,16 +107,16 @@ type removalScope struct {
 }
 
 // read checks the flags, and plans the removal.
-func (f removalScope) read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*remove.Removal, error) {
-	url := config.CleanPostgresURL(f.adminURL)
+func (s removalScope) read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*remove.Removal, error) {
+	url := config.CleanPostgresURL(s.adminURL)
 	switch {
-	case !f.reset && url != "":
+	case !s.reset && url != "":
 		return nil, usage("remove: --admin-url applies only to --reset", "leave it out, or add --reset to start afresh in development")
-	case !f.reset:
-		return remove.Read(ctx, cfg, log, f.streams)
+	case !s.reset:
+		return remove.Read(ctx, cfg, log, s.streams)
 	case url == "":
 		return nil, usage("remove: --reset needs an administrator's URL", "add --admin-url with the URL of the database for a superuser, or for the owner of the tables")
-	case len(f.streams) > 0:
+	case len(s.streams) > 0:
 		return nil, usage("remove: --reset finds the source's own streams itself", "leave out --stream")
 	}
 

@@ -85,26 +85,26 @@ func tableToCopy(cfg *config.Config, name string) (string, error) {
 		"add it under tables, and restart the bridge; for an outbox, use tidegate replay --redeliver")
 }
 
-func (q *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked) error {
-	request := &snapshot.Request{Conn: p.conn, Source: p.source, Table: q.table, Box: q.box, Timeout: q.timeout, Progress: q.showProgress}
-	end := q.settings.working("waiting for the bridge")
+func (r *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked) error {
+	request := &snapshot.Request{Conn: p.conn, Source: p.source, Table: r.table, Box: r.box, Timeout: r.timeout, Progress: r.showProgress}
+	end := r.settings.working("waiting for the bridge")
 	run, err := request.Copy(ctx)
 	end()
 	if err != nil {
 		return err
 	}
 
-	if *q.json {
-		return printJSON(cmd.OutOrStdout(), map[string]any{"table": q.table, "run": run.ID, "bbox": q.box, "rows": run.Rows})
+	if *r.json {
+		return printJSON(cmd.OutOrStdout(), map[string]any{"table": r.table, "run": run.ID, "bbox": r.box, "rows": run.Rows})
 	}
-	q.settings.out.Verdict(screen.Good, "", "Copied "+units.Rows(run.Rows)+" of "+q.table+" to its stream.")
+	r.settings.out.Verdict(screen.Good, "", "Copied "+units.Rows(run.Rows)+" of "+r.table+" to its stream.")
 	return nil
 }
 
-func (q *snapshotRequest) showProgress(run changes.Run) {
+func (r *snapshotRequest) showProgress(run changes.Run) {
 	var total int64
 	if run.IsFull() {
 		total = run.Estimate
 	}
-	q.settings.progress.Set(strings.TrimSpace("copying "+q.table+" "+run.Problem), run.Rows, total)
+	r.settings.progress.Set(strings.TrimSpace("copying "+r.table+" "+run.Problem), run.Rows, total)
 }

@@ -262,15 +262,15 @@ type findings struct {
 // shownFindings is how many findings of each kind are printed without --list.
 const shownFindings = 20
 
-func (k *findings) keep(f *missing.Finding) {
-	k.count[f.Kind]++
-	if k.all || k.count[f.Kind] <= shownFindings {
-		k.kept = append(k.kept, *f)
+func (f *findings) keep(finding *missing.Finding) {
+	f.count[finding.Kind]++
+	if f.all || f.count[finding.Kind] <= shownFindings {
+		f.kept = append(f.kept, *finding)
 	}
 }
 
 // addMissing adds the missing rows, without --list at most shownFindings of each table, and sorts all findings. found must still be open.
-func (k *findings) addMissing(found *missing.Found) error {
+func (f *findings) addMissing(found *missing.Found) error {
 	for i := range found.Tables {
 		t := &found.Tables[i]
 		shown := 0
@@ -279,13 +279,13 @@ func (k *findings) addMissing(found *missing.Found) error {
 				return err
 			}
 			shown++
-			if !k.all && shown > shownFindings {
+			if !f.all && shown > shownFindings {
 				break
 			}
-			k.kept = append(k.kept, missing.Finding{Kind: missing.Missing, Table: t.Table, ID: event.KeyID(row.Key), Stream: t.Stream})
+			f.kept = append(f.kept, missing.Finding{Kind: missing.Missing, Table: t.Table, ID: event.KeyID(row.Key), Stream: t.Stream})
 		}
 	}
-	slices.SortStableFunc(k.kept, func(a, b missing.Finding) int {
+	slices.SortStableFunc(f.kept, func(a, b missing.Finding) int {
 		return cmp.Or(cmp.Compare(a.Table, b.Table), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Seq, b.Seq))
 	})
 	return nil

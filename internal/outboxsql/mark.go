@@ -27,7 +27,7 @@ type PublishedColumn struct {
 	Pending []string
 }
 
-func (m PublishedColumn) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
+func (c PublishedColumn) hasValues() bool { return c.Done != "" || len(c.Pending) > 0 }
 
 // MarkColumn returns the column that shows whether a row is published, or "". Open requires it only if it is configured.
 func (s Spec) MarkColumn() string {
@@ -183,17 +183,17 @@ func (t *Table) flagged() bool { return t.TypeOf(t.MarkColumn()) == pgtype.BoolO
 
 // isPending returns the condition for pending rows. column is the mark's column as SQL. flag means that it is a boolean. Pending decides if it is
 // set; otherwise every value but Done is pending. Without either, NULL is, and false too.
-func (m PublishedColumn) isPending(column string, flag bool) string {
-	values := notNull(m.Pending)
+func (c PublishedColumn) isPending(column string, flag bool) string {
+	values := notNull(c.Pending)
 	in := column + " IN (" + List(values, Literal) + ")"
 	switch {
-	case len(values) > 0 && len(values) < len(m.Pending):
+	case len(values) > 0 && len(values) < len(c.Pending):
 		return "(" + column + " IS NULL OR " + in + ")"
 	case len(values) > 0:
 		return in
-	case len(m.Pending) > 0:
-	case m.Done != "":
-		return column + " IS DISTINCT FROM " + Literal(m.Done)
+	case len(c.Pending) > 0:
+	case c.Done != "":
+		return column + " IS DISTINCT FROM " + Literal(c.Done)
 	case flag:
 		return column + " IS NOT TRUE"
 	}

@@ -86,28 +86,28 @@ func (t *Table) failedTrigger(ctx context.Context, q Querier, where string) *tri
 }
 
 // isNamedIn reports whether a line of an error's context names the function. The line may be in any language.
-func (g *trigger) isNamedIn(line string) bool {
-	name := g.BareFunction
+func (t *trigger) isNamedIn(line string) bool {
+	name := t.BareFunction
 	forms := []string{" " + name + "()", "." + name + "()", `"` + name + `"`}
 	return slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(line, form) })
 }
 
-func (g *trigger) advise(server *pgconn.PgError) string {
-	named := "the trigger " + g.Name + " on " + g.Table
+func (t *trigger) advise(server *pgconn.PgError) string {
+	named := "the trigger " + t.Name + " on " + t.Table
 	switch {
 	case server.Code == pgerr.UndefinedTable:
-		return named + " does not find a table: in its function " + g.Function + ", name each table with its schema"
+		return named + " does not find a table: in its function " + t.Function + ", name each table with its schema"
 	case server.Code != pgerr.InsufficientPrivilege:
-		return named + " fails: change its function " + g.Function + ", or the data that it refuses"
+		return named + " fails: change its function " + t.Function + ", or the data that it refuses"
 	}
 
-	grant := named + " runs as the role " + g.Role + ". Grant that role what the trigger needs"
-	if g.Definer {
+	grant := named + " runs as the role " + t.Role + ". Grant that role what the trigger needs"
+	if t.Definer {
 		return grant
 	}
-	alter := "ALTER FUNCTION " + g.Function + " SECURITY DEFINER"
-	if g.Path != "" {
-		alter += " SET search_path = " + g.Path + ", pg_temp"
+	alter := "ALTER FUNCTION " + t.Function + " SECURITY DEFINER"
+	if t.Path != "" {
+		alter += " SET search_path = " + t.Path + ", pg_temp"
 	}
 	return grant + ", or let the trigger run as the owner of its function: " + alter
 }

@@ -182,15 +182,15 @@ func (t *Table) Before(k Takeover) string {
 	return before
 }
 
-// Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column
-// bounds them, or more rows were pending between them than k lists. It only looks for one of our rows with the id that k does not describe, so it
+// Has reports whether t shows that the rows with an id were done before. It does not if t cannot tell them from later rows: no column
+// bounds them, or more rows were pending between them than t lists. It only looks for one of our rows with the id that t does not describe, so it
 // is also true if there is no row with the id.
-func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
-	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
+func (t Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
+	if len(t.UpTo) == 0 || len(t.Pending) >= maxPending {
 		return false, nil
 	}
-	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
-		return " WHERE " + And(t.ID()+" = $1", t.Ours(), "("+t.Before(k)+") IS NOT TRUE")
+	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(table *Table) string {
+		return " WHERE " + And(table.ID()+" = $1", table.Ours(), "("+table.Before(t)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err
 }

@@ -110,25 +110,25 @@ type Snapshots struct {
 const maxSnapshots = 512
 
 // Add adds a snapshot. If there are too many, every other one is dropped.
-func (m *Snapshots) Add(snapshot SnapshotLSN) {
-	if len(m.open) >= maxSnapshots {
+func (s *Snapshots) Add(snapshot SnapshotLSN) {
+	if len(s.open) >= maxSnapshots {
 		for i := range maxSnapshots / 2 {
-			m.open[i] = m.open[2*i]
+			s.open[i] = s.open[2*i]
 		}
-		m.open = m.open[:maxSnapshots/2]
+		s.open = s.open[:maxSnapshots/2]
 	}
-	m.open = append(m.open, snapshot)
+	s.open = append(s.open, snapshot)
 }
 
 // Confirm removes the snapshots up to the confirmed LSN. It reports whether the newest snapshot was among them, so that everything it
 // saw is published.
-func (m *Snapshots) Confirm(lsn decoder.LSN) (all bool) {
+func (s *Snapshots) Confirm(lsn decoder.LSN) (all bool) {
 	i := 0
-	for ; i < len(m.open) && m.open[i].LSN <= lsn; i++ {
-		m.proven = m.open[i]
+	for ; i < len(s.open) && s.open[i].LSN <= lsn; i++ {
+		s.proven = s.open[i]
 	}
-	m.open = m.open[i:]
-	return i > 0 && len(m.open) == 0
+	s.open = s.open[i:]
+	return i > 0 && len(s.open) == 0
 }
 
 // backlogCounter counts the unpublished rows of outboxes.

@@ -195,24 +195,24 @@ func (r *viewRow) view() (*View, error) {
 	return v, nil
 }
 
-func (r *slotWithSender) slot() (Slot, error) {
-	s := Slot{
-		Name: r.Name, Type: r.Type, Plugin: r.Plugin, Database: r.Database, Temporary: r.Temporary, Failover: r.Failover,
-		WALStatus: r.WALStatus, Invalid: r.Invalidation(), Safe: Unlimited(), CatalogXmin: r.CatalogXmin, Spilled: Unknown(),
-		SenderWaitType: r.WaitType, SenderWait: r.Wait, SenderSeen: r.Seen,
+func (s *slotWithSender) slot() (Slot, error) {
+	state := Slot{
+		Name: s.Name, Type: s.Type, Plugin: s.Plugin, Database: s.Database, Temporary: s.Temporary, Failover: s.Failover,
+		WALStatus: s.WALStatus, Invalid: s.Invalidation(), Safe: Unlimited(), CatalogXmin: s.CatalogXmin, Spilled: Unknown(),
+		SenderWaitType: s.WaitType, SenderWait: s.Wait, SenderSeen: s.Seen,
 	}
-	if r.PID != 0 {
-		s.Holder = &Holder{PID: r.PID, Application: r.Application, Address: r.Address}
+	if s.PID != 0 {
+		state.Holder = &Holder{PID: s.PID, Application: s.Application, Address: s.Address}
 	}
-	if r.Safe != nil {
-		s.Safe = Number(*r.Safe)
+	if s.Safe != nil {
+		state.Safe = Number(*s.Safe)
 	}
-	if r.InactiveSince != nil && s.Holder == nil {
-		s.InactiveSince = *r.InactiveSince
+	if s.InactiveSince != nil && state.Holder == nil {
+		state.InactiveSince = *s.InactiveSince
 	}
 	var err error
-	s.Confirmed, s.Restart, err = r.Positions()
-	return s, err
+	state.Confirmed, state.Restart, err = s.Positions()
+	return state, err
 }
 
 // readSpilled reads how much decoding has written to disk, from PostgreSQL 14 on.

@@ -82,113 +82,113 @@ type pace struct {
 }
 
 // atSinglesLimit reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *pace) atSinglesLimit(inFlight int) bool { return inFlight >= minSingles+int(m.extraSingles) }
+func (p *pace) atSinglesLimit(inFlight int) bool { return inFlight >= minSingles+int(p.extraSingles) }
 
 // isTrial reports whether rows are gathered only to time the batches.
-func (m *pace) isTrial() bool { return m.gathers && m.backoffRows == 0 && !m.replicated }
+func (p *pace) isTrial() bool { return p.gathers && p.backoffRows == 0 && !p.replicated }
 
 // inSinglesPhase reports whether single messages are being compared with the batches before them.
-func (m *pace) inSinglesPhase(now time.Time) bool { return now.Before(m.singlesUntil) }
+func (p *pace) inSinglesPhase(now time.Time) bool { return now.Before(p.singlesUntil) }
 
 // fullBatch returns the most rows of a batch. Half of the window leaves room for other aggregates.
-func (m *pace) fullBatch() int {
-	if m.bulk && m.isTrial() {
-		return min(bulkTrialBatch, m.maxInFlight/2)
+func (p *pace) fullBatch() int {
+	if p.bulk && p.isTrial() {
+		return min(bulkTrialBatch, p.maxInFlight/2)
 	}
-	return min(maxBatch, m.maxInFlight/2)
+	return min(maxBatch, p.maxInFlight/2)
 }
 
 // trialRows returns how many rows a trial has in flight.
-func (m *pace) trialRows() int { return trialBatches * m.fullBatch() }
+func (p *pace) trialRows() int { return trialBatches * p.fullBatch() }
 
 // choose updates gathers and bulk. rows counts those in flight and those that wait.
-func (m *pace) choose(rows int, now time.Time) {
+func (p *pace) choose(rows int, now time.Time) {
 	if rows >= minBacklogRows {
-		m.backlogUntil = now.Add(backlogExpiry)
+		p.backlogUntil = now.Add(backlogExpiry)
 	}
-	m.bulk = now.Before(m.bulkUntil)
-	m.gathers = now.Before(m.backlogUntil) && !m.inSinglesPhase(now)
+	p.bulk = now.Before(p.bulkUntil)
+	p.gathers = now.Before(p.backlogUntil) && !p.inSinglesPhase(now)
 }
 
 // measure records the acknowledgement of a single message or, if n is above 1, of a batch of n rows. inFlight still includes them.
-func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
+func (p *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
 	latency := now.Sub(sent)
-	if m.minLatency == 0 || latency < m.minLatency {
-		m.minLatency = latency
+	if p.minLatency == 0 || latency < p.minLatency {
+		p.minLatency = latency
 	}
-	m.adjustSinglesLimit(latency-m.minLatency, inFlight, now)
+	p.adjustSinglesLimit(latency-p.minLatency, inFlight, now)
 
 	if inFlight+waiting >= minBacklogRows {
-		m.rowsToTime = inFlight
+		p.rowsToTime = inFlight
 	}
 	// Messages in flight overlap, so each counts only from the acknowledgement before it. If two are sent together, and are
 	// acknowledged after 10 and 12 ms, they took 10 and 2 ms.
 	switch {
-	case m.rowsToTime <= 0 || m.replicated:
+	case p.rowsToTime <= 0 || p.replicated:
 	case n > 1:
-		m.timeBatch(n, min(latency, now.Sub(m.lastBatchAckAt)), now)
-	case m.inSinglesPhase(now):
-		m.timeSingle(min(latency, now.Sub(m.lastAckAt)), inFlight, now)
+		p.timeBatch(n, min(latency, now.Sub(p.lastBatchAckAt)), now)
+	case p.inSinglesPhase(now):
+		p.timeSingle(min(latency, now.Sub(p.lastAckAt)), inFlight, now)
 	}
 
-	m.lastAckAt = now
-	m.rowsToTime -= n
-	m.choose(inFlight+waiting, now)
+	p.lastAckAt = now
+	p.rowsToTime -= n
+	p.choose(inFlight+waiting, now)
 }
 
 // adjustSinglesLimit moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
 // shrink near that point, because an answer shows the queue as it was a round trip ago. With 40 ms allowed, a queueDelay of 0, 20, 60 and
 // 80 ms or more changes the limit by +1, +0.25, -0.25 and -0.5. It rises only while half of it is in use.
-func (m *pace) adjustSinglesLimit(queueDelay time.Duration, inFlight int, now time.Time) {
+func (p *pace) adjustSinglesLimit(queueDelay time.Duration, inFlight int, now time.Time) {
 	allowed := maxQueueDelay
-	if m.bulk {
+	if p.bulk {
 		allowed = maxBulkQueueDelay
 	}
 
 	headroom := max(1-float64(queueDelay)/float64(allowed), -1)
-	fallingBehind := m.inSinglesPhase(now) && m.timeSaved < -toleratedLagRows*m.timePerBatchedRow()/2
+	fallingBehind := p.inSinglesPhase(now) && p.timeSaved < -toleratedLagRows*p.timePerBatchedRow()/2
 	switch {
 	case headroom < 0:
-		m.extraSingles = max(0, m.extraSingles+headroom/2)
-	case !m.gathers && !fallingBehind && m.atSinglesLimit(2*inFlight):
-		m.extraSingles += headroom * headroom
+		p.extraSingles = max(0, p.extraSingles+headroom/2)
+	case !p.gathers && !fallingBehind && p.atSinglesLimit(2*inFlight):
+		p.extraSingles += headroom * headroom
 	}
 }
 
 // timeBatch records how long a batch of n rows took, and begins the singles phase once enough rows were batched.
-func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
-	if m.gathers && !m.singlesUntil.IsZero() { // the first batch after a singles phase begins a new average
-		m.batchTime = 0
-		m.batchRows = 0
-		m.singlesUntil = time.Time{}
+func (p *pace) timeBatch(n int, took time.Duration, now time.Time) {
+	if p.gathers && !p.singlesUntil.IsZero() { // the first batch after a singles phase begins a new average
+		p.batchTime = 0
+		p.batchRows = 0
+		p.singlesUntil = time.Time{}
 	}
-	m.batchTime += took
-	m.batchRows += n
-	m.lastBatchAckAt = now
+	p.batchTime += took
+	p.batchRows += n
+	p.lastBatchAckAt = now
 
-	enoughForTrial := min(m.trialRows(), m.maxInFlight*2/3) // a small window ends its trial sooner
-	if m.gathers && m.batchRows >= max(enoughForTrial, m.backoffRows) {
-		m.timeSaved = max(0, m.timeSaved)
-		m.singlesUntil = now.Add(singlesPhase)
+	enoughForTrial := min(p.trialRows(), p.maxInFlight*2/3) // a small window ends its trial sooner
+	if p.gathers && p.batchRows >= max(enoughForTrial, p.backoffRows) {
+		p.timeSaved = max(0, p.timeSaved)
+		p.singlesUntil = now.Add(singlesPhase)
 	}
 }
 
 // timePerBatchedRow returns the average time of a batched row. A batch must have been timed, as is always the case in the singles phase.
-func (m *pace) timePerBatchedRow() time.Duration { return m.batchTime / time.Duration(m.batchRows) }
+func (p *pace) timePerBatchedRow() time.Duration { return p.batchTime / time.Duration(p.batchRows) }
 
 // timeSingle records how long a single message took, and begins a back-off if single messages have fallen too far behind batches.
 // At 10 µs for a batched row and with 50 rows in flight, (750 + 50) × 10 µs = 8 ms are tolerated. A server that syncs for 1 ms
 // exceeds that with the ninth message.
-func (m *pace) timeSingle(took time.Duration, inFlight int, now time.Time) {
-	perRow := m.timePerBatchedRow()
-	m.timeSaved = min(m.timeSaved+perRow-took, maxSavedRows*perRow)
+func (p *pace) timeSingle(took time.Duration, inFlight int, now time.Time) {
+	perRow := p.timePerBatchedRow()
+	p.timeSaved = min(p.timeSaved+perRow-took, maxSavedRows*perRow)
 
 	tolerated := time.Duration(toleratedLagRows+inFlight) * perRow // the others in flight may be answered in the same moment
-	if m.timeSaved < -tolerated {
-		m.singlesUntil = now
-		m.extraSingles = 0
-		m.backoffRows = min(max(backoffRowsFactor*m.backoffRows, firstBackoffRows), maxBackoffRows)
-	} else if m.timeSaved > toleratedLagRows*perRow {
-		m.backoffRows = 0
+	if p.timeSaved < -tolerated {
+		p.singlesUntil = now
+		p.extraSingles = 0
+		p.backoffRows = min(max(backoffRowsFactor*p.backoffRows, firstBackoffRows), maxBackoffRows)
+	} else if p.timeSaved > toleratedLagRows*perRow {
+		p.backoffRows = 0
 	}
 }

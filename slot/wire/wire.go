@@ -60,31 +60,31 @@ func NewReader(limit int) *Reader {
 }
 
 // Next returns the next complete message. ok is false if more bytes are needed.
-func (f *Reader) Next() (m Message, ok bool, err error) {
-	f.drop()
-	have := f.w - f.r
-	if f.skip > 0 || have < headerLen {
+func (r *Reader) Next() (m Message, ok bool, err error) {
+	r.drop()
+	have := r.w - r.r
+	if r.skip > 0 || have < headerLen {
 		return Message{}, false, nil
 	}
-	kind, size, err := f.header()
+	kind, size, err := r.header()
 	if err != nil {
 		return Message{}, false, err
 	}
-	if !f.holds(kind, size) {
-		return f.prefix(kind, size)
+	if !r.holds(kind, size) {
+		return r.prefix(kind, size)
 	}
 	if have < headerLen+size {
 		return Message{}, false, nil
 	}
-	from := f.r + headerLen
-	f.r = from + size
-	return Message{Kind: kind, Body: f.buf[from:f.r:f.r], Size: size}, true, nil
+	from := r.r + headerLen
+	r.r = from + size
+	return Message{Kind: kind, Body: r.buf[from:r.r:r.r], Size: size}, true, nil
 }
 
 // header returns the type and the body length of the message at r.
-func (f *Reader) header() (kind byte, size int, err error) {
-	kind = f.buf[f.r]
-	n := binary.BigEndian.Uint32(f.buf[f.r+1:])
+func (r *Reader) header() (kind byte, size int, err error) {
+	kind = r.buf[r.r]
+	n := binary.BigEndian.Uint32(r.buf[r.r+1:])
 	// The length is a signed 32-bit number that includes its own four bytes.
 	impossible := n < 4 || n > 1<<31-1
 	if impossible || (kind != copyData && n > maxControl) {
@@ -94,92 +94,92 @@ func (f *Reader) header() (kind byte, size int, err error) {
 }
 
 // holds reports whether a message is short enough to be buffered whole.
-func (f *Reader) holds(kind byte, size int) bool { return kind != copyData || size <= f.limit }
+func (r *Reader) holds(kind byte, size int) bool { return kind != copyData || size <= r.limit }
 
 // prefix returns the beginning of a message that is too long to buffer. The rest will be dropped.
-func (f *Reader) prefix(kind byte, size int) (Message, bool, error) {
+func (r *Reader) prefix(kind byte, size int) (Message, bool, error) {
 	keep := min(size, prefixLen)
-	if f.w-f.r < headerLen+keep {
+	if r.w-r.r < headerLen+keep {
 		return Message{}, false, nil
 	}
-	from := f.r + headerLen
-	f.r = from + keep
-	f.skip = size - keep
-	return Message{Kind: kind, Body: f.buf[from:f.r:f.r], Size: size, Cut: true}, true, nil
+	from := r.r + headerLen
+	r.r = from + keep
+	r.skip = size - keep
+	return Message{Kind: kind, Body: r.buf[from:r.r:r.r], Size: size, Cut: true}, true, nil
 }
 
 // Rest returns the bytes of a cut message that have arrived since its prefix or the last call, before Next or Fill drops them. They
 // are valid like a Message.
-func (f *Reader) Rest() []byte {
-	rest := f.buf[f.r:min(f.r+f.skip, f.w)]
-	f.drop()
+func (r *Reader) Rest() []byte {
+	rest := r.buf[r.r:min(r.r+r.skip, r.w)]
+	r.drop()
 	return rest
 }
 
 // drop discards the buffered part of the bytes to be skipped.
-func (f *Reader) drop() {
-	n := min(f.skip, f.w-f.r)
-	f.skip -= n
-	f.r += n
-	if f.r == f.w {
-		f.r, f.w = 0, 0
+func (r *Reader) drop() {
+	n := min(r.skip, r.w-r.r)
+	r.skip -= n
+	r.r += n
+	if r.r == r.w {
+		r.r, r.w = 0, 0
 	}
 }
 
 // Fill reads from src once. It invalidates every message returned before.
-func (f *Reader) Fill(src io.Reader) (int, error) {
-	f.drop()
-	f.room()
-	n, err := src.Read(f.buf[f.w:])
-	f.w += n
+func (r *Reader) Fill(src io.Reader) (int, error) {
+	r.drop()
+	r.room()
+	n, err := src.Read(r.buf[r.w:])
+	r.w += n
 	return n, err
 }
 
 // room makes space after the unread bytes: at least minRead, and enough for the rest of the message that begins there.
-func (f *Reader) room() {
-	have := f.w - f.r
+func (r *Reader) room() {
+	have := r.w - r.r
 	want := have + minRead
-	if f.skip == 0 && have >= headerLen {
-		if kind, size, err := f.header(); err == nil && f.holds(kind, size) {
+	if r.skip == 0 && have >= headerLen {
+		if kind, size, err := r.header(); err == nil && r.holds(kind, size) {
 			want = max(want, headerLen+size)
 		}
 	}
-	f.large = f.large || want > len(f.base)
+	r.large = r.large || want > len(r.base)
 	switch {
-	case f.r+want <= len(f.buf):
+	case r.r+want <= len(r.buf):
 		return
-	case want <= len(f.buf):
-		copy(f.buf, f.buf[f.r:f.w])
+	case want <= len(r.buf):
+		copy(r.buf, r.buf[r.r:r.w])
 	default:
-		f.grow(want)
+		r.grow(want)
 	}
-	f.r, f.w = 0, have
+	r.r, r.w = 0, have
 }
 
 // grow moves the unread bytes into a larger buffer. It doubles the size until want fits, but stays
 // within what one message can need.
-func (f *Reader) grow(want int) {
-	size := len(f.buf)
+func (r *Reader) grow(want int) {
+	size := len(r.buf)
 	for size < want {
 		size *= 2
 	}
-	size = max(want, min(size, headerLen+f.limit+minRead))
+	size = max(want, min(size, headerLen+r.limit+minRead))
 	buf := make([]byte, size)
-	copy(buf, f.buf[f.r:f.w])
-	f.buf = buf
+	copy(buf, r.buf[r.r:r.w])
+	r.buf = buf
 }
 
 // Shrink goes back to the initial buffer if no longer message arrived since the last call. It invalidates every message.
-func (f *Reader) Shrink() {
-	idle := !f.large
-	f.large = false
-	have := f.w - f.r
-	grown := len(f.buf) > len(f.base)
-	fitsBase := have+minRead <= len(f.base)
+func (r *Reader) Shrink() {
+	idle := !r.large
+	r.large = false
+	have := r.w - r.r
+	grown := len(r.buf) > len(r.base)
+	fitsBase := have+minRead <= len(r.base)
 	if idle && grown && fitsBase {
-		copy(f.base, f.buf[f.r:f.w])
-		f.buf = f.base
-		f.r, f.w = 0, have
+		copy(r.base, r.buf[r.r:r.w])
+		r.buf = r.base
+		r.r, r.w = 0, have
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 // it is derived as for a release that stored none, and may then vouch for rows that were never sent.
 const unknownBoundary = `{"of":{"id":"unknown"}}`
 
-func (r Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
-	key := parking.BoundaryKey(r.sourceName(), table)
+func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
+	key := parking.BoundaryKey(s.sourceName(), table)
 	return kvrecord.Record[outboxsql.Boundary]{
 		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
 		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
@@ -26,25 +26,25 @@ func (r Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 
 // ReadBoundary returns the stored boundary of an outbox, with the rows that verification has found missing. It is zero if there is none, as
 // with polling. Without a boundary, nothing counts as proven.
-func (r Store) ReadBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
-	if r.source.Polls() {
+func (s Store) ReadBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
+	if s.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	verified, err := r.ReadVerified(ctx, o.Table.Name) // first, because RestartVerified changes the boundary before it forgets the missing rows
+	verified, err := s.ReadVerified(ctx, o.Table.Name) // first, because RestartVerified changes the boundary before it forgets the missing rows
 	if err != nil {
 		return outboxsql.Boundary{}, err
 	}
-	return r.ReadBoundaryWith(ctx, o, verified)
+	return s.ReadBoundaryWith(ctx, o, verified)
 }
 
 // StoredBoundary is ReadBoundary for a source with a slot, without the missing rows. So it does not depend on the record of verification.
-func (r Store) StoredBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
-	return read(ctx, r.conn, r.boundary(o.Table.Name))
+func (s Store) StoredBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
+	return read(ctx, s.conn, s.boundary(o.Table.Name))
 }
 
 // ReadBoundaryWith is ReadBoundary for a source with a slot, if the caller has the result of ReadVerified.
-func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified Verified) (outboxsql.Boundary, error) {
-	b, err := r.StoredBoundary(ctx, o)
+func (s Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified Verified) (outboxsql.Boundary, error) {
+	b, err := s.StoredBoundary(ctx, o)
 	b.Missing = verified.Missing
 	return b, err
 }
@@ -52,8 +52,8 @@ func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument. A result with Unproven.All is not stored. A damaged record stays as
 // it is, and its error is returned.
-func (r Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
-	err := r.boundary(o.Table.Name).Change(ctx, r.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
+func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
+	err := s.boundary(o.Table.Name).Change(ctx, s.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unproven.All {
 			return was // that is what a missing boundary means
@@ -64,8 +64,8 @@ func (r Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func
 }
 
 // RecordLeft notes in the boundary of a table, if it has one, that the slot no longer publishes it.
-func (r Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
-	err := r.boundary(table).Change(ctx, r.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
+func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
+	err := s.boundary(table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {
 			b.Left = left
 		}
@@ -76,7 +76,7 @@ func (r Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 
 // ForgetNeverSent withdraws the proof that the rows which the first start has skipped have never had a message, if a comparison of a
 // window has found rows to publish that may be among them. It is called before they are published.
-func (r Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *missing.Found) error {
+func (s Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *missing.Found) error {
 	if !w.Bounded() { // only a window with a start of its own selects skipped rows
 		return nil
 	}
@@ -84,7 +84,7 @@ func (r Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *mis
 		if found.Tables[i].Missing == 0 || !found.HasNeverSent(i) {
 			continue
 		}
-		err := r.boundary(found.Tables[i].Table).Change(ctx, r.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
+		err := s.boundary(found.Tables[i].Table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 			b.NeverSentBelow = 0
 			return b
 		})
@@ -97,16 +97,16 @@ func (r Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *mis
 
 // Settle removes the rows that are accounted for from the records of an outbox.
 // These are up to three writes, which are not atomic.
-func (r Store) Settle(ctx context.Context, o *source.Outbox, s outboxsql.Settlement) error {
-	if err := r.ChangeBoundary(ctx, o, s.Apply); err != nil {
+func (s Store) Settle(ctx context.Context, o *source.Outbox, settlement outboxsql.Settlement) error {
+	if err := s.ChangeBoundary(ctx, o, settlement.Apply); err != nil {
 		return err
 	}
-	if s.Unsent { // the next count watches those that are left
-		if err := r.Watch(ctx, o.Table.Name, Watched{}); err != nil {
+	if settlement.Unsent { // the next count watches those that are left
+		if err := s.Watch(ctx, o.Table.Name, Watched{}); err != nil {
 			return err
 		}
 	}
-	return r.DropMissing(ctx, o, s.NoLongerMissing())
+	return s.DropMissing(ctx, o, settlement.NoLongerMissing())
 }
 
 // MostIDs returns how many ids each set of a boundary may list, so that the boundary fits into a message.

@@ -15,20 +15,20 @@ import (
 )
 
 // TablesAndStreams opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-func (r Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
+func (s Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
 	streams := map[string]*publish.Stream{}
-	for _, o := range r.source.Kept() {
+	for _, o := range s.source.Kept() {
 		st := streams[o.StreamName]
 		gone := slices.Contains(absent, o.StreamName)
 		if gone {
 			st = &publish.Stream{Name: o.StreamName}
 		} else if st == nil {
-			if st, err = r.conn.OpenStream(ctx, o.StreamName, r.source.Subjects(o.StreamName)); err != nil {
+			if st, err = s.conn.OpenStream(ctx, o.StreamName, s.source.Subjects(o.StreamName)); err != nil {
 				return nil, err
 			}
 			streams[st.Name] = st
 		}
-		side, err := r.TableAndStream(ctx, o, st, cp)
+		side, err := s.TableAndStream(ctx, o, st, cp)
 		if err != nil {
 			return nil, err
 		}
@@ -39,34 +39,34 @@ func (r Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, abs
 }
 
 // TableAndStream returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
-func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
+func (s Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 		side.Accepted = cp.AcceptedAt
-		if side.Cut, err = r.cutOf(ctx, o, cp); err != nil {
+		if side.Cut, err = s.cutOf(ctx, o, cp); err != nil {
 			return side, err
 		}
 	}
-	side.Boundary, err = r.ReadBoundary(ctx, o)
-	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == r.verified(o.Table.Name).Key { // it must not stop a replay
-		r.source.Log.Warn("comparing without the rows that verification has found missing", "error", damaged, "hint", damaged.Hint)
-		side.Boundary, err = r.StoredBoundary(ctx, o)
+	side.Boundary, err = s.ReadBoundary(ctx, o)
+	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == s.verified(o.Table.Name).Key { // it must not stop a replay
+		s.source.Log.Warn("comparing without the rows that verification has found missing", "error", damaged, "hint", damaged.Hint)
+		side.Boundary, err = s.StoredBoundary(ctx, o)
 	}
 	if err != nil {
 		return side, err
 	}
-	if side.As, err = r.StoredIDs(ctx, o); err != nil {
+	if side.As, err = s.StoredIDs(ctx, o); err != nil {
 		return side, err
 	}
-	side.Takeover, err = r.Takeover(ctx, o)
+	side.Takeover, err = s.Takeover(ctx, o)
 	return side, errorpolicy.FromNATS(err)
 }
 
 // cutOf returns how far verification had come in the history of a checkpoint. It is zero if no record shows that for all rows.
 // A damaged record gives a zero cut too, and no error: without a cut, all rows are compared.
-func (r Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
-	v, err := r.ReadVerified(ctx, o.Table.Name)
+func (s Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
+	v, err := s.ReadVerified(ctx, o.Table.Name)
 	sameHistory := v.Scope.Stream == o.StreamName && v.Scope.Accepted == max(0, cp.AcceptedAt.UnixMicro())
 	coversAllRows := v.Obstacle == "" && v.Scope.Where == ""
 	if err != nil || !sameHistory || !coversAllRows {
@@ -80,8 +80,8 @@ func (r Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoi
 }
 
 // ParkedIDs returns the ids of the rows in the bucket of parked rows, by table.
-func (r Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
-	rows, err := parking.List(ctx, r.conn, r.sourceName())
+func (s Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
+	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	ids := map[string][]string{}
 	for _, row := range rows {
 		ids[row.Table] = append(ids[row.Table], event.KeyID(row.Key))
@@ -91,19 +91,19 @@ func (r Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
 
 // ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows
 // count too: they are not missing. Deliberate redeliveries do not count.
-func (r Store) ParkedRows(ctx context.Context) (func(table, key string) bool, error) {
-	return r.rowsIn(ctx, parking.Parked, parking.Waiting, parking.Discarded)
+func (s Store) ParkedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return s.rowsIn(ctx, parking.Parked, parking.Waiting, parking.Discarded)
 }
 
 // DiscardedRows is ParkedRows for discarded rows alone.
-func (r Store) DiscardedRows(ctx context.Context) (func(table, key string) bool, error) {
-	return r.rowsIn(ctx, parking.Discarded)
+func (s Store) DiscardedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return s.rowsIn(ctx, parking.Discarded)
 }
 
 // rowsIn returns a function that reports whether a row was in one of some states when the bucket was read. It does no I/O itself. A row also
 // matches under a key that it may have had before. If the table's id record is damaged, the id alone decides.
-func (r Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
-	rows, err := parking.List(ctx, r.conn, r.sourceName())
+func (s Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
+	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -114,7 +114,7 @@ func (r Store) rowsIn(ctx context.Context, states ...parking.State) (func(table,
 			keys[[2]string{row.Table, id}] = append(keys[[2]string{row.Table, id}], row.Key)
 		}
 	}
-	ids, err := r.ReadIDs(ctx)
+	ids, err := s.ReadIDs(ctx)
 	return func(table, key string) bool {
 		id, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
 		as, damaged := ids.Of(table)

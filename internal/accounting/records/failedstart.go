@@ -16,35 +16,35 @@ import (
 
 // checkNoSlotLeft returns an *exitcode.Error if a failed first start may have created the configured slot, which would retain WAL while
 // the source is polled. Its checkpoint names no slot, so only an operator knows for certain.
-func (r Store) checkNoSlotLeft(ctx context.Context) error {
-	sql, err := r.source.ConnectSQL(ctx, "setup")
+func (s Store) checkNoSlotLeft(ctx context.Context) error {
+	sql, err := s.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	srv, err := slot.Inspect(ctx, sql, r.source.Slot)
+	srv, err := slot.Inspect(ctx, sql, s.source.Slot)
 	if err != nil || srv.Slot == nil || srv.Slot.Database != srv.Database {
 		return err
 	}
 
-	name := r.source.Slot.Slot
-	ofAnother, _ := r.conn.CheckpointOf(ctx, history.Named(srv, name).Identity) // without an answer, the slot may be this source's
-	if ofAnother != nil && ofAnother.Source != r.sourceName() {
+	name := s.source.Slot.Slot
+	ofAnother, _ := s.conn.CheckpointOf(ctx, history.Named(srv, name).Identity) // without an answer, the slot may be this source's
+	if ofAnother != nil && ofAnother.Source != s.sourceName() {
 		return nil
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage,
-		Err:  fmt.Errorf("start source %q with source.kind: poll: its first start with a slot is unfinished, and slot %s retains WAL", r.sourceName(), name),
+		Err:  fmt.Errorf("start source %q with source.kind: poll: its first start with a slot is unfinished, and slot %s retains WAL", s.sourceName(), name),
 		Hint: fmt.Sprintf("to finish that start, set source.kind: wal. To poll, if the slot was created for this source, run as a role with REPLICATION: "+
-			"SELECT pg_drop_replication_slot(%s); if it is another's, run: nats kv del %s %s", pgquote.Literal(name), publish.Bucket, r.sourceName()),
+			"SELECT pg_drop_replication_slot(%s); if it is another's, run: nats kv del %s %s", pgquote.Literal(name), publish.Bucket, s.sourceName()),
 	}
 }
 
 // hasStoredNothingSince reports whether each outbox has a stream that is older than a time of NATS, and has never had a message. It is false
 // in doubt.
-func (r Store) hasStoredNothingSince(ctx context.Context, at time.Time) bool {
-	for _, o := range r.source.Outboxes {
-		stream, err := r.conn.JetStream().Stream(ctx, o.StreamName)
+func (s Store) hasStoredNothingSince(ctx context.Context, at time.Time) bool {
+	for _, o := range s.source.Outboxes {
+		stream, err := s.conn.JetStream().Stream(ctx, o.StreamName)
 		if err != nil {
 			return false
 		}
@@ -52,15 +52,15 @@ func (r Store) hasStoredNothingSince(ctx context.Context, at time.Time) bool {
 			return false
 		}
 	}
-	return len(r.source.Outboxes) > 0
+	return len(s.source.Outboxes) > 0
 }
 
 // idlePollingError refuses a slot although polling has published nothing. A poller may still be running, so only an operator deletes its record.
-func (r Store) idlePollingError(record *publish.Message) error {
+func (s Store) idlePollingError(record *publish.Message) error {
 	return &exitcode.Error{
 		Code: exitcode.Usage,
 		Err: fmt.Errorf("start source %q with source.kind: wal: it is polled since %s, although its streams have had no message yet",
-			r.sourceName(), record.At.UTC().Format(time.DateTime)),
+			s.sourceName(), record.At.UTC().Format(time.DateTime)),
 		Hint: "set source.kind: poll; or to use a slot, stop all polling instances, and run: " + kvrecord.DeleteCommand(record.Key()),
 	}
 }

@@ -55,28 +55,28 @@ func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
 // NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed, and stores that. Otherwise the next incident would widen that gap
 // to all rows since. In the narrowed gap, Since is zero, and the field Until holds the former Since. If another process has written the record
 // meanwhile, its value is returned.
-func (r Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
-	gap, err := r.ReadGap(ctx)
+func (s Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
+	gap, err := s.ReadGap(ctx)
 	if gap == nil || gap.Why != missing.NotCompared || gap.OnlyOwesComparison() {
 		return gap, err
 	}
-	cp, err := r.conn.ReadCheckpoint(ctx, r.sourceName())
+	cp, err := s.conn.ReadCheckpoint(ctx, s.sourceName())
 	if err != nil || !gap.IsReplayed(cp) {
 		return gap, errorpolicy.FromNATS(err)
 	}
 
 	gap.Gap = missing.Gap{Why: missing.NotCompared, Until: gap.Since}
-	if err := r.putGap(ctx, gap); err != nil && !errors.Is(err, publish.ErrChanged) {
+	if err := s.putGap(ctx, gap); err != nil && !errors.Is(err, publish.ErrChanged) {
 		return nil, err
 	}
-	return r.ReadGap(ctx)
+	return s.ReadGap(ctx)
 }
 
 // gap describes the record of the gap. A damaged one may have covered any row, so its Step replaces it with the widest gap.
-func (r Store) gap() kvrecord.Record[OpenGap] {
-	key := parking.GapKey(r.sourceName())
+func (s Store) gap() kvrecord.Record[OpenGap] {
+	key := parking.GapKey(s.sourceName())
 	step := "no outbox keeps rows that could be published again, so delete it: " + kvrecord.DeleteCommand(key)
-	if kept := r.source.Kept(); len(kept) > 0 {
+	if kept := s.source.Kept(); len(kept) > 0 {
 		widest := missing.Gap{Why: missing.RecordDamaged, Losses: map[string]missing.Loss{}}
 		for _, o := range kept {
 			widest.Losses[o.StreamName] = missing.Loss{Whole: true}
@@ -89,8 +89,8 @@ func (r Store) gap() kvrecord.Record[OpenGap] {
 }
 
 // ReadGap returns the source's open gap, or nil.
-func (r Store) ReadGap(ctx context.Context) (*OpenGap, error) {
-	gap, err := r.readGap(ctx)
+func (s Store) ReadGap(ctx context.Context) (*OpenGap, error) {
+	gap, err := s.readGap(ctx)
 	if err != nil || gap.Why == "" {
 		return nil, err
 	}
@@ -98,8 +98,8 @@ func (r Store) ReadGap(ctx context.Context) (*OpenGap, error) {
 }
 
 // readGap returns the record. That of a closed gap has no Why.
-func (r Store) readGap(ctx context.Context) (*OpenGap, error) {
-	gap, version, err := r.gap().Read(ctx, r.conn)
+func (s Store) readGap(ctx context.Context) (*OpenGap, error) {
+	gap, version, err := s.gap().Read(ctx, s.conn)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -108,8 +108,8 @@ func (r Store) readGap(ctx context.Context) (*OpenGap, error) {
 }
 
 // WithOpenGap returns a gap that also covers the source's open one, and the cause of that, which is "" if there is none.
-func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
-	stored, err := r.ReadGap(ctx)
+func (s Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
+	stored, err := s.ReadGap(ctx)
 	if stored == nil {
 		return &gap, "", err
 	}
@@ -118,35 +118,35 @@ func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
 // It does not retry: the error wraps publish.ErrChanged if another process has written the record meanwhile.
-func (r Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
-	stored, err := r.readGap(ctx)
+func (s Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
+	stored, err := s.readGap(ctx)
 	if err != nil {
 		return err
 	}
-	return r.widenGap(ctx, stored, gap)
+	return s.widenGap(ctx, stored, gap)
 }
 
 // widenGap adds a gap to the record as it was read. The error wraps publish.ErrChanged if that was written since.
-func (r Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
+func (s Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
 	}
-	return r.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.version})
+	return s.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.version})
 }
 
 // putGap replaces the record at its version. That of a closed gap is empty unless rows were dismissed.
-func (r Store) putGap(ctx context.Context, gap *OpenGap) error {
-	if _, err := r.gap().Write(ctx, r.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
+func (s Store) putGap(ctx context.Context, gap *OpenGap) error {
+	if _, err := s.gap().Write(ctx, s.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
 	}
 	return nil
 }
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
-func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
-	err := r.closeExamined(ctx, gap, gap.Dismissed)
+func (s Store) CloseGap(ctx context.Context, gap *OpenGap) error {
+	err := s.closeExamined(ctx, gap, gap.Dismissed)
 	if errors.Is(err, publish.ErrChanged) {
-		if now, unread := r.ReadGap(ctx); unread == nil && now == nil { // a bridge and a command have compared at the same time
+		if now, unread := s.ReadGap(ctx); unread == nil && now == nil { // a bridge and a command have compared at the same time
 			return nil
 		}
 	}
@@ -155,37 +155,37 @@ func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 
 // closeExamined replaces the gap that was examined with a closed one. A bridge may have narrowed the gap meanwhile. That adds no row, so the
 // narrowed gap is closed too. After any other write, the error wraps publish.ErrChanged.
-func (r Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
-	err := r.putGap(ctx, &OpenGap{Dismissed: dismissed, version: examined.version})
+func (s Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
+	err := s.putGap(ctx, &OpenGap{Dismissed: dismissed, version: examined.version})
 	if !errors.Is(err, publish.ErrChanged) {
 		return err
 	}
 
-	now, unread := r.readGap(ctx)
+	now, unread := s.readGap(ctx)
 	if unread != nil || !now.isNarrowedFrom(examined) {
 		return err
 	}
-	return r.putGap(ctx, &OpenGap{Dismissed: dismissed, version: now.version})
+	return s.putGap(ctx, &OpenGap{Dismissed: dismissed, version: now.version})
 }
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
 // From then on, verify and recover expect no older row before the stream's first message, until a stream loses messages.
 // If examined is nil, a gap that is open by now stays open. The error wraps publish.ErrChanged if the record was written since it was read.
-func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
+func (s Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
-		return r.closeExamined(ctx, examined, at)
+		return s.closeExamined(ctx, examined, at)
 	}
-	stored, err := r.readGap(ctx)
+	stored, err := s.readGap(ctx)
 	if err != nil {
 		return err
 	}
 	stored.Dismissed = at
-	return r.putGap(ctx, stored)
+	return s.putGap(ctx, stored)
 }
 
 // DismissedAt returns the time of the last RecordDismissal, or zero.
-func (r Store) DismissedAt(ctx context.Context) (time.Time, error) {
-	stored, err := r.readGap(ctx)
+func (s Store) DismissedAt(ctx context.Context) (time.Time, error) {
+	stored, err := s.readGap(ctx)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 // Entries returns the entries of the bucket of parked rows whose keys match a pattern, also deleted ones.
-func (r Store) Entries(ctx context.Context, pattern string) (all []*publish.Message, err error) {
+func (s Store) Entries(ctx context.Context, pattern string) (all []*publish.Message, err error) {
 	for after := uint64(0); ; {
-		m, err := r.conn.Next(ctx, pattern, after)
+		m, err := s.conn.Next(ctx, pattern, after)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			return nil, nil
 		}
@@ -52,13 +52,13 @@ type IDs struct {
 }
 
 // ReadIDs returns the id records of all tables that the source has published. A damaged one is no error until Of needs it.
-func (r Store) ReadIDs(ctx context.Context) (IDs, error) {
+func (s Store) ReadIDs(ctx context.Context) (IDs, error) {
 	all := IDs{ByTable: map[string]missing.PublishedAs{}, versions: map[string]kvrecord.Version{}, damaged: map[string]error{}}
 	tables := map[string]string{} // by key
-	for _, o := range r.source.Outboxes {
-		tables[parking.IDsKey(r.sourceName(), o.Table.Name)] = o.Table.Name
+	for _, o := range s.source.Outboxes {
+		tables[parking.IDsKey(s.sourceName(), o.Table.Name)] = o.Table.Name
 	}
-	entries, err := r.Entries(ctx, parking.IDsKeys(r.sourceName()))
+	entries, err := s.Entries(ctx, parking.IDsKeys(s.sourceName()))
 	for _, m := range entries {
 		table := tables[m.Key()]
 		p, version, damaged := IDsRecord(m.Key(), table).Decode(m)
@@ -91,8 +91,8 @@ func (all IDs) Of(table string) (missing.PublishedAs, error) {
 }
 
 // StoredIDs returns the id record of an outbox as it is stored.
-func (r Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.PublishedAs, error) {
-	all, err := r.ReadIDs(ctx)
+func (s Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.PublishedAs, error) {
+	all, err := s.ReadIDs(ctx)
 	if err != nil {
 		return missing.PublishedAs{}, err
 	}
@@ -100,8 +100,8 @@ func (r Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.Publish
 }
 
 // CurrentIDs returns the id record of an outbox as a bridge would store it now.
-func (r Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
-	stored, err := r.StoredIDs(ctx, o)
+func (s Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
+	stored, err := s.StoredIDs(ctx, o)
 	if err != nil {
 		return stored, err
 	}
@@ -118,8 +118,8 @@ func nextIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox, stored missin
 
 // RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs.
 // A nil error does not mean that the record was stored: a write that JetStream refuses, or that another instance has preceded, is no error.
-func (r Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
-	all, err := r.ReadIDs(ctx)
+func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
+	all, err := s.ReadIDs(ctx)
 	if err != nil {
 		return missing.PublishedAs{}, err
 	}
@@ -131,16 +131,16 @@ func (r Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (
 	if err != nil || next == stored {
 		return next, err
 	}
-	key := parking.IDsKey(r.sourceName(), o.Table.Name)
-	_, err = IDsRecord(key, o.Table.Name).Write(ctx, r.conn, next, all.versions[key])
+	key := parking.IDsKey(s.sourceName(), o.Table.Name)
+	_, err = IDsRecord(key, o.Table.Name).Write(ctx, s.conn, next, all.versions[key])
 	switch {
 	case errors.Is(err, publish.ErrChanged): // by another instance, for the same reason
 	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing
-		r.source.Log.Warn("cannot record how message ids are made; retrying at the next start", "table", o.Table.Name, "error", err)
+		s.source.Log.Warn("cannot record how message ids are made; retrying at the next start", "table", o.Table.Name, "error", err)
 	case err != nil:
 		return next, errorpolicy.FromNATS(err)
 	case stored.Table != "" && next.OtherIDs && !next.Keys.SameTime(stored.Keys):
-		r.source.Log.Warn("created_at has changed; older rows may get other message ids if they are published again", "table", o.Table.Name)
+		s.source.Log.Warn("created_at has changed; older rows may get other message ids if they are published again", "table", o.Table.Name)
 	}
 	return next, nil
 }

@@ -20,42 +20,42 @@ const switchPage = "docs/polling.md#switch"
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
 // progress, so rows would be stored twice. A slot leaves a checkpoint in NATS, and polling leaves a record. An operator who switches
 // deletes them. The checkpoint of a first start that has got no slot is no obstacle.
-func (r Store) CheckKind(ctx context.Context) error {
-	name := r.sourceName()
+func (s Store) CheckKind(ctx context.Context) error {
+	name := s.sourceName()
 	refuse := func(was string, at time.Time, former string) error {
 		return &exitcode.Error{
 			Code: exitcode.Usage,
 			Err: fmt.Errorf("start source %q with source.kind: %s: %s %s, so its rows would be stored twice",
-				name, r.source.Config.Source.Kind, was, at.UTC().Format(time.DateTime)),
+				name, s.source.Config.Source.Kind, was, at.UTC().Format(time.DateTime)),
 			Hint: "set source.kind: " + former + ", or another source.name; to switch, follow " + switchPage,
 		}
 	}
-	record, err := r.readPolled(ctx)
+	record, err := s.readPolled(ctx)
 	switch {
 	case err != nil:
 		return errorpolicy.FromNATS(err)
-	case kvrecord.Exists(record) && !r.source.Polls():
-		if r.hasStoredNothingSince(ctx, record.At) {
-			return r.idlePollingError(record)
+	case kvrecord.Exists(record) && !s.source.Polls():
+		if s.hasStoredNothingSince(ctx, record.At) {
+			return s.idlePollingError(record)
 		}
 		return refuse("it is polled since", record.At, "poll")
-	case kvrecord.Exists(record) || !r.source.Polls():
+	case kvrecord.Exists(record) || !s.source.Polls():
 		return nil // the checkpoint was looked for before the record was written. A server takes 0.7 s to answer that there is none.
 	}
-	cp, err := r.conn.ReadCheckpoint(ctx, name)
+	cp, err := s.conn.ReadCheckpoint(ctx, name)
 	if err != nil || cp == nil {
 		return errorpolicy.FromNATS(err)
 	}
 	if history.IsIntention(cp) {
-		return r.checkNoSlotLeft(ctx)
+		return s.checkNoSlotLeft(ctx)
 	}
 	return refuse("slot "+cp.Identity.Slot+" has published it until", cp.WrittenAt, "wal")
 }
 
 // MarkPolled records in NATS that the source is polled.
 // It never rewrites an existing record, whose time identifies the source to other pollers: see AsPoller.
-func (r Store) MarkPolled(ctx context.Context) error {
-	record, err := r.readPolled(ctx)
+func (s Store) MarkPolled(ctx context.Context) error {
+	record, err := s.readPolled(ctx)
 	if err != nil || kvrecord.Exists(record) {
 		return errorpolicy.FromNATS(err)
 	}
@@ -63,7 +63,7 @@ func (r Store) MarkPolled(ctx context.Context) error {
 	if record != nil {
 		deleted.Revision = record.Seq
 	}
-	_, err = r.polled().Write(ctx, r.conn, polledValue{}, deleted)
+	_, err = s.polled().Write(ctx, s.conn, polledValue{}, deleted)
 	if errors.Is(err, publish.ErrChanged) { // by another instance, for the same reason
 		return nil
 	}
@@ -71,8 +71,8 @@ func (r Store) MarkPolled(ctx context.Context) error {
 }
 
 // CheckPolledFormat returns an error if a newer tidegate has changed the format of a polling source's state.
-func (r Store) CheckPolledFormat(ctx context.Context) error {
-	_, err := r.readPolled(ctx)
+func (s Store) CheckPolledFormat(ctx context.Context) error {
+	_, err := s.readPolled(ctx)
 	return errorpolicy.FromNATS(err)
 }
 
@@ -84,10 +84,10 @@ type polledValue struct {
 	Version int `json:"version"`
 }
 
-func (r Store) polled() kvrecord.Record[polledValue] {
-	key := parking.PolledKey(r.sourceName())
+func (s Store) polled() kvrecord.Record[polledValue] {
+	key := parking.PolledKey(s.sourceName())
 	step := "stop all instances, and run: " + kvrecord.PutCommand(key, fmt.Sprintf(`{"version":%d}`, polledFormat))
-	if !r.source.Polls() {
+	if !s.source.Polls() {
 		step = "if the source was polled until now, follow " + switchPage + ". Otherwise run: " + kvrecord.DeleteCommand(key)
 	}
 	return kvrecord.Record[polledValue]{Key: key, Holds: "the record that the source is polled", Step: step, ZeroIsEmpty: true}
@@ -95,9 +95,9 @@ func (r Store) polled() kvrecord.Record[polledValue] {
 
 // readPolled returns the entry that MarkPolled has written, nil if there is none. A record of a newer format is an error.
 // The entry may be the marker of a deleted key, so callers test it with kvrecord.Exists.
-func (r Store) readPolled(ctx context.Context) (*publish.Message, error) {
-	record := r.polled()
-	m, err := kvrecord.Get(ctx, r.conn, record.Key)
+func (s Store) readPolled(ctx context.Context) (*publish.Message, error) {
+	record := s.polled()
+	m, err := kvrecord.Get(ctx, s.conn, record.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (r Store) readPolled(ctx context.Context) (*publish.Message, error) {
 }
 
 // NeverPolled reports whether no instance has begun to poll the source.
-func (r Store) NeverPolled(ctx context.Context) (bool, error) {
-	record, err := r.readPolled(ctx)
+func (s Store) NeverPolled(ctx context.Context) (bool, error) {
+	record, err := s.readPolled(ctx)
 	return err == nil && !kvrecord.Exists(record), errorpolicy.FromNATS(err)
 }

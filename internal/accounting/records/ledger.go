@@ -7,8 +7,8 @@ import (
 )
 
 // ReadLedger returns what the checkpoint records about tables. It is empty before the first start.
-func (r Store) ReadLedger(ctx context.Context) (changes.Ledger, error) {
-	cp, err := r.conn.ReadCheckpoint(ctx, r.sourceName())
+func (s Store) ReadLedger(ctx context.Context) (changes.Ledger, error) {
+	cp, err := s.conn.ReadCheckpoint(ctx, s.sourceName())
 	if err != nil || cp == nil {
 		return changes.Ledger{}, err
 	}

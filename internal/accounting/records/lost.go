@@ -39,8 +39,8 @@ type Watched struct {
 }
 
 // Watch replaces the watched rows of a table.
-func (r Store) Watch(ctx context.Context, table string, rows Watched) error {
-	err := r.ChangeVerified(ctx, table, func(v Verified) Verified {
+func (s Store) Watch(ctx context.Context, table string, rows Watched) error {
+	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		v.Watched = rows
 		return v
 	})
@@ -60,8 +60,8 @@ func (v Verified) WithDeleted(ids []string) Verified {
 }
 
 // DismissLost ends the report of so many lost rows of a table. Rows that were lost since they were counted stay.
-func (r Store) DismissLost(ctx context.Context, table string, rows int) error {
-	return r.ChangeVerified(ctx, table, func(v Verified) Verified {
+func (s Store) DismissLost(ctx context.Context, table string, rows int) error {
+	return s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		if v.Lost.Rows <= rows {
 			v.Lost = Lost{}
 		} else {
@@ -73,8 +73,8 @@ func (r Store) DismissLost(ctx context.Context, table string, rows int) error {
 }
 
 // BeginVerifiedAnew lets verification skip the present rows of a table. What it has found stays.
-func (r Store) BeginVerifiedAnew(ctx context.Context, table string) error {
-	return kvrecord.UnlessDamaged(r.ChangeVerified(ctx, table, Verified.Findings))
+func (s Store) BeginVerifiedAnew(ctx context.Context, table string) error {
+	return kvrecord.UnlessDamaged(s.ChangeVerified(ctx, table, Verified.Findings))
 }
 
 // Findings returns a record with only what outlives a new beginning: the rows that v reports, and the sum of those not compared.

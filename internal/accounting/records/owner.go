@@ -15,21 +15,21 @@ import (
 )
 
 // FindRival is Guard.Check, with a line in the log if it has to wait.
-func (r Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
-	rival, err := g.Check(ctx, r.conn, here, func(former *owner.Server) {
-		r.source.Log.InfoContext(notice.Wait.Mark(ctx),
+func (s Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
+	rival, err := g.Check(ctx, s.conn, here, func(former *owner.Server) {
+		s.source.Log.InfoContext(notice.Wait.Mark(ctx),
 			"the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
 	})
 	return rival, errorpolicy.FromNATS(err)
 }
 
 // CheckOwner is for commands that write. It returns an *exitcode.Error if the source is being published from another server.
-func (r Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
-	here, err := r.source.ReadServer(ctx, sql)
+func (s Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
+	here, err := s.source.ReadServer(ctx, sql)
 	if err != nil {
 		return err
 	}
-	rival, err := r.FindRival(ctx, r.source.NewGuard(), &here)
+	rival, err := s.FindRival(ctx, s.source.NewGuard(), &here)
 	if rival != nil {
 		return rival.Exit()
 	}
@@ -38,9 +38,9 @@ func (r Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 
 // AsPoller describes a polling source to others that poll its tables.
 // The text of Only is hashed into an advisory lock, so all releases must write it alike.
-func (r Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
-	p := &owner.Poller{Source: r.sourceName()}
-	record, err := r.readPolled(ctx)
+func (s Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
+	p := &owner.Poller{Source: s.sourceName()}
+	record, err := s.readPolled(ctx)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -48,7 +48,7 @@ func (r Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
 		p.Token = strconv.FormatInt(record.At.UnixMicro(), 36)
 		p.Since = record.At
 	}
-	for _, o := range r.source.Outboxes {
+	for _, o := range s.source.Outboxes {
 		only := map[string][]string{}
 		for column, values := range o.Table.Only {
 			only[column] = slices.Sorted(slices.Values(values))

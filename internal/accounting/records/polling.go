@@ -10,8 +10,8 @@ import (
 )
 
 // PolledWith returns the mark with which a table was last polled. It has no Column if there was none, or if nothing is recorded.
-func (r Store) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
-	mapping, err := r.MappingOf(ctx, r.sourceName(), table)
+func (s Store) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
+	mapping, err := s.MappingOf(ctx, s.sourceName(), table)
 	return outboxsql.MarkOf(mapping), err
 }
 
@@ -36,17 +36,17 @@ func StreamRecord[T any](name, stream string) kvrecord.Record[T] {
 }
 
 // MappingOf returns the mapping with which any source has last polled a table, or "".
-func (r Store) MappingOf(ctx context.Context, name, table string) (string, error) {
+func (s Store) MappingOf(ctx context.Context, name, table string) (string, error) {
 	record := MappingRecord[struct{ Mapping string }](name, table)
-	if name != r.sourceName() { // no poller of this source would notice the damage, and wait
+	if name != s.sourceName() { // no poller of this source would notice the damage, and wait
 		record.Table = ""
 	}
-	polled, err := read(ctx, r.conn, record)
+	polled, err := read(ctx, s.conn, record)
 	return polled.Mapping, err
 }
 
 // MarkOf returns the last message that a stream has acknowledged to any polling source. It is zero if none is recorded.
-func (r Store) MarkOf(ctx context.Context, name, stream string) (publish.Mark, error) {
-	last, err := read(ctx, r.conn, StreamRecord[struct{ Mark publish.Mark }](name, stream))
+func (s Store) MarkOf(ctx context.Context, name, stream string) (publish.Mark, error) {
+	last, err := read(ctx, s.conn, StreamRecord[struct{ Mark publish.Mark }](name, stream))
 	return last.Mark, err
 }

@@ -20,7 +20,7 @@ type Store struct {
 // Of returns a source's records on a connection. It reads nothing.
 func Of(src *source.Source, conn *publish.Conn) Store { return Store{src, conn} }
 
-func (r Store) sourceName() string { return r.source.Config.Source.Name }
+func (s Store) sourceName() string { return s.source.Config.Source.Name }
 
 // read is Record.Read for a caller that does not write.
 func read[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Record[T]) (T, error) {

@@ -17,23 +17,23 @@ import (
 
 // takeover describes the record of a takeover. If the key is deleted instead, recover does not publish the marked rows from before the
 // stream's first message by itself.
-func (r Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
+func (s Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 	return kvrecord.Record[outboxsql.Takeover]{
-		Key: parking.TakeoverKey(r.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
+		Key: parking.TakeoverKey(s.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
 		Step: "do not delete it. Start or restart the bridge, which records the rows that are done by then",
 	}
 }
 
 // RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
-func (r Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
-	if stored, err := r.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
+func (s Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
+	if stored, err := s.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
-	return r.putTakeover(ctx, o, outboxsql.Takeover{}, kvrecord.Version{})
+	return s.putTakeover(ctx, o, outboxsql.Takeover{}, kvrecord.Version{})
 }
 
-func (r Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
-	_, err := r.takeover(o).Write(ctx, r.conn, k, over)
+func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
+	_, err := s.takeover(o).Write(ctx, s.conn, k, over)
 	if errors.Is(err, publish.ErrChanged) { // by another instance
 		return nil
 	}
@@ -44,17 +44,17 @@ func (r Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Ta
 // relay's, and no repair sends them again. Rows that a stream has lost must stay within reach of the recovery, where an operator decides.
 // So an empty takeover is stored if the open gap has a loss of the stream, and also if polling marks a table of tidegate migrate. It does nothing
 // if the record is sound or absent, or if the table cannot be read.
-func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
-	_, err := r.Takeover(ctx, o)
+func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
+	_, err := s.Takeover(ctx, o)
 	damaged := kvrecord.Damage(err)
 	if damaged == nil {
 		return errorpolicy.FromNATS(err)
 	}
-	gap, err := r.readGap(ctx)
+	gap, err := s.readGap(ctx)
 	if err != nil {
 		return err
 	}
-	sql, err := r.source.ConnectSQL(ctx, "takeover")
+	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return err
 	}
@@ -65,22 +65,22 @@ func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	}
 	k := &outboxsql.Takeover{}
 	_, streamLost := gap.Losses[o.StreamName]
-	ownMarks := madeByMigrate && r.source.Polls()
+	ownMarks := madeByMigrate && s.source.Polls()
 	if !streamLost && !ownMarks {
-		if k, err = readTakeover(ctx, r.source, o, outboxsql.Beginning{}); k == nil {
+		if k, err = readTakeover(ctx, s.source, o, outboxsql.Beginning{}); k == nil {
 			return err
 		}
 	}
-	r.source.Log.Warn("recording a damaged takeover anew; tidegate verify may leave out the rows that are done now", "table", o.Table.Name, "error", damaged)
-	return r.putTakeover(ctx, o, *k, kvrecord.Version{Revision: damaged.Revision})
+	s.source.Log.Warn("recording a damaged takeover anew; tidegate verify may leave out the rows that are done now", "table", o.Table.Name, "error", damaged)
+	return s.putTakeover(ctx, o, *k, kvrecord.Version{Revision: damaged.Revision})
 }
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed. first reports whether the source has yet to publish, and may be
 // called both before and after the table is read. Nothing is stored, and that is no error, if the table cannot be read as configured, or if
 // another instance has written first.
-func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
-	_, version, err := r.takeover(o).Read(ctx, r.conn)
+func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
+	_, version, err := s.takeover(o).Read(ctx, s.conn)
 	if kvrecord.UnlessDamaged(err) != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -90,7 +90,7 @@ func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 			return err
 		}
 	}
-	k, err := readTakeover(ctx, r.source, o, began)
+	k, err := readTakeover(ctx, s.source, o, began)
 	if k == nil {
 		return err
 	}
@@ -101,20 +101,20 @@ func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 	if replaces && !stillFirst { // another instance may have marked rows in the meantime
 		return nil
 	}
-	return r.putTakeover(ctx, o, *k, version)
+	return s.putTakeover(ctx, o, *k, version)
 }
 
 // RecordReturn adds the rows to the takeover of an outbox that another relay has dealt with since it left the source. Without that
 // moment, or without a takeover, it records nothing. After an earlier absence, the moment of that one stays, so that one Absence spans both.
-func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
+func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
 	if !o.TakesOver() || left == (outboxsql.Moment{}) {
 		return nil
 	}
-	k, version, err := r.takeover(o).Read(ctx, r.conn)
+	k, version, err := s.takeover(o).Read(ctx, s.conn)
 	if err != nil || version.Revision == 0 {
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
-	done, err := readTakeover(ctx, r.source, o, outboxsql.Beginning{})
+	done, err := readTakeover(ctx, s.source, o, outboxsql.Beginning{})
 	if done == nil || !done.Rows {
 		return err
 	}
@@ -122,7 +122,7 @@ func (r Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 		left = k.Absence.Left
 	}
 	k.Absence = &outboxsql.Absence{Left: left, Done: *done}
-	return r.putTakeover(ctx, o, k, version)
+	return s.putTakeover(ctx, o, k, version)
 }
 
 // readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
@@ -157,12 +157,12 @@ func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
 // Recorded tells an empty takeover from none.
-func (r Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
-	if !o.TakesOver() && !r.source.Polls() {
+func (s Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
+	if !o.TakesOver() && !s.source.Polls() {
 		return k, nil
 	}
-	record := r.takeover(o)
-	stored, err := kvrecord.Get(ctx, r.conn, record.Key)
+	record := s.takeover(o)
+	stored, err := kvrecord.Get(ctx, s.conn, record.Key)
 	if !kvrecord.Exists(stored) {
 		return k, err
 	}
@@ -172,7 +172,7 @@ func (r Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Take
 	k.Recorded = true
 	k.At = stored.At
 	if exactjson.WasDamaged(stored.Data) {
-		r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
+		s.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
 			"table", o.Table.Name)
 	}
 	return k, nil

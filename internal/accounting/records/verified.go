@@ -87,27 +87,27 @@ type Cut struct {
 	At  time.Time `json:"at"`
 }
 
-func (r Store) verified(table string) kvrecord.Record[Verified] {
+func (s Store) verified(table string) kvrecord.Record[Verified] {
 	return kvrecord.Record[Verified]{
-		Key: parking.VerifiedKey(r.sourceName(), table), Holds: "the record of which rows of " + table + " verification has found missing",
+		Key: parking.VerifiedKey(s.sourceName(), table), Holds: "the record of which rows of " + table + " verification has found missing",
 		Step: "do not delete it. Start or restart the bridge, which begins it anew",
 	}
 }
 
 // ReadVerified returns the record of a table. It is zero if there is none.
-func (r Store) ReadVerified(ctx context.Context, table string) (Verified, error) {
-	return read(ctx, r.conn, r.verified(table))
+func (s Store) ReadVerified(ctx context.Context, table string) (Verified, error) {
+	return read(ctx, s.conn, s.verified(table))
 }
 
 // RestartVerified begins the record of an outbox anew if it is damaged. It may have been all that kept missing rows from being deleted. So
 // doubt is called first, and must add all present rows to the unproven ones of the boundary.
-func (r Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
-	_, err := r.ReadVerified(ctx, o.Table.Name)
+func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
+	_, err := s.ReadVerified(ctx, o.Table.Name)
 	damaged := kvrecord.Damage(err)
 	if damaged == nil {
 		return err
 	}
-	b, err := r.StoredBoundary(ctx, o)
+	b, err := s.StoredBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -117,23 +117,23 @@ func (r Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func
 	if err := doubt(); err != nil {
 		return err
 	}
-	r.source.Log.Warn("beginning a damaged record anew; older rows are kept until they are found in the stream", "table", o.Table.Name, "error", damaged,
+	s.source.Log.Warn("beginning a damaged record anew; older rows are kept until they are found in the stream", "table", o.Table.Name, "error", damaged,
 		"hint", "tidegate verify shows whether rows are missing")
-	_, err = r.verified(o.Table.Name).Write(ctx, r.conn, Verified{Lapse: VerifyInDoubt}, kvrecord.Version{Revision: damaged.Revision})
+	_, err = s.verified(o.Table.Name).Write(ctx, s.conn, Verified{Lapse: VerifyInDoubt}, kvrecord.Version{Revision: damaged.Revision})
 	return errorpolicy.FromNATS(err)
 }
 
 // ChangeVerified is ChangeBoundary for that record.
-func (r Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
-	return errorpolicy.FromNATS(r.verified(table).Change(ctx, r.conn, change))
+func (s Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
+	return errorpolicy.FromNATS(s.verified(table).Change(ctx, s.conn, change))
 }
 
 // DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
-func (r Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
+func (s Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
 	if rows.IsZero() {
 		return nil
 	}
-	err := r.ChangeVerified(ctx, o.Table.Name, func(v Verified) Verified {
+	err := s.ChangeVerified(ctx, o.Table.Name, func(v Verified) Verified {
 		v.Missing = v.Missing.Without(rows)
 		return v
 	})
@@ -142,8 +142,8 @@ func (r Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql
 
 // RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
 // It records nothing before verification has begun, or for a row from before the cut Earlier, which no round calls missing any more.
-func (r Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
-	err := r.ChangeVerified(ctx, table, func(v Verified) Verified {
+func (s Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
+	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
 		if mayBeAhead && committed.After(v.Forgotten) {
 			v.Forgotten = committed

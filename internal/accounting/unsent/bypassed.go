@@ -114,30 +114,30 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
 // With searchUnproven, it looks for the unproven rows too. It writes the result to last, and to NATS only with MayRecord. If the stream cannot be
 // read, last.found has every row that was not found by then. A failed attempt is timed too, so it is throttled like any other.
-func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) error {
-	t := x.table
-	b := x.boundary
+func (e *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) error {
+	t := e.table
+	b := e.boundary
 	defer last.timed()()
 	last.boundary = b
 	last.updates = unknownUpdates
-	read, lacking, err := x.compare(ctx, nil)
+	read, lacking, err := e.compare(ctx, nil)
 	if lacking != nil {
 		last.found = bypassed(t, b, lacking)
 		last.updates = activity.Updates
 	}
 	if err == nil {
-		err = x.noteLost(ctx, Losses{Source: x.Source, SQL: x.sql, NATS: x.conn, Outbox: x.outbox}, verified, lacking, last)
+		err = e.noteLost(ctx, Losses{Source: e.Source, SQL: e.sql, NATS: e.conn, Outbox: e.outbox}, verified, lacking, last)
 	}
 	listsUnsent := read > 0 || !b.AddedOutbox.IsZero() || hasUnsentPart(b)
 	outdated := listsUnsent || b.RewrittenBefore > 0
 	switch {
-	case err != nil || !x.MayRecord:
+	case err != nil || !e.MayRecord:
 		return err
 	case len(last.found) > 0:
-		return errors.Join(x.recordRequeued(ctx, lacking), x.dropFound(ctx, lacking))
+		return errors.Join(e.recordRequeued(ctx, lacking), e.dropFound(ctx, lacking))
 	case outdated || searchUnproven || !b.Missing.IsZero():
 		last.searched = t.Unproven(b)
-		return x.settle(ctx, searchUnproven)
+		return e.settle(ctx, searchUnproven)
 	}
 	return nil
 }

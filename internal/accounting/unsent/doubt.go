@@ -12,13 +12,13 @@ import (
 
 // Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
 // which rows the slot has sent.
-func (s *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
+func (r *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 	for _, o := range outboxes {
-		if err := s.doubt(ctx, o); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
+		if err := r.doubt(ctx, o); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
 			return err
 		}
 		// A restore may have undone a watched row, which is no loss.
-		if err := records.Of(s.Source, s.NATS).Watch(ctx, o.Table.Name, records.Watched{}); err != nil {
+		if err := records.Of(r.Source, r.NATS).Watch(ctx, o.Table.Name, records.Watched{}); err != nil {
 			return err
 		}
 	}
@@ -26,39 +26,39 @@ func (s *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 }
 
 // RestartVerification begins the record of verification anew if it is damaged. The present rows then stay until they are found in the stream.
-func (s *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) error {
-	return records.Of(s.Source, s.NATS).RestartVerified(ctx, o, func() error {
-		t, err := outboxsql.Open(ctx, s.SQL, o.Spec())
+func (r *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) error {
+	return records.Of(r.Source, r.NATS).RestartVerified(ctx, o, func() error {
+		t, err := outboxsql.Open(ctx, r.SQL, o.Spec())
 		if err != nil {
 			return err
 		}
-		return s.doubtTable(ctx, o, t)
+		return r.doubtTable(ctx, o, t)
 	})
 }
 
-func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
-	t, err := o.Fitting(ctx, s.SQL)
+func (r *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
+	t, err := o.Fitting(ctx, r.SQL)
 	if t == nil {
 		return err
 	}
-	return s.doubtTable(ctx, o, t)
+	return r.doubtTable(ctx, o, t)
 }
 
 // doubtTable replaces the unproven rows of a stored boundary with the rows that are Unfinished now. It does not create a boundary.
-func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	now, err := outboxsql.OldRows(ctx, s.SQL)
+func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+	now, err := outboxsql.OldRows(ctx, r.SQL)
 	if err != nil {
 		return err
 	}
-	attached, err := t.Attachments(ctx, s.SQL)
+	attached, err := t.Attachments(ctx, r.SQL)
 	if err != nil {
 		return err
 	}
-	sets, err := s.describe(ctx, t, t.Unfinished())
+	sets, err := r.describe(ctx, t, t.Unfinished())
 	if err != nil {
 		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
 	}
-	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
 			b.Unproven = sets[0]
 			b.Skipped, b.NeverSentBelow = outboxsql.Skipped{}, 0
@@ -66,7 +66,7 @@ func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
 			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)
 			b.BeforeStart.XID = min(b.BeforeStart.XID, now.XID)
-			if s.Replaced {
+			if r.Replaced {
 				b.Parts = reattached(b.Parts, attached)
 			}
 		}

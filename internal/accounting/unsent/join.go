@@ -46,32 +46,32 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 // RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. A caller that resumes a slot must
 // hold it: until then, an instance with other settings may pass over rows. An outbox whose table does not fit, or whose record is damaged, is
 // passed over without an error.
-func (s *Recorder) RecordBoundaries(ctx context.Context) error {
-	s.recordLeaving(ctx)
-	s.recorded = map[*source.Outbox]outboxsql.Selection{}
-	for _, o := range s.Source.Kept() {
-		t, err := o.Fitting(ctx, s.SQL)
+func (r *Recorder) RecordBoundaries(ctx context.Context) error {
+	r.recordLeaving(ctx)
+	r.recorded = map[*source.Outbox]outboxsql.Selection{}
+	for _, o := range r.Source.Kept() {
+		t, err := o.Fitting(ctx, r.SQL)
 		if err != nil {
 			return err
 		}
 		if t == nil {
 			continue
 		}
-		s.recorded[o] = t.Selection()
-		if s.Checkpoint == nil || IsNew(s.Checkpoint, o) {
-			err = s.join(ctx, o, t)
+		r.recorded[o] = t.Selection()
+		if r.Checkpoint == nil || IsNew(r.Checkpoint, o) {
+			err = r.join(ctx, o, t)
 		} else {
-			err = s.resume(ctx, o, t)
+			err = r.resume(ctx, o, t)
 		}
 		if damaged := kvrecord.Damage(err); damaged != nil { // it stays, and tidegate maintain keeps every row
-			s.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
+			r.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
 			continue
 		}
 		if err != nil {
 			return fmt.Errorf("record which rows of %s are older than the slot: %w", o.Table.Name, err)
 		}
-		if err := s.RestartVerification(ctx, o); err != nil {
-			s.Source.Log.Warn("cannot check the record of verification", "table", o.Table.Name, "error", err)
+		if err := r.RestartVerification(ctx, o); err != nil {
+			r.Source.Log.Warn("cannot check the record of verification", "table", o.Table.Name, "error", err)
 		}
 	}
 	return nil
@@ -79,62 +79,62 @@ func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 
 // join stores the boundary of an outbox that the slot publishes from now on.
 // That is each outbox at a first start, and later one that was added or has returned. It overwrites a stored boundary.
-func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
-	if s.Checkpoint == nil { // slot.snapshot decides only at the first start: later, a bridge that does not know the outbox confirms past its rows
+	if r.Checkpoint == nil { // slot.snapshot decides only at the first start: later, a bridge that does not know the outbox confirms past its rows
 		unsent = "false"
 	}
-	b, joined, err := s.read(ctx, t, unsent, false)
+	b, joined, err := r.read(ctx, t, unsent, false)
 	b.AddedOutbox = joined
 	if err == nil && unsent != "false" {
-		err = s.addOpenTransactions(ctx, &b)
+		err = r.addOpenTransactions(ctx, &b)
 	}
-	if err == nil && s.Checkpoint != nil {
-		err = s.rejoin(ctx, o, &b)
+	if err == nil && r.Checkpoint != nil {
+		err = r.rejoin(ctx, o, &b)
 	}
-	if err == nil && s.Checkpoint != nil { // another relay may have had the rows since the last round
-		err = records.Of(s.Source, s.NATS).BeginVerifiedAnew(ctx, t.Name)
+	if err == nil && r.Checkpoint != nil { // another relay may have had the rows since the last round
+		err = records.Of(r.Source, r.NATS).BeginVerifiedAnew(ctx, t.Name)
 	}
-	if err == nil && s.Checkpoint == nil && s.Source.Config.Slot.Snapshot == "skip" {
-		err = s.noteSkipped(ctx, t, &b)
+	if err == nil && r.Checkpoint == nil && r.Source.Config.Slot.Snapshot == "skip" {
+		err = r.noteSkipped(ctx, t, &b)
 	}
 	if err != nil {
 		return err
 	}
-	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 }
 
 // noteSkipped adds to a boundary the pending rows that a first start leaves out.
-func (s *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outboxsql.Boundary) error {
-	now, err := outboxsql.OldRows(ctx, s.SQL)
+func (r *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outboxsql.Boundary) error {
+	now, err := outboxsql.OldRows(ctx, r.SQL)
 	if err != nil {
 		return err
 	}
-	sets, err := s.describe(ctx, t, t.Unpublished())
+	sets, err := r.describe(ctx, t, t.Unpublished())
 	if err != nil {
 		return err
 	}
 	b.BeforeStart = sets[0]
 	b.BeforeStart.Until = now.Until
 	if !sets[0].IsZero() {
-		if b.NeverSentBelow, err = outboxsql.SlotFloor(ctx, s.SQL, s.Source.Slot.Slot); err != nil {
+		if b.NeverSentBelow, err = outboxsql.SlotFloor(ctx, r.SQL, r.Source.Slot.Slot); err != nil {
 			return err
 		}
 	}
 
-	b.Skipped, err = s.countSkipped(ctx, t)
+	b.Skipped, err = r.countSkipped(ctx, t)
 	return err
 }
 
 // countSkipped counts the pending rows of a table, if the role may read it.
 // The result is zero if there are none, or if it may not. After a timeout it has More and no Rows.
-func (s *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none outboxsql.Skipped, err error) {
-	if may, err := t.MayRead(ctx, s.SQL); err != nil || !may {
+func (r *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none outboxsql.Skipped, err error) {
+	if may, err := t.MayRead(ctx, r.SQL); err != nil || !may {
 		return none, err
 	}
 	const most = 100_000
 	var rows int
-	err = (&Counter{Timeout: describeFor}).read(ctx, s.SQL, func(tx pgx.Tx) error {
+	err = (&Counter{Timeout: describeFor}).read(ctx, r.SQL, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, fmt.Sprint("SELECT count(*) FROM (SELECT", t.From(), " WHERE ", t.Unpublished(), " LIMIT ", most+1, ") AS pending")).Scan(&rows)
 	})
 	switch {
@@ -147,11 +147,11 @@ func (s *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none o
 }
 
 // addOpenTransactions widens b.AddedOutbox if a transaction is still open that may have inserted a row before the table was in the publication.
-func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
+func (r *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
 	const query = `SELECT ` + outboxsql.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
 	var all outboxsql.RowSet
-	err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&all.XID, &all.Until)
+	err := r.SQL.QueryRow(ctx, query, r.Source.Slot.Publication, b.Of.Table).Scan(&all.XID, &all.Until)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	}
@@ -161,43 +161,43 @@ func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 }
 
 // resume brings the boundary of an outbox up to date with its table and its settings.
-func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
+func (r *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+	stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
-	return s.update(ctx, o, t, stored)
+	return r.update(ctx, o, t, stored)
 }
 
 // update replaces a stored boundary with one for the present table and settings.
 // If the stored one still applies, only its Selection changes. Otherwise a failure to derive or store the new one is only logged.
-func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) error {
-	b, err := t.NewBoundary(ctx, s.SQL)
+func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) error {
+	b, err := t.NewBoundary(ctx, r.SQL)
 	if err != nil {
 		return err
 	}
 	if t.Applies(stored, b) {
-		return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+		return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
 			now.Selection = b.Selection
 			return now
 		})
 	}
-	if b, err = s.Derive(ctx, o, t, stored); err == nil {
-		err = records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	if b, err = r.Derive(ctx, o, t, stored); err == nil {
+		err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
 	if err != nil { // while no boundary applies, every row is kept
-		s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
+		r.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
 	}
 	return nil
 }
 
 // Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
-// It stores nothing. s.Checkpoint must be set if stored is zero, except for a replay.
-func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
+// It stores nothing. r.Checkpoint must be set if stored is zero, except for a replay.
+func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
 	unproven := t.Unpublished()
 	var takeover outboxsql.Takeover
-	if stored.Of == (outboxsql.Identity{}) && !s.Replay {
-		if unproven, takeover, err = s.unprovenByOldRecords(ctx, o, t); err != nil {
+	if stored.Of == (outboxsql.Identity{}) && !r.Replay {
+		if unproven, takeover, err = r.unprovenByOldRecords(ctx, o, t); err != nil {
 			return b, err
 		}
 	}
@@ -205,10 +205,10 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	examined := stored.Of != outboxsql.Identity{}
 	if !examined {
 		var attached string
-		attached, examined = s.attachedRows(ctx, t)
+		attached, examined = r.attachedRows(ctx, t)
 		unproven = outboxsql.Or(unproven, attached)
 	}
-	b, unknown, err := s.read(ctx, t, unproven, !examined)
+	b, unknown, err := r.read(ctx, t, unproven, !examined)
 	b.Unproven = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
 	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
@@ -223,30 +223,30 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 
 // unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
 // These rows become unproven, and tidegate maintain keeps them. So each doubt returns all pending rows. k is the stored takeover.
-func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
+func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
-	k, err = records.Of(s.Source, s.NATS).Takeover(ctx, o)
+	k, err = records.Of(r.Source, r.NATS).Takeover(ctx, o)
 	if err != nil {
 		return all, k, err
 	}
 
-	lossWasAccepted := !s.Checkpoint.AcceptedAt.IsZero()
+	lossWasAccepted := !r.Checkpoint.AcceptedAt.IsZero()
 	filterMayHaveChanged := len(t.Only) > 0
 	withheldAreUnknown := t.Withholds() && !k.Recorded
 	if lossWasAccepted || filterMayHaveChanged || withheldAreUnknown {
 		return all, k, nil
 	}
 
-	attached, err := t.Attachments(ctx, s.SQL)
+	attached, err := t.Attachments(ctx, r.SQL)
 	if err != nil {
 		return all, k, err
 	}
 	existedBefore := func(a outboxsql.Attachment) bool { return !a.Fresh }
-	if outboxsql.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, existedBefore) {
+	if outboxsql.IgnoresAttach(r.SQL) && slices.ContainsFunc(attached, existedBefore) {
 		return all, k, nil
 	}
 
-	b, err := t.NewBoundary(ctx, s.SQL)
+	b, err := t.NewBoundary(ctx, r.SQL)
 	if err != nil {
 		return all, k, err
 	}
@@ -254,10 +254,10 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
 		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
 	var isOnlyTable bool
-	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&isOnlyTable); err != nil {
+	if err := r.SQL.QueryRow(ctx, query, r.Source.Slot.Publication, b.Of.Table).Scan(&isOnlyTable); err != nil {
 		return all, k, err
 	}
-	if !isOnlyTable && s.Source.Config.Slot.Snapshot != "skip" {
+	if !isOnlyTable && r.Source.Config.Slot.Snapshot != "skip" {
 		return all, k, nil
 	}
 	return t.PendingSince(k), k, nil
@@ -265,11 +265,11 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 
 // read returns a new boundary, and the rows that meet a condition. It stores nothing. The boundary lists the partitions that are attached now,
 // none of them as unsent. early marks them as not examined. If the table Withholds rows, Withheld has those that are not pending now.
-func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
-	if b, err = t.NewBoundary(ctx, s.SQL); err != nil {
+func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
+	if b, err = t.NewBoundary(ctx, r.SQL); err != nil {
 		return b, rows, err
 	}
-	attached, err := s.attachments(ctx, t)
+	attached, err := r.attachments(ctx, t)
 	if err != nil {
 		return b, rows, err
 	}
@@ -281,18 +281,18 @@ func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 	if t.Withholds() {
 		withheld = t.NotPending()
 	}
-	sets, err := s.describe(ctx, t, withheld, where)
+	sets, err := r.describe(ctx, t, withheld, where)
 	b.Withheld = sets[0]
 	return b, sets[1], err
 }
 
 // attachments returns the attached partitions of a table. With a first copy, these are the ones in its snapshot, because the copy may not
 // see the rows of a later one.
-func (s *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outboxsql.Attachment, error) {
-	if s.Snapshot == "" {
-		return t.Attachments(ctx, s.SQL)
+func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outboxsql.Attachment, error) {
+	if r.Snapshot == "" {
+		return t.Attachments(ctx, r.SQL)
 	}
-	tx, err := beginRead(ctx, s.SQL, s.Snapshot, describeFor)
+	tx, err := beginRead(ctx, r.SQL, r.Snapshot, describeFor)
 	if err != nil {
 		return nil, err
 	}
@@ -306,17 +306,17 @@ const describeFor = 10 * time.Second
 // describe returns the rows that meet each of some conditions, in one snapshot. A slot needs no privilege on the table, and must not wait for
 // it. So if the rows cannot be read, a set has all that exist. The result has one set for each condition, also with an error. That of "false" is
 // empty.
-func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions ...string) ([]outboxsql.RowSet, error) {
+func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions ...string) ([]outboxsql.RowSet, error) {
 	sets := make([]outboxsql.RowSet, len(conditions))
 	if outboxsql.Or(conditions...) == "false" {
 		return sets, nil
 	}
 
-	readable, err := t.MayRead(ctx, s.SQL)
+	readable, err := t.MayRead(ctx, r.SQL)
 	if err != nil {
 		return sets, err
 	}
-	tx, err := beginRead(ctx, s.SQL, s.Snapshot, describeFor)
+	tx, err := beginRead(ctx, r.SQL, r.Snapshot, describeFor)
 	if err != nil {
 		return sets, err
 	}
@@ -328,7 +328,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			continue
 		}
 		if readable {
-			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(s.NATS))
+			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(r.NATS))
 		}
 		if !readable || outboxsql.TimedOut(err) {
 			sets[i] = all

@@ -91,17 +91,17 @@ func withParts(read outboxsql.Boundary, parts map[uint32]outboxsql.Attached) fun
 
 // attachedRows returns the condition for the pending rows of the partitions that were attached with rows. If that cannot be read in time,
 // examined is false, and tidegate maintain examines the partitions.
-func (s *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where string, examined bool) {
-	attached, err := t.Attachments(ctx, s.SQL)
+func (r *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where string, examined bool) {
+	attached, err := t.Attachments(ctx, r.SQL)
 	if err != nil || len(attached) == 0 {
 		return "false", false
 	}
-	if may, err := t.MayRead(ctx, s.SQL); err != nil || !may {
+	if may, err := t.MayRead(ctx, r.SQL); err != nil || !may {
 		return "false", false
 	}
 	var filled []string
 	each := Counter{Timeout: max(time.Millisecond, describeFor/time.Duration(len(attached)))}
-	err = each.read(ctx, s.SQL, func(tx pgx.Tx) error {
+	err = each.read(ctx, r.SQL, func(tx pgx.Tx) error {
 		for _, a := range attached {
 			a.Updated = false // another relay may have updated its rows, before the first start
 			unsent, err := t.Examine(ctx, tx, a, false)

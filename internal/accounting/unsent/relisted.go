@@ -15,18 +15,18 @@ import (
 
 // recordLeaving records how far the slot has published the outboxes that the configuration no longer lists. Without that record, more of
 // their rows count as unsent when they return.
-func (s *Recorder) recordLeaving(ctx context.Context) {
+func (r *Recorder) recordLeaving(ctx context.Context) {
 	var known slot.Catalog
-	if s.Checkpoint == nil || json.Unmarshal(s.Checkpoint.Catalog, &known) != nil {
+	if r.Checkpoint == nil || json.Unmarshal(r.Checkpoint.Catalog, &known) != nil {
 		return
 	}
-	left := outboxsql.Moment{XID: history.HorizonOf(s.Checkpoint).XID, At: s.Checkpoint.CommittedAt}
+	left := outboxsql.Moment{XID: history.HorizonOf(r.Checkpoint).XID, At: r.Checkpoint.CommittedAt}
 	for _, table := range known.Names() {
-		if slices.Contains(s.Source.Slot.Tables, table) {
+		if slices.Contains(r.Source.Slot.Tables, table) {
 			continue
 		}
-		if err := records.Of(s.Source, s.NATS).RecordLeft(ctx, table, left); err != nil {
-			s.Source.Log.Warn("cannot record how far a removed outbox was published", "table", table, "error", err)
+		if err := records.Of(r.Source, r.NATS).RecordLeft(ctx, table, left); err != nil {
+			r.Source.Log.Warn("cannot record how far a removed outbox was published", "table", table, "error", err)
 		}
 	}
 }
@@ -36,8 +36,8 @@ func (s *Recorder) recordLeaving(ctx context.Context) {
 // as it is.
 //
 // It may write the takeover, by RecordReturn. The caller stores b.
-func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
-	stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
+func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
+	stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if stored.Of != b.Of { // after a restore from a dump, transaction ids say nothing
 		left.XID = 0
 	}
-	if err := records.Of(s.Source, s.NATS).RecordReturn(ctx, o, left); err != nil {
+	if err := records.Of(r.Source, r.NATS).RecordReturn(ctx, o, left); err != nil {
 		return err
 	}
 
@@ -57,7 +57,7 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	case !left.At.IsZero():
 		traces.Records = true
 	default:
-		left.At, err = earlier.In(s.Source, s.NATS).LastSent(ctx, o)
+		left.At, err = earlier.In(r.Source, r.NATS).LastSent(ctx, o)
 		traces.Events = !left.At.IsZero()
 	}
 	if err != nil || b.AddedOutbox.IsZero() || !earlier.Classify(traces).IsProven() {

@@ -15,11 +15,11 @@ import (
 //
 // First starts, and releases up to 0.5.0, store their selection even if they then fail to get the slot. A wider one would vouch for rows that this session
 // passes over, and a narrower one would make tidegate maintain keep every row. That happens just after a takeover, so the checks get rarer.
-func (s *Recorder) KeepSelections(ctx context.Context) {
+func (r *Recorder) KeepSelections(ctx context.Context) {
 	backoff := retry.Backoff{First: time.Second / 2, Max: 5 * time.Minute}
 	for delay := backoff.First; retry.Sleep(ctx, delay) == nil; delay = backoff.Next(delay) {
-		for o, own := range s.recorded {
-			stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
+		for o, own := range r.recorded {
+			stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
 			if kvrecord.UnlessDamaged(err) != nil {
 				break // the session reports a server that is down
 			}
@@ -27,16 +27,16 @@ func (s *Recorder) KeepSelections(ctx context.Context) {
 			if isOwn || stored.Of == (outboxsql.Identity{}) {
 				continue
 			}
-			if err := s.restoreSelection(ctx, o, stored); err != nil && ctx.Err() == nil {
-				s.Source.Log.Warn("cannot record which rows this instance selects; retrying", "table", o.Table.Name, "error", err)
+			if err := r.restoreSelection(ctx, o, stored); err != nil && ctx.Err() == nil {
+				r.Source.Log.Warn("cannot record which rows this instance selects; retrying", "table", o.Table.Name, "error", err)
 			}
 		}
 	}
 }
 
 // restoreSelection updates a boundary as a start would. The connection and the snapshot of the start no longer exist.
-func (s *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, stored outboxsql.Boundary) error {
-	sql, err := s.Source.ConnectSQL(ctx, "unsent")
+func (r *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, stored outboxsql.Boundary) error {
+	sql, err := r.Source.ConnectSQL(ctx, "unsent")
 	if err != nil {
 		return err
 	}
@@ -45,6 +45,6 @@ func (s *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, store
 	if t == nil {
 		return err
 	}
-	now := Recorder{Source: s.Source, NATS: s.NATS, SQL: sql}
+	now := Recorder{Source: r.Source, NATS: r.NATS, SQL: sql}
 	return now.update(ctx, o, t, stored)
 }

@@ -52,13 +52,13 @@ func NewReader(r *instance.Resources) *Reader {
 
 // missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would
 // get a constant in its place.
-func (b *Reader) missingDefault(ctx context.Context, parked *event.Binding) (string, error) {
+func (r *Reader) missingDefault(ctx context.Context, parked *event.Binding) (string, error) {
 	t := parked.Table()
 	for _, key := range t.Optional {
 		if parked.Field(key).Column != "" {
 			continue
 		}
-		whole, err := b.bind(ctx, t)
+		whole, err := r.bind(ctx, t)
 		if err != nil {
 			return "", err
 		}
@@ -69,11 +69,11 @@ func (b *Reader) missingDefault(ctx context.Context, parked *event.Binding) (str
 	return "", nil
 }
 
-func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, error) {
-	if bound := b.tables[t]; bound != nil {
+func (r *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, error) {
+	if bound := r.tables[t]; bound != nil {
 		return bound, nil
 	}
-	conn, err := b.SQL.Conn(ctx)
+	conn, err := r.SQL.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,31 +81,31 @@ func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 	if err != nil {
 		return nil, err
 	}
-	b.tables[t], _ = t.BindColumns(columns) // it has the columns that exist
-	return b.tables[t], nil
+	r.tables[t], _ = t.BindColumns(columns) // it has the columns that exist
+	return r.tables[t], nil
 }
 
 // Parked turns a parked row into one that can be published, with the current configuration. p.Content must be loaded. An
 // *UnpublishableError concerns only this row; any other error is one of PostgreSQL. A row that is returned may still be Unpublishable.
-func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
-	o := b.res.Source.Outbox(p.Table)
+func (r *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
+	o := r.res.Source.Outbox(p.Table)
 	if o == nil {
 		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
 	}
-	binding, values, err := b.contentOf(ctx, o, p)
+	binding, values, err := r.contentOf(ctx, o, p)
 	if err != nil {
 		return nil, err
 	}
-	r := b.res.Pool.Row(inflight.Record{
+	in := r.res.Pool.Row(inflight.Record{
 		Outbox: o, Binding: binding, Values: values,
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})
-	r.Pub.OutOfOrder = true
-	r.Pub.Missing = p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
-	if p.Late != event.LateReplay && mayBeOvertaken(r, p) {
-		r.Event.Late = event.LateRepair
+	in.Pub.OutOfOrder = true
+	in.Pub.Missing = p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
+	if p.Late != event.LateReplay && mayBeOvertaken(in, p) {
+		in.Event.Late = event.LateRepair
 	}
-	return r, nil
+	return in, nil
 }
 
 // mayBeOvertaken reports whether later rows of r's aggregate did not wait for it: it was parked without an aggregate, or under
@@ -118,7 +118,7 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 // contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, if a
 // column is mapped now that was not parked, or if a value has to be corrected there. So they are if outboxes[].only cannot be judged
 // without the table's types. If the filter certainly excludes the row, the error is ErrExcluded.
-func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
+func (r *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
 		binding, err := o.Table.BindColumns(p.Content.Columns)
@@ -135,18 +135,18 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
 		default:
-			missing, err := b.missingDefault(ctx, binding)
+			missing, err := r.missingDefault(ctx, binding)
 			if err != nil || missing == "" {
 				return binding, p.Content.Values, err
 			}
 			why = "was parked without column " + missing
 		}
 	}
-	conn, err := b.SQL.Conn(ctx)
+	conn, err := r.SQL.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	return b.fromTable(ctx, conn, o, p, why)
+	return r.fromTable(ctx, conn, o, p, why)
 }
 
 // looksTyped matches the values that compare differently as text than in their own types: boolean, char(n), numeric and uuid.
@@ -166,7 +166,7 @@ func mayHaveLostType(t *event.Table, parked *parking.Content) bool {
 // fromTable reads the row of p from its table, by its id. Values that were parked replace those of the table, which may have been
 // updated. why is the reason for reading it, for error messages. If the table lacks the row, or has another one under its id, withoutTable
 // decides. A requested row is passed as a p with only a Key.
-func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+func (r *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
 	var parked event.Event
 	partial, _ := o.Table.BindColumns(p.Content.Columns) // it reads the columns that were parked
 	_ = partial.Fill(&parked, p.Content.Values)
@@ -178,7 +178,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 	}
 
-	row, err := outboxsql.One(ctx, conn, o.Spec().Within(b.res.Conn.MaxPayload()), id, p.Key)
+	row, err := outboxsql.One(ctx, conn, o.Spec().Within(r.res.Conn.MaxPayload()), id, p.Key)
 	if err != nil && slot.Transient(err) {
 		return nil, nil, err
 	}
@@ -196,25 +196,25 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	sameKey := values != nil && isOf(&found, p) && !idMappedAnew
 	unchanged := restore(binding.Columns(), values, &p.Content)
 	if !sameKey && !unchanged {
-		return b.withoutTable(ctx, conn, o, p, why)
+		return r.withoutTable(ctx, conn, o, p, why)
 	}
-	return binding, values, b.checkRow(o, row)
+	return binding, values, r.checkRow(o, row)
 }
 
 // withoutTable returns the values of a parked row that is no longer in its table, if it only lacks columns that were added after it. That
 // is known only of a row that was parked with all its columns, in the queue of its whole table. Any other gets an *UnpublishableError.
-func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+func (r *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
 	// Other rows are parked with only their mapped columns, so they may have had a value.
 	if p.Aggregate == o.TableQueueKey {
-		columns, err := b.res.Source.FittingColumns(ctx, conn, o)
+		columns, err := r.res.Source.FittingColumns(ctx, conn, o)
 		if err != nil {
 			return nil, nil, err
 		}
 		binding := outboxsql.BindOlder(o.Table, p.Content.Columns, columns)
 		if binding != nil {
-			b.res.Log.Warn("a deleted row was parked without a mapped column, which counts as NULL in it", "table", o.Table.Name, "reason", why)
+			r.res.Log.Warn("a deleted row was parked without a mapped column, which counts as NULL in it", "table", o.Table.Name, "reason", why)
 			values := outboxsql.WithNulls(binding, p.Content.Values)
-			return binding, values, b.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
+			return binding, values, r.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
 		}
 	}
 	return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
@@ -230,7 +230,7 @@ func mappingAdvice(o *source.Outbox, p *parking.Row) string {
 }
 
 // checkRow returns an *UnpublishableError if a row that was read from its table cannot be published now.
-func (b *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
+func (r *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
 	size := 0
 	for _, v := range row.Values {
 		size += len(v.Data)

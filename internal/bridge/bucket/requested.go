@@ -28,35 +28,35 @@ const RequestedRows = 2500
 // rows and refused have the same length, and belong to the first keys. The caller asks again for the rest. Rows that have to be read one by
 // one may fill up to twice ReadBytes. If the deadline passes while the first row is read alone, that row is refused. After an error the
 // results must not be used.
-func (b *Reader) ReadRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	r := requested{Reader: b, request: a, outbox: b.res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
+func (r *Reader) ReadRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
+	reading := requested{Reader: r, request: a, outbox: r.res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
 	refused = make([]string, len(keys))
-	if r.outbox == nil {
+	if reading.outbox == nil {
 		for i := range refused {
 			refused[i] = parking.RefusedUnconfigured(a.Table)
 		}
-		return r.rows, refused, nil
+		return reading.rows, refused, nil
 	}
 	began := time.Now()
-	read, err := r.readTogether(ctx)
+	read, err := reading.readTogether(ctx)
 	for i := 0; i < read && err == nil; i++ {
-		if r.rows[i] != nil {
+		if reading.rows[i] != nil {
 			continue
 		}
-		if i > 0 && r.size > 2*ReadBytes {
-			return r.rows[:i], refused[:i], nil
+		if i > 0 && reading.size > 2*ReadBytes {
+			return reading.rows[:i], refused[:i], nil
 		}
-		err = r.readAlone(ctx, i)
+		err = reading.readAlone(ctx, i)
 		switch {
 		case errors.Is(ctx.Err(), context.DeadlineExceeded) && i > 0:
-			return r.rows[:i], refused[:i], nil
+			return reading.rows[:i], refused[:i], nil
 		case errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return r.rows[:1], []string{fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second))}, nil
+			return reading.rows[:1], []string{fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second))}, nil
 		case IsUnpublishable(err):
 			refused[i], err = err.Error(), nil
 		}
 	}
-	return r.rows[:read], refused[:read], err
+	return reading.rows[:read], refused[:read], err
 }
 
 // requested is a part of a request that is being read.

@@ -28,116 +28,116 @@ func NewTxGeometry(b *Budget) TxGeometry {
 }
 
 // Change takes a change of a feature, and appends to out the rows that waited only for it.
-func (x *TxGeometry) Change(out []Item, at features.Columns, m *decoder.Message) []Item {
-	before := x.changes.Size()
-	v := x.changes.Add(at, m)
-	x.budget.Add(x.changes.Size() - before)
+func (g *TxGeometry) Change(out []Item, at features.Columns, m *decoder.Message) []Item {
+	before := g.changes.Size()
+	v := g.changes.Add(at, m)
+	g.budget.Add(g.changes.Size() - before)
 	if v == nil {
 		return out
 	}
-	rows := x.awaited[v.Key()]
+	rows := g.awaited[v.Key()]
 	if rows == nil {
 		return out
 	}
-	delete(x.awaited, v.Key())
+	delete(g.awaited, v.Key())
 	for _, r := range rows {
 		r.Geometry = v
 		r.Awaits = ""
-		x.held += x.budget.Grow(r)
+		g.held += g.budget.Grow(r)
 	}
-	return x.limitWaiting(x.release(out))
+	return g.limitWaiting(g.release(out))
 }
 
 // Add appends a row to out, unless it has to wait for a change or behind a row that does.
-func (x *TxGeometry) Add(out []Item, r *Row) []Item {
-	x.find(r)
-	if len(x.waiting) == 0 && r.Awaits == "" {
-		return x.pass(out, r)
+func (g *TxGeometry) Add(out []Item, r *Row) []Item {
+	g.find(r)
+	if len(g.waiting) == 0 && r.Awaits == "" {
+		return g.pass(out, r)
 	}
-	x.budget.Grow(r)
-	x.waiting = append(x.waiting, Item{Row: r})
-	x.held += r.Pub.Size
-	return x.limitWaiting(out)
+	g.budget.Grow(r)
+	g.waiting = append(g.waiting, Item{Row: r})
+	g.held += r.Pub.Size
+	return g.limitWaiting(out)
 }
 
 // find sets the row's geometry, or what it awaits.
-func (x *TxGeometry) find(r *Row) {
+func (g *TxGeometry) find(r *Row) {
 	if !r.FollowsFeature() || r.Event.Version == nil {
 		return
 	}
-	r.Geometry, r.Awaits = x.changes.Find(r.Outbox.FeatureTable, r.Event.AggregateID, r.Event.Version)
+	r.Geometry, r.Awaits = g.changes.Find(r.Outbox.FeatureTable, r.Event.AggregateID, r.Event.Version)
 	if r.Awaits != "" {
 		r.Slim()
-		x.awaited[r.Awaits] = append(x.awaited[r.Awaits], r)
+		g.awaited[r.Awaits] = append(g.awaited[r.Awaits], r)
 	}
 }
 
 // pass appends a row to out. A row that is Done was only read for the rows behind it, and ends here. Rows must pass in their order, because
 // each one's geometry becomes the previous one of its feature.
-func (x *TxGeometry) pass(out []Item, r *Row) []Item {
+func (g *TxGeometry) pass(out []Item, r *Row) []Item {
 	if r.FollowsFeature() {
-		r.Previous = x.changes.RecordEvent(r.Outbox.Table, r.Outbox.FeatureTable, r.Event.AggregateID, r.Geometry)
+		r.Previous = g.changes.RecordEvent(r.Outbox.Table, r.Outbox.FeatureTable, r.Event.AggregateID, r.Geometry)
 	}
 	if r.Pub.Done {
-		x.budget.Add(-r.Pub.Size)
+		g.budget.Add(-r.Pub.Size)
 		return out
 	}
-	x.budget.Grow(r)
+	g.budget.Grow(r)
 	return append(out, Item{Row: r})
 }
 
 // release appends waiting rows to out, up to the first that still awaits a change.
-func (x *TxGeometry) release(out []Item) []Item {
+func (g *TxGeometry) release(out []Item) []Item {
 	n := 0
-	for n < len(x.waiting) && x.waiting[n].Row.Awaits == "" {
-		x.held -= x.waiting[n].Row.Pub.Size
-		out = x.pass(out, x.waiting[n].Row)
+	for n < len(g.waiting) && g.waiting[n].Row.Awaits == "" {
+		g.held -= g.waiting[n].Row.Pub.Size
+		out = g.pass(out, g.waiting[n].Row)
 		n++
 	}
-	clear(x.waiting[:n])
-	if n == len(x.waiting) {
-		x.waiting = x.waiting[:0]
+	clear(g.waiting[:n])
+	if n == len(g.waiting) {
+		g.waiting = g.waiting[:0]
 	} else {
-		x.waiting = x.waiting[n:]
+		g.waiting = g.waiting[n:]
 	}
 	return out
 }
 
 // limitWaiting releases the first rows, to be looked up, while too much is waiting.
-func (x *TxGeometry) limitWaiting(out []Item) []Item {
-	for x.held > x.limit {
-		out = x.releaseFirst(out)
+func (g *TxGeometry) limitWaiting(out []Item) []Item {
+	for g.held > g.limit {
+		out = g.releaseFirst(out)
 	}
 	return out
 }
 
-// releaseFirst stops waiting for the first row's feature: its geometry will be looked up. x.waiting must not be empty. Its first row always
-// awaits a change, and is also the first in x.awaited for that change.
-func (x *TxGeometry) releaseFirst(out []Item) []Item {
-	r := x.waiting[0].Row
-	if rest := x.awaited[r.Awaits][1:]; len(rest) > 0 {
-		x.awaited[r.Awaits] = rest
+// releaseFirst stops waiting for the first row's feature: its geometry will be looked up. g.waiting must not be empty. Its first row always
+// awaits a change, and is also the first in g.awaited for that change.
+func (g *TxGeometry) releaseFirst(out []Item) []Item {
+	r := g.waiting[0].Row
+	if rest := g.awaited[r.Awaits][1:]; len(rest) > 0 {
+		g.awaited[r.Awaits] = rest
 	} else {
-		delete(x.awaited, r.Awaits)
+		delete(g.awaited, r.Awaits)
 	}
 	r.Awaits = ""
-	return x.release(out)
+	return g.release(out)
 }
 
 // End appends all waiting rows to out, and forgets the changes.
-func (x *TxGeometry) End(out []Item) []Item {
-	for len(x.waiting) > 0 {
-		out = x.releaseFirst(out)
+func (g *TxGeometry) End(out []Item) []Item {
+	for len(g.waiting) > 0 {
+		out = g.releaseFirst(out)
 	}
-	x.budget.Add(-x.changes.Size())
-	x.changes.Reset()
+	g.budget.Add(-g.changes.Size())
+	g.changes.Reset()
 	return out
 }
 
 // Missed handles a change of a feature that was too large to read. Any feature may have changed, so earlier geometries of the
 // transaction are not used any more.
-func (x *TxGeometry) Missed(out []Item) []Item {
-	out = x.End(out)
-	x.changes.Missed()
+func (g *TxGeometry) Missed(out []Item) []Item {
+	out = g.End(out)
+	g.changes.Missed()
 	return out
 }

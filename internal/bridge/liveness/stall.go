@@ -44,12 +44,12 @@ func NewStallDetector() *StallDetector {
 }
 
 // WriteFence returns an error if the process has stalled. The NATS client calls it before each write.
-func (p *StallDetector) WriteFence() error {
-	if p.frozen.Load() {
+func (d *StallDetector) WriteFence() error {
+	if d.frozen.Load() {
 		return errorpolicy.ErrStalled
 	}
 	// After a stall, a write may come before the beat that would find it.
-	if p.beats.Load() && p.since() > StalledAfter {
+	if d.beats.Load() && d.since() > StalledAfter {
 		return errorpolicy.ErrStalled
 	}
 	return nil
@@ -57,17 +57,17 @@ func (p *StallDetector) WriteFence() error {
 
 // since returns the time since the last beat, by the clock that shows more. The monotonic clock stops while a machine is
 // suspended, and the wall clock may be set back. If the wall clock is set forward, that counts as a stall and costs a session.
-func (p *StallDetector) since() time.Duration {
+func (d *StallDetector) since() time.Duration {
 	now := time.Now()
-	monotonic := now.Sub(p.started) - time.Duration(p.last.Load())
-	wall := time.Duration(now.UnixNano() - p.date.Load())
+	monotonic := now.Sub(d.started) - time.Duration(d.last.Load())
+	wall := time.Duration(now.UnixNano() - d.date.Load())
 	return max(monotonic, wall)
 }
 
 // Watch records a beat every pulseEvery until ctx ends.
-func (p *StallDetector) Watch(ctx context.Context) {
-	p.beat()
-	p.beats.Store(true)
+func (d *StallDetector) Watch(ctx context.Context) {
+	d.beat()
+	d.beats.Store(true)
 	ticker := time.NewTicker(pulseEvery)
 	defer ticker.Stop()
 	for {
@@ -76,35 +76,35 @@ func (p *StallDetector) Watch(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		p.beat()
+		d.beat()
 	}
 }
 
 // beat records that the process runs. After a stall during a session, it first ends that session. frozen must be set before the times are
 // renewed, or WriteFence would let a write through in between.
-func (p *StallDetector) beat() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.leave != nil && p.since() > StalledAfter {
-		p.frozen.Store(true)
-		p.drop()
-		p.leave(errorpolicy.ErrStalled)
+func (d *StallDetector) beat() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.leave != nil && d.since() > StalledAfter {
+		d.frozen.Store(true)
+		d.drop()
+		d.leave(errorpolicy.ErrStalled)
 	}
 	now := time.Now()
-	p.last.Store(int64(now.Sub(p.started)))
-	p.date.Store(now.UnixNano())
+	d.last.Store(int64(now.Sub(d.started)))
+	d.date.Store(now.UnixNano())
 }
 
 // During registers a session: leave ends it, and drop drops its buffered messages. The caller calls over when the session has
-// ended. Only one session may be registered at a time. leave and drop are called by the goroutine of Watch, with p.mu held.
-func (p *StallDetector) During(leave func(error), drop func()) (over func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.leave, p.drop = leave, drop
+// ended. Only one session may be registered at a time. leave and drop are called by the goroutine of Watch, with d.mu held.
+func (d *StallDetector) During(leave func(error), drop func()) (over func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.leave, d.drop = leave, drop
 	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.leave = nil
-		p.frozen.Store(false)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.leave = nil
+		d.frozen.Store(false)
 	}
 }

@@ -29,14 +29,14 @@ type turnover struct {
 
 // observe takes the id hashes of all rows that are pending now. It does nothing while a remembered row is among them. Otherwise it advances
 // since, and sorts and keeps pending.
-func (o *turnover) observe(pending []int64, now time.Time) {
+func (t *turnover) observe(pending []int64, now time.Time) {
 	for _, id := range pending {
-		if _, stillPending := slices.BinarySearch(o.ids, id); stillPending {
+		if _, stillPending := slices.BinarySearch(t.ids, id); stillPending {
 			return
 		}
 	}
 	slices.Sort(pending)
-	*o = turnover{since: o.seenAt, ids: pending, seenAt: now}
+	*t = turnover{since: t.seenAt, ids: pending, seenAt: now}
 }
 
 // waited returns the most seconds that a pending row of a table can have waited, or 0 unless that is known to be less than counted.Age. The count

@@ -113,12 +113,12 @@ func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) erro
 
 // rewound returns the batch record with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
 // at lower sequences than the batch record has.
-func (n *batchRecord) rewound(to uint64) batchRecord {
-	next := *n
-	next.After = min(n.After, to)
-	next.Former = min(n.Former, to)
-	next.Recent = min(n.Recent, to)
-	if i := n.Interrupted; i != nil {
+func (r *batchRecord) rewound(to uint64) batchRecord {
+	next := *r
+	next.After = min(r.After, to)
+	next.Former = min(r.Former, to)
+	next.Recent = min(r.Recent, to)
+	if i := r.Interrupted; i != nil {
 		next.Interrupted = &span{min(i.After, to), i.First, i.Last}
 	}
 	return next

@@ -83,36 +83,36 @@ type span struct {
 // noneSent is returned instead of a stream sequence if no earlier batch can have sent the rows, so the stream need not be read.
 const noneSent = math.MaxUint64
 
-// follow returns the record that replaces n for a new batch of rows, and the stream sequence after which some of them may already be
-// stored, or noneSent. end is the stream's last sequence. interrupted tells whether n's batch was interrupted.
-func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next batchRecord, after uint64) {
-	next = *n
+// follow returns the record that replaces r for a new batch of rows, and the stream sequence after which some of them may already be
+// stored, or noneSent. end is the stream's last sequence. interrupted tells whether r's batch was interrupted.
+func (r *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next batchRecord, after uint64) {
+	next = *r
 	next.cover(end, rows)
 	next.Rows, next.Open = nil, nil
-	if n.Whole && !interrupted {
+	if r.Whole && !interrupted {
 		next.Interrupted, next.Seen = nil, nil
 	}
 
 	switch {
-	case n.At.IsZero():
+	case r.At.IsZero():
 		next.Former = end
 		next.Recent, next.At = end, now
-	case now.Sub(n.At) >= lostCommits:
-		next.Former = n.Recent
+	case now.Sub(r.At) >= lostCommits:
+		next.Former = r.Recent
 		next.Recent, next.At = end, now
 	}
 
 	if interrupted {
-		all := n.span
+		all := r.span
 		if next.First < all.First { // these rows may have been published by earlier batches, whose commits were lost
-			all.After, all.First = n.Former, next.First
+			all.After, all.First = r.Former, next.First
 		}
-		if earlier := n.Interrupted; earlier != nil {
+		if earlier := r.Interrupted; earlier != nil {
 			all = span{min(all.After, earlier.After), min(all.First, earlier.First), max(all.Last, earlier.Last)}
 		}
-		next.Interrupted, next.Seen = &all, slices.Clone(n.Seen)
-		seen := ranksOf(n.Seen)
-		for rest := n.IDs; len(rest) >= 4; rest = rest[4:] {
+		next.Interrupted, next.Seen = &all, slices.Clone(r.Seen)
+		seen := ranksOf(r.Seen)
+		for rest := r.IDs; len(rest) >= 4; rest = rest[4:] {
 			if seen[binary.BigEndian.Uint32(rest)] == 0 {
 				next.Seen = append(next.Seen, rest[:4]...)
 			}
@@ -132,14 +132,14 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 }
 
 // cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence. rows must not be empty.
-func (n *batchRecord) cover(after uint64, rows *unpublished) {
-	n.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
-	n.FirstID = rows.ids[0]
-	n.LastSecondOrderValue = rows.secondOrderValues[len(rows.secondOrderValues)-1]
-	n.Whole = !rows.full
-	n.IDs = nil
+func (r *batchRecord) cover(after uint64, rows *unpublished) {
+	r.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
+	r.FirstID = rows.ids[0]
+	r.LastSecondOrderValue = rows.secondOrderValues[len(rows.secondOrderValues)-1]
+	r.Whole = !rows.full
+	r.IDs = nil
 	for _, id := range rows.ids {
-		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
+		r.IDs = binary.BigEndian.AppendUint32(r.IDs, uint32(id))
 	}
 }
 
@@ -280,14 +280,14 @@ type savedRecord struct {
 }
 
 // coverPreviousBatch makes the record describe the rows of the previous batch again, because its own batch has stored nothing.
-func (n *savedRecord) coverPreviousBatch() {
-	n.span = n.replaced.span
-	n.FirstID = n.replaced.FirstID
-	n.LastSecondOrderValue = n.replaced.LastSecondOrderValue
-	n.IDs = n.replaced.IDs
-	n.Rows = n.replaced.Rows
-	n.lastText = ""
-	n.Whole = false
+func (r *savedRecord) coverPreviousBatch() {
+	r.span = r.replaced.span
+	r.FirstID = r.replaced.FirstID
+	r.LastSecondOrderValue = r.replaced.LastSecondOrderValue
+	r.IDs = r.replaced.IDs
+	r.Rows = r.replaced.Rows
+	r.lastText = ""
+	r.Whole = false
 }
 
 // shareRecords exchanges the newest batch records of locked partitions with the other pollers of the session, which saves reading

@@ -65,13 +65,13 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	return after, nil
 }
 
-// followByID returns the record that replaces n if rows are recognized by id, and the stream sequence after which some of the rows
+// followByID returns the record that replaces r if rows are recognized by id, and the stream sequence after which some of the rows
 // may already be stored, or noneSent. end is the stream's last sequence.
 //
 // due maps the id hashes of due rows to their order values. fresh
 // means that this session has not published the partition yet. The database may then have lost commits, including those that
-// inserted the rows which n lists.
-func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
+// inserted the rows which r lists.
+func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
 	// stillDue returns the ids of a packed list whose rows are due, and widens s to their order values.
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
@@ -84,12 +84,12 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 		return ids
 	}
 
-	before := n.batchRecord
-	open := stillDue(n.Rows, &before.span)
-	interrupted := len(open) > 0 || (fresh && n.suggestsLostCommits(rows))
-	if n.Interrupted != nil {
-		earlier := *n.Interrupted
-		open = append(open, stillDue(n.Open, &earlier)...)
+	before := r.batchRecord
+	open := stillDue(r.Rows, &before.span)
+	interrupted := len(open) > 0 || (fresh && r.suggestsLostCommits(rows))
+	if r.Interrupted != nil {
+		earlier := *r.Interrupted
+		open = append(open, stillDue(r.Open, &earlier)...)
 		before.Interrupted = &earlier
 		if !interrupted && len(open) == 0 && rows.orderValues[0] >= earlier.Last {
 			before.Interrupted, before.Seen = nil, nil
@@ -97,15 +97,15 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	}
 
 	if interrupted && !slices.Contains(open, rows.ids[0]) { // an earlier batch may have published it, whose commit was lost
-		before.After = n.Former
+		before.After = r.Former
 	}
 
 	next, after = before.follow(rows, end, interrupted, time.Now())
 	slices.Sort(open)
 	next.Rows, next.Open = pack(rows.ids), pack(slices.Compact(open))
-	next.TopSecondOrderValue = max(n.TopSecondOrderValue, slices.Max(rows.secondOrderValues))
+	next.TopSecondOrderValue = max(r.TopSecondOrderValue, slices.Max(rows.secondOrderValues))
 	if interrupted {
-		next.InterruptedSecondOrderValue = n.TopSecondOrderValue
+		next.InterruptedSecondOrderValue = r.TopSecondOrderValue
 	}
 	if after != noneSent && next.areNew(rows) {
 		after = noneSent
@@ -116,26 +116,26 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 // suggestsLostCommits reports whether an earlier batch may have published some of the rows, and the database has lost their marks. The caller
 // then reads the stream. So true is the safe answer: a wrong true costs that read, and a wrong false can store an event twice.
 //
-// The sign is that the rows begin below the first order value of n's batch. If they begin at that value, as rows without a due time often do, the
+// The sign is that the rows begin below the first order value of r's batch. If they begin at that value, as rows without a due time often do, the
 // second order value decides (see row): a row below the highest of all batches so far is not new. Without a due column, a tie gives false.
-func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
-	if len(n.Rows) == 0 {
+func (r *savedRecord) suggestsLostCommits(rows *unpublished) bool {
+	if len(r.Rows) == 0 {
 		return false
 	}
-	earliest, second := rows.earliest(n.Revision)
-	if earliest != n.First {
-		return earliest < n.First
+	earliest, second := rows.earliest(r.Revision)
+	if earliest != r.First {
+		return earliest < r.First
 	}
-	return second < n.TopSecondOrderValue
+	return second < r.TopSecondOrderValue
 }
 
 // areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it. The stream is
-// then not read, so false is the safe answer. n.Interrupted must be set, and n.Open sorted.
-func (n *batchRecord) areNew(rows *unpublished) bool {
-	open := unpack(n.Open)
+// then not read, so false is the safe answer. r.Interrupted must be set, and r.Open sorted.
+func (r *batchRecord) areNew(rows *unpublished) bool {
+	open := unpack(r.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
-	listed := n.Interrupted.Last != math.MaxInt64 // see putRecord
-	return listed && slices.Min(rows.secondOrderValues) > n.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
+	listed := r.Interrupted.Last != math.MaxInt64 // see putRecord
+	return listed && slices.Min(rows.secondOrderValues) > r.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
 // pack encodes hashes of ids for batchRecord.Rows and Open, in eight bytes each. unpack decodes them.

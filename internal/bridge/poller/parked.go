@@ -35,7 +35,7 @@ type parkedRows struct {
 const idleParkedEvery = 3 * time.Second
 
 // isDue reports whether changes are to be read even by a poll that has found no rows.
-func (k *parkedRows) isDue() bool { return len(k.rows) > 0 || time.Since(k.readAt) >= idleParkedEvery }
+func (p *parkedRows) isDue() bool { return len(p.rows) > 0 || time.Since(p.readAt) >= idleParkedEvery }
 
 // loadParked replaces p.parked with the source's rows in the bucket. readParked keeps them up to date afterwards.
 func (p *Poller) loadParked(ctx context.Context) error {
@@ -115,15 +115,15 @@ func (p *Poller) readChanges(ctx context.Context) (released bool, err error) {
 }
 
 // add records the state of a row, unless a later one is known. It reports whether rows of the table may have become publishable.
-func (k *parkedRows) add(r *parking.Row) (released bool) {
-	before := k.rows[r.Name]
+func (p *parkedRows) add(r *parking.Row) (released bool) {
+	before := p.rows[r.Name]
 	if before != nil && before.Revision >= r.Revision {
 		return false
 	}
 	if r.State == parking.Released {
-		delete(k.rows, r.Name)
+		delete(p.rows, r.Name)
 	} else {
-		k.rows[r.Name] = r
+		p.rows[r.Name] = r
 	}
 	return before != nil && before.State == parking.Parked && r.State != parking.Parked
 }
@@ -145,13 +145,13 @@ func (b blockedRows) has(r *row) bool {
 }
 
 // blocked returns the rows of a table that are parked or have no consumer, with those that wait behind them.
-func (k *parkedRows) blocked(t *table) blockedRows {
+func (p *parkedRows) blocked(t *table) blockedRows {
 	first := map[int64]int64{}
 	b := blockedRows{from: first, aggregates: []int64{}, orderValues: []int64{}} // nil would be NULL
 	for aggregate, r := range t.unkept {
 		first[aggregate] = r.orderValue
 	}
-	for _, r := range k.rows {
+	for _, r := range p.rows {
 		if r.State == parking.Waiting && r.Table == t.Table.Name {
 			b.retried = append(b.retried, event.KeyID(r.Key))
 		}
@@ -172,8 +172,8 @@ func (k *parkedRows) blocked(t *table) blockedRows {
 }
 
 // isParked reports whether a row of a table with this order value is parked.
-func (k *parkedRows) isParked(t *table, orderValue int64) bool {
-	for _, r := range k.rows {
+func (p *parkedRows) isParked(t *table, orderValue int64) bool {
+	for _, r := range p.rows {
 		if r.State == parking.Parked && r.RowIdentity == orderValue && r.Table == t.Table.Name {
 			return true
 		}
@@ -184,11 +184,11 @@ func (k *parkedRows) isParked(t *table, orderValue int64) bool {
 // find returns the bucket's entry for a row, nil if it has none. The entry of a discarded row does not apply to a new row with the
 // same id, which has another row identity. An entry that was written while the source used a slot has neither Hash nor RowIdentity,
 // and applies to every row with the id.
-func (k *parkedRows) find(r *row) *parking.Row {
-	if len(k.rows) == 0 {
+func (p *parkedRows) find(r *row) *parking.Row {
+	if len(p.rows) == 0 {
 		return nil
 	}
-	entry := k.rows[bucket.NameOf(r.Row)]
+	entry := p.rows[bucket.NameOf(r.Row)]
 	if entry != nil && isDiscardOfAnother(entry, r) {
 		return nil
 	}
@@ -280,8 +280,8 @@ func (p *Poller) recordReleased(ctx context.Context, b *batch) error {
 }
 
 // retries reports whether a parked row is to be published again.
-func (k *parkedRows) retries() bool {
-	for _, r := range k.rows {
+func (p *parkedRows) retries() bool {
+	for _, r := range p.rows {
 		if r.State == parking.Waiting {
 			return true
 		}

@@ -25,13 +25,13 @@ type reported struct {
 	err    error
 }
 
-func (l *slotReport) set(reports []slotmonitor.Report, err error) {
+func (s *slotReport) set(reports []slotmonitor.Report, err error) {
 	r := &reported{err: err}
 	if len(reports) > 0 {
 		r.report = &reports[0]
 	}
-	l.last.Store(r)
-	l.finish()
+	s.last.Store(r)
+	s.finish()
 }
 
 // Status returns the status of the bridge. It is safe for concurrent use.

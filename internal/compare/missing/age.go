@@ -129,58 +129,58 @@ func (f *facts) startAt(completeSince time.Time, atRisk rowsAtRisk) *start {
 
 // newer returns the condition for the rows that were published after the start, if at all. It may be NULL. Each of its terms
 // pairs one hint at the age with another, and is "false" if the table lacks that hint. A wider term risks a duplicate, a narrower one a loss.
-func (b *start) newer() string {
-	return outboxsql.Or(b.byClock(), b.byCounter(), b.byOrder(), b.byTransaction())
+func (s *start) newer() string {
+	return outboxsql.Or(s.byClock(), s.byCounter(), s.byOrder(), s.byTransaction())
 }
 
 // byClock is for rows that are dated after the stream began. A row that is dated after the table's first message, but was written before that
 // message's row, has a wrong date and does not count.
-func (b *start) byClock() string {
-	dateIsConsistent := outboxsql.Or(written(">=", b.lowestXID), b.dated("<=", b.rows[0].at))
-	return all(b.dated(">", b.since), b.notInFuture(), dateIsConsistent)
+func (s *start) byClock() string {
+	dateIsConsistent := outboxsql.Or(written(">=", s.lowestXID), s.dated("<=", s.rows[0].at))
+	return all(s.dated(">", s.since), s.notInFuture(), dateIsConsistent)
 }
 
 // notInFuture leaves out the rows that are dated in the future, so that byCounter decides about them: an old row that is dated next year must
 // not count as new. Without a counter, the date is the best hint, and no row is left out.
-func (b *start) notInFuture() string {
-	if b.first.counter == "" {
+func (s *start) notInFuture() string {
+	if s.first.counter == "" {
 		return "true"
 	}
-	return b.dated("<=", b.latestDate)
+	return s.dated("<=", s.latestDate)
 }
 
 // byOrder is for rows that follow the first one in the table's order, if neither time nor transaction contradicts that. If the first row has
 // seq 40 and transaction 900, a row with seq 41 counts with transaction 901, but not with 899, nor with an earlier date than the first.
-func (b *start) byOrder() string {
-	if b.first.orderValues == nil {
+func (s *start) byOrder() string {
+	if s.first.orderValues == nil {
 		return "false"
 	}
-	follows := all(b.order.Compare(">", b.first.orderValues), written(">=", b.lowestXID), b.notBefore(b.first.ready))
-	if b.sql.Marks || b.first.copied {
+	follows := all(s.order.Compare(">", s.first.orderValues), written(">=", s.lowestXID), s.notBefore(s.first.ready))
+	if s.sql.Marks || s.first.copied {
 		return follows
 	}
 	// A slot sends the rows of a transaction in the order of their inserts.
-	return all(follows, outboxsql.Or(written(">", b.lowestXID), b.dated(">", b.first.ready), "t.ctid > "+outboxsql.Literal(b.first.ctid)))
+	return all(follows, outboxsql.Or(written(">", s.lowestXID), s.dated(">", s.first.ready), "t.ctid > "+outboxsql.Literal(s.first.ctid)))
 }
 
 // notBefore returns the condition that a row is not dated before a time. A row without a date meets it.
-func (b *start) notBefore(at time.Time) string { return "(" + b.dated("<", at) + ") IS NOT TRUE" }
+func (s *start) notBefore(at time.Time) string { return "(" + s.dated("<", at) + ") IS NOT TRUE" }
 
 // byTransaction is for rows that were both written and dated after a row that has a message. It finds those that were created shortly before the
 // stream began, or in a time zone that is behind. Among the usable first rows, it compares with the lowest transaction id, and with the time
 // of the one that was stored first. If created_at has no zone, it takes their earliest time instead.
-func (b *start) byTransaction() string {
+func (s *start) byTransaction() string {
 	// Only a row that was published at once, and is dated about then, links a transaction id to a time.
 	var afterXID uint64
 	var afterTime time.Time
-	for _, row := range b.rows {
-		if row.copied || row.at.Sub(row.ready).Abs() > b.timeSlack() {
+	for _, row := range s.rows {
+		if row.copied || row.at.Sub(row.ready).Abs() > s.timeSlack() {
 			continue
 		}
 		if afterTime.IsZero() || row.xid < afterXID {
 			afterXID = row.xid
 		}
-		if afterTime.IsZero() || b.sql.CreatedWithoutZone() { // writers may be in different zones
+		if afterTime.IsZero() || s.sql.CreatedWithoutZone() { // writers may be in different zones
 			afterTime = earliest(afterTime, row.ready)
 		}
 	}
@@ -188,39 +188,39 @@ func (b *start) byTransaction() string {
 		return "false"
 	}
 
-	rows := all(written(">", afterXID), b.dated(">", latest(afterTime, b.As.Redated)), b.notInFuture())
-	if b.first.counter == "" {
+	rows := all(written(">", afterXID), s.dated(">", latest(afterTime, s.As.Redated)), s.notInFuture())
+	if s.first.counter == "" {
 		return rows
 	}
-	return all(rows, b.compareCounter(">="))
+	return all(rows, s.compareCounter(">="))
 }
 
 // compareCounter compares a row's counter with that of the first row.
-func (b *start) compareCounter(operator string) string {
-	return outboxsql.Column(b.counter()) + " " + operator + " " + outboxsql.Literal(b.first.counter)
+func (s *start) compareCounter(operator string) string {
+	return outboxsql.Column(s.counter()) + " " + operator + " " + outboxsql.Literal(s.first.counter)
 }
 
 // byCounter is for rows with a higher value in a column that grows. An equal value proves nothing: all rows from before the column may share one. A higher
 // one needs a second hint, because the column may not always have grown.
-func (b *start) byCounter() string {
-	copiedInOtherOrder := b.first.copied && !b.grows()
-	if b.first.counter == "" || copiedInOtherOrder {
+func (s *start) byCounter() string {
+	copiedInOtherOrder := s.first.copied && !s.grows()
+	if s.first.counter == "" || copiedInOtherOrder {
 		return "false"
 	}
 
-	hints := []string{written(">", b.lowestXID), b.dated(">", b.since)}
-	if b.atRisk.byTransaction {
-		hints = append(hints, b.atRisk.possible)
+	hints := []string{written(">", s.lowestXID), s.dated(">", s.since)}
+	if s.atRisk.byTransaction {
+		hints = append(hints, s.atRisk.possible)
 	}
-	if b.grows() { // one transaction, such as an import or a rewrite, may have written the first row and later ones
+	if s.grows() { // one transaction, such as an import or a rewrite, may have written the first row and later ones
 		var oldest time.Time
-		for _, row := range b.rows {
+		for _, row := range s.rows {
 			oldest = earliest(oldest, row.ready)
 		}
-		hints = append(hints, all(written("=", b.lowestXID), b.notBefore(oldest)))
+		hints = append(hints, all(written("=", s.lowestXID), s.notBefore(oldest)))
 	}
-	return all(b.compareCounter(">"), outboxsql.Or(hints...))
+	return all(s.compareCounter(">"), outboxsql.Or(hints...))
 }
 
 // isCounted reports whether the counter tells all older rows from newer ones. Rows from before the column have the value 0.
-func (b *start) isCounted() bool { return b.first.counter != "" && b.first.counter != "0" }
+func (s *start) isCounted() bool { return s.first.counter != "" && s.first.counter != "0" }

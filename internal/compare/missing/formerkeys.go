@@ -49,21 +49,21 @@ type storedKey struct {
 }
 
 // isOf reports whether the message belongs to the row with this key and aggregate.
-func (m storedKey) isOf(key string, aggregate uint64, as *PublishedAs) bool {
-	if m.key == key {
+func (k storedKey) isOf(key string, aggregate uint64, as *PublishedAs) bool {
+	if k.key == key {
 		return true
 	}
 	// Without created_at, the id alone identifies a row. The mapping of the aggregate may have changed too.
-	mappedSince := m.key == undated(key) && as.isRedated(key)
-	unmappedSince := key == undated(m.key) && as.OtherIDs && !as.Keys.IsDated()
+	mappedSince := k.key == undated(key) && as.isRedated(key)
+	unmappedSince := key == undated(k.key) && as.OtherIDs && !as.Keys.IsDated()
 	if mappedSince || unmappedSince {
 		return true
 	}
-	if m.aggregate != aggregate {
+	if k.aggregate != aggregate {
 		return false
 	}
-	storedUndated := m.key == undated(key) && createdBy(key, m.at.Add(zoneSlack))
-	return storedUndated || as.MayHaveHad(key, m.key)
+	storedUndated := k.key == undated(key) && createdBy(key, k.at.Add(zoneSlack))
+	return storedUndated || as.MayHaveHad(key, k.key)
 }
 
 // IsOf reports whether m, which has the given key, is the message of an event.

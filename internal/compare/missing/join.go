@@ -25,8 +25,8 @@ type joined struct {
 }
 
 // count counts a message of the window.
-func (b *joined) count(m *message) {
-	counts := &b.counts[m.side]
+func (j *joined) count(m *message) {
+	counts := &j.counts[m.side]
 	counts.Messages++
 	if m.is(outOfTurn) {
 		counts.Late++
@@ -94,11 +94,11 @@ func (r *run) joinBucket(ctx context.Context, bucket int, newest map[uint64]int6
 }
 
 // writeMissing adds the missing rows to a bucket, in order.
-func (b *joined) writeMissing(to *spool, bucket int) error {
-	slices.SortFunc(b.missing, func(a, b record) int {
+func (j *joined) writeMissing(to *spool, bucket int) error {
+	slices.SortFunc(j.missing, func(a, b record) int {
 		return cmp.Or(cmp.Compare(a.side, b.side), cmp.Compare(a.ordinal, b.ordinal))
 	})
-	for _, m := range b.missing {
+	for _, m := range j.missing {
 		if err := to.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
 			return err
 		}
@@ -162,15 +162,15 @@ func (r *run) addToRow(b *joined, p *pair, m *message, twice func(side int, f Fi
 }
 
 // addWithoutRow takes a message whose key no row has. notFetched means that the row may exist, but is too old for Comparison.Recent.
-func (b *joined) addWithoutRow(m *message, notFetched bool) {
+func (j *joined) addWithoutRow(m *message, notFetched bool) {
 	if !m.is(unchosen) {
-		b.count(m)
+		j.count(m)
 	}
 	switch {
 	case m.is(redelivered):
-		b.repeated = append(b.repeated, *m)
+		j.repeated = append(j.repeated, *m)
 	case !notFetched && !m.is(unseen):
-		b.extra = append(b.extra, *m)
+		j.extra = append(j.extra, *m)
 	}
 }
 
@@ -180,8 +180,8 @@ func (r *run) duplicate(m *message, other uint64) Finding {
 	return Finding{Kind: Duplicated, Table: s.Table.Name, ID: event.KeyID(m.key), Stream: s.Stream.Name, Seq: max(m.seq, other), First: min(m.seq, other)}
 }
 
-func (b *joined) add(index, key []byte, p pair) {
-	b.index[string(index)] = int32(len(b.pairs))
-	b.pairs = append(b.pairs, p)
-	b.keys = append(b.keys, string(key))
+func (j *joined) add(index, key []byte, p pair) {
+	j.index[string(index)] = int32(len(j.pairs))
+	j.pairs = append(j.pairs, p)
+	j.keys = append(j.keys, string(key))
 }

@@ -56,10 +56,10 @@ type watchedConn struct {
 	heard *atomic.Int64
 }
 
-func (l *watchedConn) Read(p []byte) (int, error) {
-	n, err := l.Conn.Read(p)
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
 	if n > 0 {
-		l.heard.Store(time.Now().UnixNano())
+		c.heard.Store(time.Now().UnixNano())
 	}
 	return n, err
 }

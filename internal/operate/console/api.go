@@ -60,7 +60,7 @@ type refusal struct {
 	text string
 }
 
-func (e *refusal) Error() string { return e.text }
+func (r *refusal) Error() string { return r.text }
 
 func refuse(code int, format string, args ...any) error {
 	return &refusal{code, fmt.Sprintf(format, args...)}

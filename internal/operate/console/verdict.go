@@ -62,9 +62,9 @@ func verdictOf(f *condition.Facts) verdict {
 
 // judgeParts gives each part the level and the title of its worst finding, even of one that the verdict hides. A part that is not up
 // keeps its text, which names the cause.
-func (out *statusJSON) judgeParts(f *condition.Facts) {
-	out.Postgres.Level, out.Bridge.Level, out.NATS.Level = isOK, isOK, isOK
-	parts := [...]*partJSON{condition.Postgres: &out.Postgres, condition.Bridge: &out.Bridge.partJSON, condition.NATS: &out.NATS.partJSON}
+func (s *statusJSON) judgeParts(f *condition.Facts) {
+	s.Postgres.Level, s.Bridge.Level, s.NATS.Level = isOK, isOK, isOK
+	parts := [...]*partJSON{condition.Postgres: &s.Postgres, condition.Bridge: &s.Bridge.partJSON, condition.NATS: &s.NATS.partJSON}
 	for _, found := range condition.BySeverity(f) {
 		part := parts[found.Part()]
 		if part.Level != isOK {

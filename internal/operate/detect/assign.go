@@ -52,24 +52,24 @@ func (g *guess) assign() {
 }
 
 // isNative reports whether the names need no configuration: they are tidegate's or Debezium's.
-func (t *relation) isNative() bool {
-	has := func(names ...string) bool { return every(names, func(n string) bool { return t.column(n) != nil }) }
+func (r *relation) isNative() bool {
+	has := func(names ...string) bool { return every(names, func(n string) bool { return r.column(n) != nil }) }
 	if !has("aggregate_type", "aggregate_id", "event_type") && !has("aggregatetype", "aggregateid", "type") {
 		return false
 	}
-	_, err := (&event.Table{Name: t.Name, Kind: event.KindEvent}).BindColumns(t.bindable())
+	_, err := (&event.Table{Name: r.Name, Kind: event.KindEvent}).BindColumns(r.bindable())
 	return err == nil
 }
 
 // identifier returns the column that identifies an event, or nil. The later choices need not be unique: checkID tests them against the rows.
-func (t *relation) identifier() *column {
+func (r *relation) identifier() *column {
 	identifies := func(c *column) bool { return c.isKey() && c.Unique && c.NotNull }
 	return cmp.Or(
-		t.named(idNames, identifies),
-		t.find(identifies),
+		r.named(idNames, identifies),
+		r.find(identifies),
 		// In a partitioned table, no column is unique by itself.
-		t.named("id "+idNames, (*column).isKey),
-		t.find((*column).isCounter),
+		r.named("id "+idNames, (*column).isKey),
+		r.find((*column).isCounter),
 	)
 }
 
@@ -77,7 +77,7 @@ func (t *relation) identifier() *column {
 func (c *column) mayRepeat() bool { return c.isInteger() && !c.Counted && !c.Unique }
 
 // createdAt returns the column with the time at which a row was written, or nil.
-func (t *relation) createdAt() *column {
+func (r *relation) createdAt() *column {
 	namedTime := func(c *column) bool { return c.isTime() && createdName.MatchString(c.folded) }
 	namedEpoch := func(c *column) bool { return c.Type == "int8" && !c.Counted && createdName.MatchString(c.folded) }
 	setOnce := func(c *column) bool {
@@ -85,5 +85,5 @@ func (t *relation) createdAt() *column {
 		inEveryRow := c.NotNull || c.Default != ""
 		return c.isTime() && inEveryRow && !changes
 	}
-	return cmp.Or(t.named("createdat", (*column).isTime), t.find(namedTime), t.find(namedEpoch), t.find(setOnce))
+	return cmp.Or(r.named("createdat", (*column).isTime), r.find(namedTime), r.find(namedEpoch), r.find(setOnce))
 }

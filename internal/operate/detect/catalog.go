@@ -85,23 +85,23 @@ func (c *column) isInteger() bool {
 }
 
 // isReadable reports whether no attempt to read the rows has failed.
-func (t *relation) isReadable() bool { return t.readErr == nil }
+func (r *relation) isReadable() bool { return r.readErr == nil }
 
-func (t *relation) column(name string) *column {
-	i := slices.IndexFunc(t.columns, func(c *column) bool { return c.Name == name })
+func (r *relation) column(name string) *column {
+	i := slices.IndexFunc(r.columns, func(c *column) bool { return c.Name == name })
 	if i < 0 || name == "" {
 		return nil
 	}
-	return t.columns[i]
+	return r.columns[i]
 }
 
 // first returns the first of the names that is a column of the table in any case style, as the table spells it; "" if none is.
-func (t *relation) first(names ...string) string {
+func (r *relation) first(names ...string) string {
 	for _, name := range names {
-		if t.column(name) != nil {
+		if r.column(name) != nil {
 			return name
 		}
-		if c := t.called(fold(name)); c != nil {
+		if c := r.called(fold(name)); c != nil {
 			return c.Name
 		}
 	}
@@ -109,20 +109,20 @@ func (t *relation) first(names ...string) string {
 }
 
 // key returns the columns of a primary key that has several, in its order.
-func (t *relation) key() (names []string) {
+func (r *relation) key() (names []string) {
 	for place := 1; ; place++ {
-		i := slices.IndexFunc(t.columns, func(c *column) bool { return c.KeyPart == place })
+		i := slices.IndexFunc(r.columns, func(c *column) bool { return c.KeyPart == place })
 		if i < 0 {
 			return names
 		}
-		names = append(names, t.columns[i].Name)
+		names = append(names, r.columns[i].Name)
 	}
 }
 
 // bindable returns the columns in the form that the event package binds.
-func (t *relation) bindable() []event.Column {
+func (r *relation) bindable() []event.Column {
 	var list []event.Column
-	for _, c := range t.columns {
+	for _, c := range r.columns {
 		list = append(list, event.Column{Name: c.Name, TypeOID: c.TypeOID})
 	}
 	return list

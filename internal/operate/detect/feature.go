@@ -96,8 +96,8 @@ func (g *guess) featureColumns(id, stem string) event.Columns {
 }
 
 // holdsEvents reports whether the table's name suggests that it holds events.
-func (t *relation) holdsEvents() bool {
-	return t.isNamedOutbox() || strings.Contains(fold(t.Name), "event")
+func (r *relation) holdsEvents() bool {
+	return r.isNamedOutbox() || strings.Contains(fold(r.Name), "event")
 }
 
 // featureVersion returns the column with the feature's version, or "".
@@ -153,14 +153,14 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 }
 
 // pointsToFeatures reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.
-func (t *relation) pointsToFeatures(other *relation, id *column, stem string) bool {
-	refers := id.RefersTo == other.Name || t.isRowNameOf(other.Name, stem)
-	return other != t && refers && partialFeature(other, id).Geometry != ""
+func (r *relation) pointsToFeatures(other *relation, id *column, stem string) bool {
+	refers := id.RefersTo == other.Name || r.isRowNameOf(other.Name, stem)
+	return other != r && refers && partialFeature(other, id).Geometry != ""
 }
 
 // isRowNameOf reports whether stem is what the table would call a row of another. Django puts the name of the app before those of its tables.
-func (t *relation) isRowNameOf(other, stem string) bool {
-	app, _, hasApp := strings.Cut(t.bareName(), "_")
+func (r *relation) isRowNameOf(other, stem string) bool {
+	app, _, hasApp := strings.Cut(r.bareName(), "_")
 	return isPlural(other, stem) || (hasApp && isPlural(other, app+stem))
 }
 

@@ -67,21 +67,21 @@ func (g *guess) positionTable(all []*relation) string {
 }
 
 // listsRowsOf reports whether the table has a foreign key to an outbox, as a table of deliveries has.
-func (t *relation) listsRowsOf(outbox *relation) bool {
-	return t.has(func(c *column) bool { return c.RefersTo == outbox.Name })
+func (r *relation) listsRowsOf(outbox *relation) bool {
+	return r.has(func(c *column) bool { return c.RefersTo == outbox.Name })
 }
 
 // holdsCursorOf reports whether the table's name or a column shows that it records how far an outbox was read.
-func (t *relation) holdsCursorOf(outbox *relation) bool {
+func (r *relation) holdsCursorOf(outbox *relation) bool {
 	schema, _, _ := strings.Cut(outbox.Name, ".")
-	if !strings.HasPrefix(t.Name, schema+".") {
+	if !strings.HasPrefix(r.Name, schema+".") {
 		return false
 	}
-	if t.has(func(c *column) bool { return c.matches(cursorName) }) { // such as last_processed_id
+	if r.has(func(c *column) bool { return c.matches(cursorName) }) { // such as last_processed_id
 		return true
 	}
 
-	name := words(t.bareName())
+	name := words(r.bareName())
 	outboxWords := strings.Fields(words(outbox.bareName()))
 	repeatsName := len(outboxWords) > 0 && every(outboxWords, func(w string) bool { return strings.Contains(name, w) })
 	related := repeatsName || outboxTable.MatchString(name) || strings.Contains(name, "relay")

@@ -111,8 +111,8 @@ func (c *column) matches(patterns ...*regexp.Regexp) bool {
 }
 
 // find returns the first column that fits, or nil. Generated columns never fit, because a slot does not send them.
-func (t *relation) find(fits func(*column) bool) *column {
-	for _, c := range t.columns {
+func (r *relation) find(fits func(*column) bool) *column {
+	for _, c := range r.columns {
 		if !c.Generated && fits(c) {
 			return c
 		}
@@ -121,12 +121,12 @@ func (t *relation) find(fits func(*column) bool) *column {
 }
 
 // has reports whether find finds a column.
-func (t *relation) has(fits func(*column) bool) bool { return t.find(fits) != nil }
+func (r *relation) has(fits func(*column) bool) bool { return r.find(fits) != nil }
 
 // named returns the column that fits and has the earliest of the folded names, or nil.
-func (t *relation) named(names string, fits func(*column) bool) *column {
+func (r *relation) named(names string, fits func(*column) bool) *column {
 	for name := range strings.FieldsSeq(names) {
-		if c := t.find(func(c *column) bool { return c.folded == name && fits(c) }); c != nil {
+		if c := r.find(func(c *column) bool { return c.folded == name && fits(c) }); c != nil {
 			return c
 		}
 	}
@@ -134,19 +134,19 @@ func (t *relation) named(names string, fits func(*column) bool) *column {
 }
 
 // called returns the column, of any type, that has the earliest of the folded names, or nil.
-func (t *relation) called(names string) *column {
-	return t.named(names, func(*column) bool { return true })
+func (r *relation) called(names string) *column {
+	return r.named(names, func(*column) bool { return true })
 }
 
 // bareName returns the table's name without its schema.
-func (t *relation) bareName() string {
-	_, name, _ := strings.Cut(t.Name, ".")
+func (r *relation) bareName() string {
+	_, name, _ := strings.Cut(r.Name, ".")
 	return name
 }
 
 // isNamedOutbox reports whether the table is called outbox, or holds the events of a schema that is.
-func (t *relation) isNamedOutbox() bool {
-	name := words(t.bareName())
-	eventsOfSchema := outboxTable.MatchString(words(t.Name)) && eventsTable.MatchString(name)
+func (r *relation) isNamedOutbox() bool {
+	name := words(r.bareName())
+	eventsOfSchema := outboxTable.MatchString(words(r.Name)) && eventsTable.MatchString(name)
 	return outboxTable.MatchString(name) || eventsOfSchema
 }

@@ -54,14 +54,14 @@ func literals(sql string) (values []string) {
 
 // indexes returns the terms of each partial index. It leaves out the terms that it does not understand.
 // So an index may select fewer rows than its terms say, and its list may be empty.
-func (t *relation) indexes() (all [][]term) {
-	if t.Predicates == "" {
+func (r *relation) indexes() (all [][]term) {
+	if r.Predicates == "" {
 		return nil
 	}
-	for _, predicate := range operands(t.Predicates, "\n") {
+	for _, predicate := range operands(r.Predicates, "\n") {
 		var terms []term
 		for _, part := range operands(strings.TrimSpace(predicate), " AND ") {
-			if term, ok := t.alternatives(operands(part, " OR ")); ok {
+			if term, ok := r.alternatives(operands(part, " OR ")); ok {
 				terms = append(terms, term)
 			}
 		}
@@ -71,14 +71,14 @@ func (t *relation) indexes() (all [][]term) {
 }
 
 // terms returns what the partial indexes require of a column.
-func (t *relation) terms(c *column) []term {
-	return those(slices.Concat(t.indexes()...), func(t term) bool { return t.column == c })
+func (r *relation) terms(c *column) []term {
+	return those(slices.Concat(r.indexes()...), func(t term) bool { return t.column == c })
 }
 
 // alternatives reads comparisons of one column that are joined by OR. ok is false if they do not make one term.
-func (t *relation) alternatives(parts []string) (all term, ok bool) {
+func (r *relation) alternatives(parts []string) (all term, ok bool) {
 	for _, part := range parts {
-		one := t.compared(part)
+		one := r.compared(part)
 		if one.column == nil || len(one.values) == 0 { // it is not understood
 			return term{}, false
 		}
@@ -94,12 +94,12 @@ func (t *relation) alternatives(parts []string) (all term, ok bool) {
 }
 
 // compared reads one comparison, as PostgreSQL prints it. The term has no column if it is not understood.
-func (t *relation) compared(sql string) term {
+func (r *relation) compared(sql string) term {
 	m := comparison.FindStringSubmatch(sql)
 	if m == nil {
 		return term{}
 	}
-	c := t.column(unquoted(m[2]))
+	c := r.column(unquoted(m[2]))
 	if c == nil {
 		return term{}
 	}

@@ -27,11 +27,11 @@ const (
 // These are any rows, not the newest. It returns at most documentRows values, and none above maxValue. Those of a bytea are its raw bytes.
 type sampler func(c *column, rows int) []string
 
-// sampler returns a sampler of the table. Each call runs a query with ctx and conn. A failure sets t.readErr, and all later calls return no
+// sampler returns a sampler of the table. Each call runs a query with ctx and conn. A failure sets r.readErr, and all later calls return no
 // values.
-func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
+func (r *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 	return func(c *column, limit int) (values []string) {
-		if t.readErr != nil {
+		if r.readErr != nil {
 			return nil
 		}
 		value := outboxsql.Column(c.Name)
@@ -39,8 +39,8 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 			value += `::text COLLATE "C"`
 		}
 		sql := fmt.Sprintf(`SELECT v FROM (SELECT %s AS v FROM %s AS t LIMIT %d) s WHERE octet_length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
-			value, outboxsql.Quote(t.Name), limit, maxValue, documentRows)
-		t.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+			value, outboxsql.Quote(r.Name), limit, maxValue, documentRows)
+		r.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			v := stray.Replace(row[0].Data)
 			if c.Type == "bytea" {
 				v, _ = hex.AppendDecode(nil, v[len(`\x`):]) // as PostgreSQL has written it

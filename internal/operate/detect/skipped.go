@@ -23,12 +23,12 @@ const notOutbox = "nothing shows that its rows are meant to be published"
 type checklist struct{ known, missing []string }
 
 // need returns the column for a key, or the placeholder if none was recognized.
-func (l *checklist) need(column, key string) string {
+func (c *checklist) need(column, key string) string {
 	if column == "" {
-		l.missing = append(l.missing, key)
+		c.missing = append(c.missing, key)
 		return unknownColumn
 	}
-	l.known = append(l.known, column)
+	c.known = append(c.known, column)
 	return column
 }
 
@@ -84,8 +84,8 @@ func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
 	g.setFeature(c, f)
 }
 
-func (t *relation) columnNames() (names []string) {
-	for _, c := range t.columns {
+func (r *relation) columnNames() (names []string) {
+	for _, c := range r.columns {
 		names = append(names, c.Name)
 	}
 	return names

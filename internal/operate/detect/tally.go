@@ -25,10 +25,10 @@ type group struct {
 }
 
 // hasSent reports whether a row has a time of publication, and shows no failure.
-func (r group) hasSent() bool { return r.clean > 0 }
+func (g group) hasSent() bool { return g.clean > 0 }
 
 // hasUntimed reports whether a row lacks a time of publication.
-func (r group) hasUntimed() bool { return r.timed < r.rows }
+func (g group) hasUntimed() bool { return g.timed < g.rows }
 
 // tally groups the sampled rows that meet a condition by an expression, the most frequent first. at is the time of publication, or nil.
 // by and where are SQL in which the table is t. where is applied after the sample is taken. Without at, timed and clean are 0.
@@ -38,20 +38,20 @@ func (r group) hasUntimed() bool { return r.timed < r.rows }
 type tally func(by, where string, at *column) []group
 
 // tally returns a tally whose sample is labelRows rows: the newest if the table has a unique counter, and otherwise any.
-// Each call runs a query with ctx and conn. A failure sets t.readErr, and all later calls return no groups.
-func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
-	rows := "SELECT * FROM " + outboxsql.Quote(t.Name)
-	if c := t.find(func(c *column) bool { return c.isCounter() && c.Unique }); c != nil {
+// Each call runs a query with ctx and conn. A failure sets r.readErr, and all later calls return no groups.
+func (r *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
+	rows := "SELECT * FROM " + outboxsql.Quote(r.Name)
+	if c := r.find(func(c *column) bool { return c.isCounter() && c.Unique }); c != nil {
 		rows += " AS t ORDER BY " + outboxsql.Column(c.Name) + " DESC"
 	}
 	return func(by, where string, at *column) (groups []group) {
-		if t.readErr != nil {
+		if r.readErr != nil {
 			return nil
 		}
 		sql := fmt.Sprintf(`SELECT v, count(*), count(*) FILTER (WHERE timed), count(*) FILTER (WHERE failed), count(*) FILTER (WHERE timed AND NOT failed)
  FROM (SELECT left((%s)::text, 200) AS v, %s IS NOT NULL AS timed, (%s) IS TRUE AS failed FROM (%s LIMIT %d) AS t WHERE %s) AS s
- GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, outboxsql.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
-		t.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+ GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, outboxsql.Column(at.name()), r.failed(), rows, labelRows, where, documentRows)
+		r.readErr = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			g := group{value: event.Null}
 			if row[0].Data != nil {
 				g.value = string(row[0].Data)
@@ -67,9 +67,9 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 
 // failed returns the condition that a row shows a failed attempt.
 // It can be NULL, and has no parentheses around its ORs, so write (…) IS TRUE or (…) IS NOT TRUE.
-func (t *relation) failed() string {
+func (r *relation) failed() string {
 	signs := []string{"false"}
-	for _, c := range t.columns {
+	for _, c := range r.columns {
 		if c.matches(limitName) {
 			continue
 		}

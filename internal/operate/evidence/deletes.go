@@ -21,13 +21,13 @@ type Turnover struct {
 }
 
 // Hint returns why the application may delete its rows at once, or "".
-func (o Turnover) Hint() string {
+func (t Turnover) Hint() string {
 	switch {
-	case o.HasRows, o.Updated > 0:
+	case t.HasRows, t.Updated > 0:
 		return ""
-	case o.Inserted > 0 && o.Deleted > 0:
-		return fmt.Sprintf("the table is empty after %s, and no row was ever updated", units.Count(o.Inserted, "insert", "inserts"))
-	case o.Debezium:
+	case t.Inserted > 0 && t.Deleted > 0:
+		return fmt.Sprintf("the table is empty after %s, and no row was ever updated", units.Count(t.Inserted, "insert", "inserts"))
+	case t.Debezium:
 		return "the table is empty, and has the columns of Debezium's outbox"
 	}
 	return ""

@@ -70,21 +70,21 @@ func (t *tracing) conclude(ctx context.Context, found *outboxEvents, p *pass, at
 }
 
 // concludeUnstored sets the state of a row that the whole stream lacks. Unlike locate, it does not wait for the bridge.
-func (x *explaining) concludeUnstored(ctx context.Context, at progress) error {
-	if x.excluded {
-		x.concludeExcluded()
+func (e *explaining) concludeUnstored(ctx context.Context, at progress) error {
+	if e.excluded {
+		e.concludeExcluded()
 		return nil
 	}
-	known, err := x.findDoneBefore(ctx)
+	known, err := e.findDoneBefore(ctx)
 	if err != nil || known {
 		return err
 	}
-	if x.Source.Polls() {
-		return x.concludePolled(ctx)
+	if e.Source.Polls() {
+		return e.concludePolled(ctx)
 	}
-	x.conclude(at.server, at.confirmed)
-	if x.out.State == StateWaiting && at.running() && x.state.First > 1 {
-		x.out.State, x.out.Detail = StateUnknown, "it is not published yet, or was removed from stream "+x.out.Stream
+	e.conclude(at.server, at.confirmed)
+	if e.out.State == StateWaiting && at.running() && e.state.First > 1 {
+		e.out.State, e.out.Detail = StateUnknown, "it is not published yet, or was removed from stream "+e.out.Stream
 	}
-	return x.correctFromRecords(ctx)
+	return e.correctFromRecords(ctx)
 }

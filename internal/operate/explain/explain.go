@@ -170,85 +170,85 @@ func newExplaining(src *source.Source, sql *pgx.Conn, o *source.Outbox) *explain
 
 // read reads the row and builds its message, as for publishing. If the table lacks the row, or has only another that reuses its id, InTable stays
 // false, and that is no error.
-func (x *explaining) read(ctx context.Context) error {
-	if err := x.openStream(ctx); err != nil {
+func (e *explaining) read(ctx context.Context) error {
+	if err := e.openStream(ctx); err != nil {
 		return err
 	}
-	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec().Within(x.maxPayload()), []byte(x.out.ID), x.key)
+	row, err := outboxsql.One(ctx, e.sql, e.outbox.Spec().Within(e.maxPayload()), []byte(e.out.ID), e.key)
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
 			return &exitcode.Error{
-				Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid id for %s: %s", x.out.ID, x.out.Table, pg.Message),
-				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(x.out.ID),
+				Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid id for %s: %s", e.out.ID, e.out.Table, pg.Message),
+				Hint: "give the id of the outbox row (outboxes[].columns.id); " + AggregateHint(e.out.ID),
 			}
 		case pg.Code == pgerr.InsufficientPrivilege:
 			const seeEveryRow = "if the table has row security, the role must see every row"
-			hint := cmp.Or(privilege.Advice(ctx, x.sql.PgConn(), x.out.Table), seeEveryRow)
+			hint := cmp.Or(privilege.Advice(ctx, e.sql.PgConn(), e.out.Table), seeEveryRow)
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 		}
 	}
 	if err != nil || row.Values == nil {
 		return err
 	}
-	if x.isOtherRow(ctx, row) {
+	if e.isOtherRow(ctx, row) {
 		return nil
 	}
-	return x.build(ctx, row)
+	return e.build(ctx, row)
 }
 
 // take notes what the table says about the row.
-func (x *explaining) take(row outboxsql.Row, ev event.Event) {
-	x.marked, x.pending = row.Done, row.Unpublished
-	x.excluded, x.dueAt = !row.Ours, row.NotBefore
-	x.event = ev
-	x.out.InTable, x.out.ID = true, string(ev.ID)
-	x.out.MsgID = string(event.AppendMsgID(nil, x.Source.Config.Source.Name, x.out.Table, ev.Key, ""))
+func (e *explaining) take(row outboxsql.Row, ev event.Event) {
+	e.marked, e.pending = row.Done, row.Unpublished
+	e.excluded, e.dueAt = !row.Ours, row.NotBefore
+	e.event = ev
+	e.out.InTable, e.out.ID = true, string(ev.ID)
+	e.out.MsgID = string(event.AppendMsgID(nil, e.Source.Config.Source.Name, e.out.Table, ev.Key, ""))
 }
 
 // build makes the message of a row of the table.
-func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
-	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values, Omitted: row.Omitted})
-	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true
-	x.take(row, r.Event)
-	if x.excluded {
-		x.out.Refused = "outboxes[].only excludes the row"
+func (e *explaining) build(ctx context.Context, row outboxsql.Row) error {
+	r := new(inflight.Pool).Row(inflight.Record{Outbox: e.outbox, Binding: row.Binding, Values: row.Values, Omitted: row.Omitted})
+	r.Pub.Stream, r.Pub.OutOfOrder = e.stream, true
+	e.take(row, r.Event)
+	if e.excluded {
+		e.out.Refused = "outboxes[].only excludes the row"
 		return nil
 	}
-	return x.buildMessage(ctx, r)
+	return e.buildMessage(ctx, r)
 }
 
 // buildMessage sets Message, Left and Refused. A row that cannot be published is no error, and may have both a Message and Refused.
-func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
-	builder := inflight.Builder{LookUp: x.lookUp, MaxPayload: x.maxPayload()}
+func (e *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
+	builder := inflight.Builder{LookUp: e.lookUp, MaxPayload: e.maxPayload()}
 	if err := builder.Build(ctx, []*inflight.Row{r}); err != nil {
 		return err
 	}
 	if r.Unpublishable != nil {
-		x.out.Refused = parking.Readable(r.Unpublishable.Error())
+		e.out.Refused = parking.Readable(r.Unpublishable.Error())
 		limit, isLimit := errors.AsType[*publish.LimitError](r.Unpublishable)
-		x.out.ExceedsLimit = isLimit && limit.Limit > 0
+		e.out.ExceedsLimit = isLimit && limit.Limit > 0
 	}
 	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) && r.Pub.Msg.Subject != "" {
-		x.out.Message = &r.Pub.Msg
+		e.out.Message = &r.Pub.Msg
 	}
 	if r.Pub.First != nil {
-		x.out.Left = r.Pub.First.Subject
+		e.out.Left = r.Pub.First.Subject
 	}
 	return nil
 }
 
 // maxPayload returns max_payload of the NATS server, or its default if there is no connection.
-func (x *explaining) maxPayload() int {
-	if x.conn == nil {
+func (e *explaining) maxPayload() int {
+	if e.conn == nil {
 		return 1 << 20
 	}
-	return x.conn.MaxPayload()
+	return e.conn.MaxPayload()
 }
 
 // openStream reads the limits of the stream. If there is no stream, findCopies reports that.
-func (x *explaining) openStream(ctx context.Context) (err error) {
-	x.stream, err = x.conn.OpenStream(ctx, x.out.Stream, []string{x.outbox.Route.Subjects()})
+func (e *explaining) openStream(ctx context.Context) (err error) {
+	e.stream, err = e.conn.OpenStream(ctx, e.out.Stream, []string{e.outbox.Route.Subjects()})
 	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
 		return nil
 	}
@@ -256,14 +256,14 @@ func (x *explaining) openStream(ctx context.Context) (err error) {
 }
 
 // lookUp looks up where the row's feature is and was.
-func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) (int, error) {
-	x.out.LookedUp = true
-	places := *x.outbox.Places // a copy, because the console explains several rows at once
-	places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.maxPayload())
+func (e *explaining) lookUp(ctx context.Context, rows []*lookup.Row) (int, error) {
+	e.out.LookedUp = true
+	places := *e.outbox.Places // a copy, because the console explains several rows at once
+	places.MaxBytes = e.outbox.GeometryLimit(e.stream, e.maxPayload())
 	for _, r := range rows {
 		r.Table = &places
 	}
-	l, err := lookup.New(x.Source.Config.Postgres.Lookup(), x.Source.Config.Postgres.LookupURL, x.Source.Config.Login, x.Source.Log)
+	l, err := lookup.New(e.Source.Config.Postgres.Lookup(), e.Source.Config.Postgres.LookupURL, e.Source.Config.Login, e.Source.Log)
 	if err != nil {
 		return 0, err
 	}

@@ -10,38 +10,38 @@ import (
 )
 
 // follow adds what the consumers have made of the row's message.
-func (x *Explanation) follow(ctx context.Context, r *consumers.Reader, conn *publish.Conn, msgID string) {
-	if err := x.findLeft(ctx, conn, r.Source.Outbox(x.Table), msgID); err != nil {
-		x.Notes = append(x.Notes, "cannot search for a left message: "+err.Error())
+func (e *Explanation) follow(ctx context.Context, r *consumers.Reader, conn *publish.Conn, msgID string) {
+	if err := e.findLeft(ctx, conn, r.Source.Outbox(e.Table), msgID); err != nil {
+		e.Notes = append(e.Notes, "cannot search for a left message: "+err.Error())
 	}
-	if e, ok := x.consumed(msgID); ok {
-		fates, unseen := r.Follow(ctx, conn, x.Stream, []consumers.Event{e})
-		x.Consumers, x.Unseen = fates[0], unseen
+	if found, ok := e.consumed(msgID); ok {
+		fates, unseen := r.Follow(ctx, conn, e.Stream, []consumers.Event{found})
+		e.Consumers, e.Unseen = fates[0], unseen
 	}
 }
 
 // consumed returns the message that consumers are asked about: see followed. ok is false if no consumer can have got the row.
-func (x *Explanation) consumed(msgID string) (e consumers.Event, ok bool) {
-	if len(x.Copies) == 0 {
-		mayBeSent := x.State == StateGone || x.State == StateNotSearched
-		e = consumers.Event{ID: cmp.Or(msgID, x.MsgID), NotSearched: x.State == StateNotSearched}
-		return e, mayBeSent && e.ID != ""
+func (e *Explanation) consumed(msgID string) (found consumers.Event, ok bool) {
+	if len(e.Copies) == 0 {
+		mayBeSent := e.State == StateGone || e.State == StateNotSearched
+		found = consumers.Event{ID: cmp.Or(msgID, e.MsgID), NotSearched: e.State == StateNotSearched}
+		return found, mayBeSent && found.ID != ""
 	}
-	e = consumerEvent(x.followed(msgID))
-	if x.StoredLeft != nil {
-		e.Left = new(consumerEvent(x.StoredLeft))
+	found = consumerEvent(e.followed(msgID))
+	if e.StoredLeft != nil {
+		found.Left = new(consumerEvent(e.StoredLeft))
 	}
-	return e, true
+	return found, true
 }
 
 // followed returns the copy with msgID, which may be "", or else the row's first. For a key of a published table, it is the newest.
 // Copies must not be empty.
-func (x *Explanation) followed(msgID string) *publish.Message {
-	m := x.Copies[0]
-	if i := slices.IndexFunc(x.Copies, func(c *publish.Message) bool { return c.MsgID() == msgID }); i >= 0 {
-		m = x.Copies[i]
-	} else if x.IsKey {
-		m = slices.MaxFunc(x.Copies, func(a, b *publish.Message) int { return cmp.Compare(a.Seq, b.Seq) })
+func (e *Explanation) followed(msgID string) *publish.Message {
+	m := e.Copies[0]
+	if i := slices.IndexFunc(e.Copies, func(c *publish.Message) bool { return c.MsgID() == msgID }); i >= 0 {
+		m = e.Copies[i]
+	} else if e.IsKey {
+		m = slices.MaxFunc(e.Copies, func(a, b *publish.Message) int { return cmp.Compare(a.Seq, b.Seq) })
 	}
 	return m
 }

@@ -26,22 +26,22 @@ import (
 const shownChanges = 10
 
 // explainKey explains a row of a published table. Unlike an outbox row it has many messages, so a parked change takes precedence.
-func (x *explaining) explainKey(ctx context.Context) error {
-	out := x.out
+func (e *explaining) explainKey(ctx context.Context) error {
+	out := e.out
 	out.IsKey = true
-	ledger, err := records.Of(x.Source, x.conn).ReadLedger(ctx)
+	ledger, err := records.Of(e.Source, e.conn).ReadLedger(ctx)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := x.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
+	if err := e.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
 		return err
 	}
 
-	if err := x.findParkedChange(ctx); err != nil {
+	if err := e.findParkedChange(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	x.blocked = out.Parked != nil
-	newest, err := x.findChanges(ctx)
+	e.blocked = out.Parked != nil
+	newest, err := e.findChanges(ctx)
 	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
 		out.Notes = append(out.Notes, "there is no stream "+out.Stream)
 	} else if err != nil {
@@ -63,47 +63,47 @@ func (x *explaining) explainKey(ctx context.Context) error {
 		out.Detail = "stream " + out.Stream + " has no message about this key: it is not published yet, was never copied (slot.snapshot: skip), " +
 			"or its messages were removed; tidegate snapshot " + out.Table + " publishes every row"
 	default:
-		x.conclude(nil, false)
+		e.conclude(nil, false)
 	}
 	return nil
 }
 
 // readKey looks for the row in its table, and spells its key as messages do. geometry is the column that the checkpoint records, or "".
 // A table that cannot be published gets a note, and a malformed key is a usage error. A missing row leaves InTable false.
-func (x *explaining) readKey(ctx context.Context, geometry string) error {
-	t := *x.outbox.Changes // a copy, because the console explains several rows at once
+func (e *explaining) readKey(ctx context.Context, geometry string) error {
+	t := *e.outbox.Changes // a copy, because the console explains several rows at once
 	t.Geometry = cmp.Or(t.Geometry, geometry)
-	shape, err := x.Source.ReadShape(ctx, x.sql, &t)
+	shape, err := e.Source.ReadShape(ctx, e.sql, &t)
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
-		x.out.Notes = append(x.out.Notes, "the table was not searched: "+err.Error())
+		e.out.Notes = append(e.out.Notes, "the table was not searched: "+err.Error())
 		return nil
 	} else if err != nil {
 		return err
 	}
 	invalid := &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid key for %s", x.out.ID, x.out.Table),
+		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid key for %s", e.out.ID, e.out.Table),
 		Hint: "write it as the header Tidegate-Aggregate-Id does: 42, or {7,north} for several columns",
 	}
-	key := []string{x.out.ID}
-	if len(shape.Key) > 1 && (x.sql.QueryRow(ctx, "SELECT $1::text::text[]", x.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
+	key := []string{e.out.ID}
+	if len(shape.Key) > 1 && (e.sql.QueryRow(ctx, "SELECT $1::text::text[]", e.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
 		return invalid
 	}
-	chunk, err := catalog.ReadChunk(ctx, x.sql, catalog.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
+	chunk, err := catalog.ReadChunk(ctx, e.sql, catalog.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && strings.HasPrefix(pg.Code, "22") {
 		return invalid
 	}
 	if err == nil && len(chunk.Rows) > 0 {
-		x.out.InTable, x.out.ID = true, string(shape.AppendKey(nil, chunk.Rows[0]))
+		e.out.InTable, e.out.ID = true, string(shape.AppendKey(nil, chunk.Rows[0]))
 	} else if err == nil && len(shape.Only) > 0 {
-		x.out.Notes = append(x.out.Notes, "only the rows that tables[].only selects were searched")
+		e.out.Notes = append(e.out.Notes, "only the rows that tables[].only selects were searched")
 	}
 	return err
 }
 
 // findChanges lists the last messages about the key, and returns the newest. The TRUNCATE that has removed the row is one of them.
-// The list is x.out.Copies, the oldest first. newest is nil if there is none. A missing stream is a *publish.LostError.
-func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, err error) {
-	stream, err := x.conn.OpenStream(ctx, x.out.Stream, x.outbox.Filters())
+// The list is e.out.Copies, the oldest first. newest is nil if there is none. A missing stream is a *publish.LostError.
+func (e *explaining) findChanges(ctx context.Context) (newest *publish.Message, err error) {
+	stream, err := e.conn.OpenStream(ctx, e.out.Stream, e.outbox.Filters())
 	if err != nil {
 		return nil, err
 	}
@@ -112,38 +112,38 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 		return nil, err
 	}
 	exists := false
-	for m, err := range stream.Read(ctx, x.searchAfter(state), state.Last) {
+	for m, err := range stream.Read(ctx, e.searchAfter(state), state.Last) {
 		if err != nil {
 			return nil, err
 		}
-		if _, ok := missing.RowMessageID(m, x.Source.Config.Source.Name, x.out.Table); !ok {
+		if _, ok := missing.RowMessageID(m, e.Source.Config.Source.Name, e.out.Table); !ok {
 			continue
 		}
 		action := changes.Action(m.Header.Get(event.HeaderEventType))
 		_, key, _ := m.Aggregate()
-		changesRow := key == x.out.ID && !action.IsMarker()
+		changesRow := key == e.out.ID && !action.IsMarker()
 		truncatesRow := exists && action == changes.Truncated
 		if changesRow || truncatesRow {
 			newest, exists = m, action != changes.Removed && action != changes.Truncated
-			x.out.Copies = append(x.out.Copies[max(0, len(x.out.Copies)+1-shownChanges):], m)
+			e.out.Copies = append(e.out.Copies[max(0, len(e.out.Copies)+1-shownChanges):], m)
 		}
 	}
 	return newest, nil
 }
 
 // findParkedChange sets Parked to the earliest unresolved change of the key, if there is one. Each discarded change gets a note.
-func (x *explaining) findParkedChange(ctx context.Context) error {
-	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
+func (e *explaining) findParkedChange(ctx context.Context) error {
+	rows, err := parking.List(ctx, e.conn, e.Source.Config.Source.Name)
 	if err != nil {
 		return err
 	}
 	for _, r := range slices.Backward(rows) {
 		switch {
-		case r.Table != x.out.Table || !r.HasAggregateID(x.out.ID):
+		case r.Table != e.out.Table || !r.HasAggregateID(e.out.ID):
 		case r.State.Unresolved():
-			x.out.Parked = r
+			e.out.Parked = r
 		case r.State == parking.Discarded:
-			x.out.Notes = append(x.out.Notes, fmt.Sprintf("a change of this key was discarded: tidegate parked show %d", r.Queue))
+			e.out.Notes = append(e.out.Notes, fmt.Sprintf("a change of this key was discarded: tidegate parked show %d", r.Queue))
 		}
 	}
 	return nil

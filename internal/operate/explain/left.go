@@ -16,19 +16,19 @@ const leftSearch = 20_000
 func leftID(m *publish.Message) string { return event.OwnMsgID(m.MsgID()) + event.LeftMark }
 
 // findLeft sets StoredLeft. Only the stream knows its subject, because the previous place may have come from the WAL. msgID is as in followed.
-func (x *Explanation) findLeft(ctx context.Context, conn *publish.Conn, o *source.Outbox, msgID string) error {
-	if len(x.Copies) == 0 || !o.RoutesByPlace() {
+func (e *Explanation) findLeft(ctx context.Context, conn *publish.Conn, o *source.Outbox, msgID string) error {
+	if len(e.Copies) == 0 || !o.RoutesByPlace() {
 		return nil
 	}
-	stream, err := conn.OpenStream(ctx, x.Stream, []string{">"})
+	stream, err := conn.OpenStream(ctx, e.Stream, []string{">"})
 	if err != nil {
 		return err
 	}
 	stream.ReadOnly([]string{">"})
 
-	own := x.followed(msgID)
+	own := e.followed(msgID)
 	id, span := leftID(own), uint64(leftSearch)
-	if isUnpublished(x.Parked) {
+	if isUnpublished(e.Parked) {
 		span = blockedSearch
 	}
 	for m, err := range stream.Read(ctx, own.Seq-min(own.Seq, span), own.Seq) {
@@ -36,17 +36,17 @@ func (x *Explanation) findLeft(ctx context.Context, conn *publish.Conn, o *sourc
 			return err
 		}
 		if event.OwnMsgID(m.MsgID()) == id {
-			x.StoredLeft = m
+			e.StoredLeft = m
 		}
 	}
 	return nil
 }
 
 // Stored returns Copies with StoredLeft, in the order of the stream.
-func (x *Explanation) Stored() []*publish.Message {
-	if x.StoredLeft == nil {
-		return x.Copies
+func (e *Explanation) Stored() []*publish.Message {
+	if e.StoredLeft == nil {
+		return e.Copies
 	}
-	next := slices.IndexFunc(x.Copies, func(m *publish.Message) bool { return m.Seq > x.StoredLeft.Seq })
-	return slices.Insert(slices.Clone(x.Copies), max(next, 0), x.StoredLeft)
+	next := slices.IndexFunc(e.Copies, func(m *publish.Message) bool { return m.Seq > e.StoredLeft.Seq })
+	return slices.Insert(slices.Clone(e.Copies), max(next, 0), e.StoredLeft)
 }

@@ -20,31 +20,31 @@ import (
 
 // locate determines where the row is. The stream takes precedence over the parked rows. If neither has the row, locate waits a
 // few seconds for a running bridge that may be about to publish it.
-func (x *explaining) locate(ctx context.Context) error {
-	x.as, _ = records.Of(x.Source, x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
-	if x.Source.Polls() {
-		defer x.noteDue()
-		return x.locatePolled(ctx)
+func (e *explaining) locate(ctx context.Context) error {
+	e.as, _ = records.Of(e.Source, e.conn).CurrentIDs(ctx, e.sql, e.outbox) // findParked notes a bucket that cannot be read
+	if e.Source.Polls() {
+		defer e.noteDue()
+		return e.locatePolled(ctx)
 	}
-	afterCommit, err := outboxsql.InsertLSN(ctx, x.sql)
+	afterCommit, err := outboxsql.InsertLSN(ctx, e.sql)
 	if err != nil {
 		return err
 	}
 	for began := time.Now(); ; {
-		srv, err := slot.Inspect(ctx, x.sql, x.Source.Slot) // read before the stream is searched, which then has every row that was confirmed
+		srv, err := slot.Inspect(ctx, e.sql, e.Source.Slot) // read before the stream is searched, which then has every row that was confirmed
 		if err != nil {
 			return err
 		}
-		known, err := x.find(ctx)
+		known, err := e.find(ctx)
 		if err != nil || known {
 			return err
 		}
 		confirmed := srv.Slot != nil && srv.Slot.Confirmed >= afterCommit
 		bridgeRuns := srv.Slot != nil && srv.Slot.ActivePID != 0
-		mayStillArrive := x.out.InTable && !confirmed && bridgeRuns
+		mayStillArrive := e.out.InTable && !confirmed && bridgeRuns
 		if !mayStillArrive || time.Since(began) >= confirmTimeout {
-			x.conclude(srv, confirmed)
-			return x.correctFromRecords(ctx)
+			e.conclude(srv, confirmed)
+			return e.correctFromRecords(ctx)
 		}
 		if err := retry.Sleep(ctx, confirmInterval); err != nil {
 			return err
@@ -53,29 +53,29 @@ func (x *explaining) locate(ctx context.Context) error {
 }
 
 // locatePolled determines where a row of a polling source is. It does not wait, because the table shows whether the row is published.
-func (x *explaining) locatePolled(ctx context.Context) error {
-	known, err := x.find(ctx)
+func (e *explaining) locatePolled(ctx context.Context) error {
+	known, err := e.find(ctx)
 	if err != nil || known {
 		return err
 	}
-	return x.concludePolled(ctx)
+	return e.concludePolled(ctx)
 }
 
 const pendingDetail = "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
 
 // concludePolled sets the state of a polled row that is neither in the stream nor parked, from its mark.
-func (x *explaining) concludePolled(ctx context.Context) error {
+func (e *explaining) concludePolled(ctx context.Context) error {
 	switch {
-	case !x.out.InTable:
-		x.conclude(nil, false)
-	case x.marked:
-		x.out.State = StateGone
-		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand or by another relay"
-		return x.correctFromRecords(ctx)
-	case !x.pending:
-		x.out.State, x.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
+	case !e.out.InTable:
+		e.conclude(nil, false)
+	case e.marked:
+		e.out.State = StateGone
+		e.out.Detail = "it is marked as published, but stream " + e.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand or by another relay"
+		return e.correctFromRecords(ctx)
+	case !e.pending:
+		e.out.State, e.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
 	default:
-		x.out.State, x.out.Detail = StateWaiting, pendingDetail
+		e.out.State, e.out.Detail = StateWaiting, pendingDetail
 	}
 	return nil
 }
@@ -88,37 +88,37 @@ const (
 // find looks for the row among the parked rows, and then in the stream. A released row moves that way, so it cannot slip through. known means that
 // the state is set: the row is stored, parked, excluded, or was done before the takeover. locate calls it repeatedly, so each call replaces the
 // notes.
-func (x *explaining) find(ctx context.Context) (known bool, err error) {
-	x.out.Notes = nil
-	if err := x.findParked(ctx); err != nil {
+func (e *explaining) find(ctx context.Context) (known bool, err error) {
+	e.out.Notes = nil
+	if err := e.findParked(ctx); err != nil {
 		return false, err
 	}
-	if err := x.findCopies(ctx); err != nil {
+	if err := e.findCopies(ctx); err != nil {
 		return false, err
 	}
-	if x.out.concludeFromFinds() {
+	if e.out.concludeFromFinds() {
 		return true, nil
 	}
-	if x.excluded {
-		x.concludeExcluded()
+	if e.excluded {
+		e.concludeExcluded()
 		return true, nil
 	}
-	return x.findDoneBefore(ctx)
+	return e.findDoneBefore(ctx)
 }
 
 // concludeFromFinds sets the state of a row that has a message or is parked, and reports whether it has done so.
-func (x *Explanation) concludeFromFinds() bool {
+func (e *Explanation) concludeFromFinds() bool {
 	switch {
-	case len(x.Copies) > 0:
-		first := x.Copies[0]
-		x.MsgID = first.MsgID()
-		x.State = StatePublished
-		x.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
-	case x.Parked != nil:
-		x.State = string(x.Parked.State)
-		x.Detail = parking.Readable(x.Parked.Reason)
-		if x.Parked.State == parking.Waiting {
-			x.Detail = "it waits behind a parked row of its aggregate"
+	case len(e.Copies) > 0:
+		first := e.Copies[0]
+		e.MsgID = first.MsgID()
+		e.State = StatePublished
+		e.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
+	case e.Parked != nil:
+		e.State = string(e.Parked.State)
+		e.Detail = parking.Readable(e.Parked.Reason)
+		if e.Parked.State == parking.Waiting {
+			e.Detail = "it waits behind a parked row of its aggregate"
 		}
 	default:
 		return false
@@ -126,60 +126,60 @@ func (x *Explanation) concludeFromFinds() bool {
 	return true
 }
 
-func (x *explaining) concludeExcluded() {
-	x.out.State, x.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+x.out.Stream+" does not have it"
+func (e *explaining) concludeExcluded() {
+	e.out.State, e.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+e.out.Stream+" does not have it"
 }
 
 // findCopies searches the row's present subject, and then the whole stream: the feature may have moved, the template may have changed,
 // or the server may map subjects. Repeated searches only read what was stored since the last one. Redeliveries count if the
 // stream has no other message of the row.
-func (x *explaining) findCopies(ctx context.Context) error {
+func (e *explaining) findCopies(ctx context.Context) error {
 	subjects := []string{">"}
-	if x.out.Message != nil && !x.blocked {
-		subjects = append([]string{x.out.Message.Subject}, subjects...)
+	if e.out.Message != nil && !e.blocked {
+		subjects = append([]string{e.out.Message.Subject}, subjects...)
 	}
 	for _, subject := range subjects {
-		err := x.search(ctx, subject)
+		err := e.search(ctx, subject)
 		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
-			x.out.Notes = append(x.out.Notes, "there is no stream "+x.out.Stream)
+			e.out.Notes = append(e.out.Notes, "there is no stream "+e.out.Stream)
 			return nil
 		}
-		if err != nil || len(x.out.Copies) > 0 {
+		if err != nil || len(e.out.Copies) > 0 {
 			return errorpolicy.FromNATS(err)
 		}
-		x.seen[subject] = x.state.Last
+		e.seen[subject] = e.state.Last
 	}
-	x.out.Copies = x.redelivered
+	e.out.Copies = e.redelivered
 	return nil
 }
 
 // search looks for the row's messages under a subject, which may have wildcards.
-// It replaces x.out.Copies, x.redelivered and x.state, and skips the sequences up to x.seen[subject].
+// It replaces e.out.Copies, e.redelivered and e.state, and skips the sequences up to e.seen[subject].
 // A missing stream is a *publish.LostError.
-func (x *explaining) search(ctx context.Context, subject string) error {
-	x.out.Copies, x.state = nil, publish.State{}
-	x.redelivered = nil
-	stream, err := x.conn.OpenStream(ctx, x.out.Stream, []string{subject})
+func (e *explaining) search(ctx context.Context, subject string) error {
+	e.out.Copies, e.state = nil, publish.State{}
+	e.redelivered = nil
+	stream, err := e.conn.OpenStream(ctx, e.out.Stream, []string{subject})
 	if err != nil {
 		return err
 	}
 	stream.ReadOnly([]string{subject})
-	if x.state, err = stream.Info(ctx); err != nil {
+	if e.state, err = stream.Info(ctx); err != nil {
 		return err
 	}
-	after := x.seen[subject]
-	if after > x.state.Last { // the stream was deleted and created again
+	after := e.seen[subject]
+	if after > e.state.Last { // the stream was deleted and created again
 		after = 0
 	}
-	for m, err := range stream.Read(ctx, max(after, x.searchAfter(x.state)), x.state.Last) {
+	for m, err := range stream.Read(ctx, max(after, e.searchAfter(e.state)), e.state.Last) {
 		if err != nil {
 			return err
 		}
-		switch isCopy, isRedelivery := x.match(m); {
+		switch isCopy, isRedelivery := e.match(m); {
 		case isCopy:
-			x.out.Copies = append(x.out.Copies, m)
+			e.out.Copies = append(e.out.Copies, m)
 		case isRedelivery:
-			x.redelivered = append(x.redelivered, m)
+			e.redelivered = append(e.redelivered, m)
 		}
 	}
 	return nil
@@ -189,12 +189,12 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 const blockedSearch = 500
 
 // searchAfter returns the stream sequence after which a search begins. It adds a note if that leaves messages out.
-func (x *explaining) searchAfter(state publish.State) uint64 {
-	if !x.blocked || state.Messages <= blockedSearch {
+func (e *explaining) searchAfter(state publish.State) uint64 {
+	if !e.blocked || state.Messages <= blockedSearch {
 		return max(state.First, 1) - 1
 	}
 	after := state.Last - blockedSearch
-	x.out.Notes = append(x.out.Notes, fmt.Sprintf("stream %s was searched only from sequence %d on", x.out.Stream, after+1))
+	e.out.Notes = append(e.out.Notes, fmt.Sprintf("stream %s was searched only from sequence %d on", e.out.Stream, after+1))
 	return after
 }
 
@@ -202,53 +202,53 @@ func (x *explaining) searchAfter(state publish.State) uint64 {
 func isUnpublished(r *parking.Row) bool { return r != nil && r.State.Unresolved() && r.Run == "" }
 
 // blocksAggregate reports whether r is an unpublished row of the same aggregate.
-func (x *explaining) blocksAggregate(r *parking.Row) bool {
-	key := event.AggregateKey(nil, x.out.Table, x.event.AggregateType, x.event.AggregateID)
+func (e *explaining) blocksAggregate(r *parking.Row) bool {
+	key := event.AggregateKey(nil, e.out.Table, e.event.AggregateType, e.event.AggregateID)
 	return isUnpublished(r) && r.Aggregate == parking.AggregateOf(key)
 }
 
 // match reports whether m is the row's own message, or a redelivery of it. If the row is not in its table, only its id is known, which other
 // rows may have had too. A message whose id the user has named is a copy, also that for the place that a feature has left.
-func (x *explaining) match(m *publish.Message) (isCopy, isRedelivery bool) {
-	if x.msgID != "" && m.MsgID() == x.msgID {
+func (e *explaining) match(m *publish.Message) (isCopy, isRedelivery bool) {
+	if e.msgID != "" && m.MsgID() == e.msgID {
 		return true, false
 	}
-	id, ok := missing.RowMessageID(m, x.Source.Config.Source.Name, x.out.Table)
-	namesRow := ok && event.KeyID(id.Key) == x.out.ID && !x.isOtherKey(id.Key)
-	isOfRow := namesRow && (x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
+	id, ok := missing.RowMessageID(m, e.Source.Config.Source.Name, e.out.Table)
+	namesRow := ok && event.KeyID(id.Key) == e.out.ID && !e.isOtherKey(id.Key)
+	isOfRow := namesRow && (e.event.Key == nil || e.as.IsOf(m, id.Key, &e.event))
 	return isOfRow && id.Run == "", isOfRow && id.Run != ""
 }
 
 // isOtherKey reports whether a key differs from that in the message id of a row that is not in its table.
-func (x *explaining) isOtherKey(key string) bool {
-	return x.key != "" && !x.out.InTable && key != x.key
+func (e *explaining) isOtherKey(key string) bool {
+	return e.key != "" && !e.out.InTable && key != e.key
 }
 
-// findParked looks for the row in the bucket of parked rows. It sets x.out.Parked, which may be nil, and x.blocked, which shortens the search of
+// findParked looks for the row in the bucket of parked rows. It sets e.out.Parked, which may be nil, and e.blocked, which shortens the search of
 // the stream. An unreadable bucket or an ambiguous id is a note, and no error.
-func (x *explaining) findParked(ctx context.Context) error {
-	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
+func (e *explaining) findParked(ctx context.Context) error {
+	rows, err := parking.List(ctx, e.conn, e.Source.Config.Source.Name)
 	if err != nil {
-		x.out.Notes = append(x.out.Notes, "cannot read the parked rows: "+err.Error())
+		e.out.Notes = append(e.out.Notes, "cannot read the parked rows: "+err.Error())
 		return nil //nolint:nilerr // the note says so
 	}
 	// With polling, the rows behind a parked one wait in their table.
-	waitsInTable := x.Source.Polls() && x.pending && slices.ContainsFunc(rows, x.blocksAggregate)
-	undated := string(event.AppendKey(nil, x.event.ID, event.Undated)) // if it was parked without its created_at
+	waitsInTable := e.Source.Polls() && e.pending && slices.ContainsFunc(rows, e.blocksAggregate)
+	undated := string(event.AppendKey(nil, e.event.ID, event.Undated)) // if it was parked without its created_at
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
 		if r.State == parking.Released {
 			return true
 		}
-		hasOtherKey := x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key)
+		hasOtherKey := e.event.Key != nil && !e.as.MayHaveHad(string(e.event.Key), r.Key)
 		parkedUndated := r.Key == undated && r.State.Unresolved()
 		return hasOtherKey && !parkedUndated
 	})
-	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool { return x.isOtherKey(r.Key) })
-	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
-	markedSince := x.Source.Polls() && x.marked // a restored bucket may still list such a row
-	x.blocked = waitsInTable || (isUnpublished(x.out.Parked) && !markedSince)
+	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool { return e.isOtherKey(r.Key) })
+	e.out.Parked, err = parking.Find(rows, e.out.Table+":"+e.out.ID)
+	markedSince := e.Source.Polls() && e.marked // a restored bucket may still list such a row
+	e.blocked = waitsInTable || (isUnpublished(e.out.Parked) && !markedSince)
 	if errors.Is(err, parking.ErrAmbiguous) {
-		x.out.Notes = append(x.out.Notes, err.Error())
+		e.out.Notes = append(e.out.Notes, err.Error())
 		return nil
 	}
 	return err
@@ -257,32 +257,32 @@ func (x *explaining) findParked(ctx context.Context) error {
 // conclude sets the state of a row that is neither in the stream nor among the parked rows. confirmed means that the slot is confirmed past the
 // row's commit. srv may be nil only if the row is not in its table, as in the calls of concludePolled and explainKey. So that case must stay the
 // first.
-func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
+func (e *explaining) conclude(srv *slot.Server, confirmed bool) {
 	begins := ""
-	if x.state.First > 1 {
-		begins = fmt.Sprintf("; stream %s begins at sequence %d, stored at %s", x.out.Stream, x.state.First, x.state.FirstAt.UTC().Format(time.RFC3339))
+	if e.state.First > 1 {
+		begins = fmt.Sprintf("; stream %s begins at sequence %d, stored at %s", e.out.Stream, e.state.First, e.state.FirstAt.UTC().Format(time.RFC3339))
 	}
 	switch {
-	case !x.out.InTable:
-		x.out.State, x.out.Detail = StateNowhere, "the id is neither in "+x.out.Table+", nor in stream "+x.out.Stream+", nor among the parked rows"
-	case !x.pending && srv.Slot == nil:
-		x.out.State, x.out.Detail = StateExcluded, "it is not pending (outboxes[].published), so the first start leaves it out"
-	case !x.pending && confirmed:
-		x.out.State = StateGone
-		x.out.Detail = "it is not pending (outboxes[].published), and stream " + x.out.Stream + " does not have it: the first start left it out, " +
+	case !e.out.InTable:
+		e.out.State, e.out.Detail = StateNowhere, "the id is neither in "+e.out.Table+", nor in stream "+e.out.Stream+", nor among the parked rows"
+	case !e.pending && srv.Slot == nil:
+		e.out.State, e.out.Detail = StateExcluded, "it is not pending (outboxes[].published), so the first start leaves it out"
+	case !e.pending && confirmed:
+		e.out.State = StateGone
+		e.out.Detail = "it is not pending (outboxes[].published), and stream " + e.out.Stream + " does not have it: the first start left it out, " +
 			"or it was published and removed since (max_age, a limit, a purge)" + begins
-	case !x.pending:
-		x.out.State = StateUnknown
-		x.out.Detail = "it is not pending (outboxes[].published): the first start left it out, or it is newer and not published yet: " + notConfirmed(srv)
+	case !e.pending:
+		e.out.State = StateUnknown
+		e.out.Detail = "it is not pending (outboxes[].published): the first start left it out, or it is newer and not published yet: " + notConfirmed(srv)
 	case confirmed:
-		x.out.State = StateGone
-		x.out.Detail = "the slot is confirmed past it, but stream " + x.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +
+		e.out.State = StateGone
+		e.out.Detail = "the slot is confirmed past it, but stream " + e.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +
 			"or it was skipped: at the first start (slot.snapshot: skip, or it was not pending then), or with --dismiss" + begins
-	case begins != "" && !x.event.CreatedAt.IsZero() && x.event.CreatedAt.Before(x.state.FirstAt):
-		x.out.State = StateUnknown
-		x.out.Detail = "it is older than the stream's first message: it was removed from the stream, or is not published yet: " + notConfirmed(srv) + begins
+	case begins != "" && !e.event.CreatedAt.IsZero() && e.event.CreatedAt.Before(e.state.FirstAt):
+		e.out.State = StateUnknown
+		e.out.Detail = "it is older than the stream's first message: it was removed from the stream, or is not published yet: " + notConfirmed(srv) + begins
 	default:
-		x.out.State, x.out.Detail = StateWaiting, "it is not published yet: "+notConfirmed(srv)
+		e.out.State, e.out.Detail = StateWaiting, "it is not published yet: "+notConfirmed(srv)
 	}
 }
 

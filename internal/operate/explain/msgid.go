@@ -21,41 +21,41 @@ func parseMsgID(src *source.Source, ref string) (id event.MsgID, ok bool) {
 }
 
 // isOtherRow reports whether a row has only reused the id of the row that a message id names.
-func (x *explaining) isOtherRow(ctx context.Context, row outboxsql.Row) bool {
+func (e *explaining) isOtherRow(ctx context.Context, row outboxsql.Row) bool {
 	var ev event.Event
 	_ = row.Binding.Fill(&ev, row.Values) // a row that cannot be published has a key too
-	if x.key == "" || x.key == string(ev.Key) {
+	if e.key == "" || e.key == string(ev.Key) {
 		return false
 	}
-	as, _ := records.Of(x.Source, x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
-	return !as.MayHaveHad(string(ev.Key), x.key)
+	as, _ := records.Of(e.Source, e.conn).CurrentIDs(ctx, e.sql, e.outbox) // findParked notes a bucket that cannot be read
+	return !as.MayHaveHad(string(ev.Key), e.key)
 }
 
 // explainChange explains the key that a message of a published table is about. Only the message itself names that key.
 // If the stream lacks the message, the state is StateNowhere. A marker has no key, and is only reported as published.
-func (x *explaining) explainChange(ctx context.Context) error {
-	err := x.search(ctx, ">")
+func (e *explaining) explainChange(ctx context.Context) error {
+	err := e.search(ctx, ">")
 	if _, lost := errors.AsType[*publish.LostError](err); err != nil && !lost {
 		return errorpolicy.FromNATS(err)
 	}
-	if len(x.out.Copies) == 0 {
-		x.out.State = StateNowhere
-		x.out.Detail = "stream " + x.out.Stream + " has no message with this id, and only the message tells which key has changed"
+	if len(e.out.Copies) == 0 {
+		e.out.State = StateNowhere
+		e.out.Detail = "stream " + e.out.Stream + " has no message with this id, and only the message tells which key has changed"
 		return nil
 	}
-	m := x.out.Copies[0]
+	m := e.out.Copies[0]
 	if m.Header.Get(event.HeaderMarker) != "" {
-		x.out.concludeFromFinds()
+		e.out.concludeFromFinds()
 		return nil
 	}
-	_, x.out.ID, _ = m.Aggregate()
-	x.out.Copies = nil
-	if err := x.explainKey(ctx); err != nil {
+	_, e.out.ID, _ = m.Aggregate()
+	e.out.Copies = nil
+	if err := e.explainKey(ctx); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(x.out.Copies, func(c *publish.Message) bool { return c.Seq == m.Seq }) {
-		x.out.Copies = slices.Insert(x.out.Copies, 0, m)
+	if !slices.ContainsFunc(e.out.Copies, func(c *publish.Message) bool { return c.Seq == m.Seq }) {
+		e.out.Copies = slices.Insert(e.out.Copies, 0, m)
 	}
-	x.out.Notes = append(x.out.Notes, "the consumers are shown for the message "+m.MsgID())
+	e.out.Notes = append(e.out.Notes, "the consumers are shown for the message "+m.MsgID())
 	return nil
 }

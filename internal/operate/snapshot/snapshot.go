@@ -35,71 +35,71 @@ type Request struct {
 }
 
 // Copy returns the run when it is complete. A run that has begun continues if ctx ends.
-func (q *Request) Copy(ctx context.Context) (changes.Run, error) {
-	id, err := q.ask(ctx)
+func (r *Request) Copy(ctx context.Context) (changes.Run, error) {
+	id, err := r.ask(ctx)
 	if err != nil {
 		return changes.Run{}, err
 	}
 
-	run, err := q.follow(ctx, id)
+	run, err := r.follow(ctx, id)
 	if err == nil && run.Incomplete != "" {
-		err = q.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
+		err = r.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
 	}
 	return run, err
 }
 
 // ask returns the id of the run that the bridge has begun. If no bridge answers in time, it withdraws the request. If ctx is cancelled, the
 // request stays.
-func (q *Request) ask(ctx context.Context) (string, error) {
+func (r *Request) ask(ctx context.Context) (string, error) {
 	const hint = "start the bridge with tidegate run, or read its log; then run the command again"
-	if cp, err := q.Conn.ReadCheckpoint(ctx, q.Source); err == nil && cp == nil {
-		return "", q.failed("no bridge has run for source "+q.Source, hint)
+	if cp, err := r.Conn.ReadCheckpoint(ctx, r.Source); err == nil && cp == nil {
+		return "", r.failed("no bridge has run for source "+r.Source, hint)
 	}
-	asked, err := parking.AskCopy(ctx, q.Conn, q.Source, q.Table, q.Box)
+	asked, err := parking.AskCopy(ctx, r.Conn, r.Source, r.Table, r.Box)
 	if err != nil {
 		return "", natsError(err)
 	}
 
-	answerTimeout := min(q.Timeout, answerWithin)
+	answerTimeout := min(r.Timeout, answerWithin)
 	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	switch err := asked.Wait(bounded, nil); {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "", errors.Join(q.failed("no answer from a bridge within "+answerTimeout.String(), hint), asked.Withdraw(ctx))
+		return "", errors.Join(r.failed("no answer from a bridge within "+answerTimeout.String(), hint), asked.Withdraw(ctx))
 	case err != nil:
 		return "", natsError(err)
 	case asked.Refused[0] != "":
-		return "", q.failed(asked.Refused[0], "tidegate status shows the state of each table")
+		return "", r.failed(asked.Refused[0], "tidegate status shows the state of each table")
 	}
 	return asked.Run, nil
 }
 
 // follow reads the checkpoint until the run has ended. It fails if the checkpoint has the run neither as the current nor as the last one, or if
 // the run has not advanced for Timeout. An incomplete run is no error here.
-func (q *Request) follow(ctx context.Context, id string) (changes.Run, error) {
+func (r *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 	var seen changes.Run
 	advancedAt := time.Now()
 	for {
-		ledger, err := q.readLedger(ctx)
+		ledger, err := r.readLedger(ctx)
 		if err != nil {
 			return seen, natsError(err)
 		}
 
-		now := ledger.Tables[q.Table].Copy
+		now := ledger.Tables[r.Table].Copy
 		switch {
 		case now.Last.ID == id:
 			return now.Last, nil
 		case now.Run.ID != id:
-			return seen, q.failed("the copy was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
+			return seen, r.failed("the copy was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
 		case !slices.Equal(now.Run.After, seen.After):
 			advancedAt = time.Now()
-		case time.Since(advancedAt) > q.Timeout:
-			why := cmp.Or(now.Run.Problem, "has not advanced for "+q.Timeout.String())
-			return seen, q.failed("the copy "+why, "the running or the next bridge continues it; tidegate status shows how far it is")
+		case time.Since(advancedAt) > r.Timeout:
+			why := cmp.Or(now.Run.Problem, "has not advanced for "+r.Timeout.String())
+			return seen, r.failed("the copy "+why, "the running or the next bridge continues it; tidegate status shows how far it is")
 		}
 
 		seen = now.Run
-		q.Progress(seen)
+		r.Progress(seen)
 		if err := retry.Sleep(ctx, followEvery); err != nil {
 			return seen, err
 		}
@@ -107,16 +107,16 @@ func (q *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 }
 
 // readLedger returns the state of the published tables. It is empty if there is no checkpoint.
-func (q *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
-	cp, err := q.Conn.ReadCheckpoint(ctx, q.Source)
+func (r *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
+	cp, err := r.Conn.ReadCheckpoint(ctx, r.Source)
 	if err != nil || cp == nil {
 		return changes.Ledger{}, err
 	}
 	return changes.DecodeLedger(cp.Tables)
 }
 
-func (q *Request) failed(why, hint string) error {
-	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("copy table %s: %s", q.Table, why), Hint: hint}
+func (r *Request) failed(why, hint string) error {
+	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("copy table %s: %s", r.Table, why), Hint: hint}
 }
 
 func natsError(err error) error {

@@ -209,10 +209,10 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 
 // readBacklog reads the backlog from PostgreSQL. What that leaves open is taken from the one that a bridge has reported, if any,
 // because the bridge has watched for longer.
-func (st *Polled) readBacklog(ctx context.Context, src *source.Source, reported *slotmonitor.Backlog) {
+func (p *Polled) readBacklog(ctx context.Context, src *source.Source, reported *slotmonitor.Backlog) {
 	backlog, err := polled.Unpublished(ctx, src)
 	if err != nil {
-		st.BacklogUnknown, st.Err = err.Error(), err
+		p.BacklogUnknown, p.Err = err.Error(), err
 		return
 	}
 
@@ -224,11 +224,11 @@ func (st *Polled) readBacklog(ctx context.Context, src *source.Source, reported 
 
 		// Only a series of counts shows that rows are backdated. A bridge with a problem may not have counted for long.
 		waited := reported.LongestWait() + slotmonitor.Number(src.Config.Monitor.Interval.Seconds())
-		if waited < backlog.Age && len(st.Bridge.Problems) == 0 {
+		if waited < backlog.Age && len(p.Bridge.Problems) == 0 {
 			backlog.Waited = waited
 		}
 	}
-	st.Backlog = &backlog
+	p.Backlog = &backlog
 }
 
 // readServer returns what retains WAL on the server of a polled source, or nil if the server does not show that.

@@ -97,23 +97,23 @@ func Own(pg *pgconn.PgConn, err error) (*Loan, error) {
 }
 
 // Return gives the connection back to its lock, or closes it if it has none. It does nothing if the loan has ended.
-func (n *Loan) Return() {
-	n.ended.Do(func() {
-		if n.lock == nil {
-			closeConn(n.Conn)
+func (l *Loan) Return() {
+	l.ended.Do(func() {
+		if l.lock == nil {
+			closeConn(l.Conn)
 			return
 		}
-		n.lock.endTurn()
+		l.lock.endTurn()
 	})
 }
 
 // HandOver makes the borrower the owner of the connection. The lock then lasts until the borrower closes it.
-func (n *Loan) HandOver() {
-	n.ended.Do(func() {
-		if n.lock != nil {
-			n.lock.handedOver = true
-			n.lock.stopPings()
-			n.lock.endTurn()
+func (l *Loan) HandOver() {
+	l.ended.Do(func() {
+		if l.lock != nil {
+			l.lock.handedOver = true
+			l.lock.stopPings()
+			l.lock.endTurn()
 		}
 	})
 }

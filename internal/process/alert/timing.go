@@ -35,28 +35,28 @@ type episode struct {
 // observe adds a check. after is how long the trouble must last.
 // It has also lasted enough if its short returns span loopAfter, or after if that is longer. lastedEnough stays set until the trouble has been
 // gone for overAfter.
-func (s *episode) observe(present bool, after time.Duration, now time.Time) {
+func (e *episode) observe(present bool, after time.Duration, now time.Time) {
 	switch {
-	case !present && now.Sub(s.last) >= overAfter:
-		*s = episode{}
+	case !present && now.Sub(e.last) >= overAfter:
+		*e = episode{}
 	case !present: // a short break
-	case s.began.IsZero():
-		s.began = now
-	case s.present:
-		s.total += now.Sub(s.last)
+	case e.began.IsZero():
+		e.began = now
+	case e.present:
+		e.total += now.Sub(e.last)
 	default:
-		s.returned = true
+		e.returned = true
 	}
 
-	s.present = present
+	e.present = present
 	if present {
-		s.last = now
-		s.lastedEnough = s.lastedEnough || s.total >= after || now.Sub(s.began) >= max(after, loopAfter)
+		e.last = now
+		e.lastedEnough = e.lastedEnough || e.total >= after || now.Sub(e.began) >= max(after, loopAfter)
 	}
 }
 
 // isFiring reports whether the trouble has lasted long enough, and is there or has shown that it returns.
-func (s *episode) isFiring() bool { return s.lastedEnough && (s.present || s.returned) }
+func (e *episode) isFiring() bool { return e.lastedEnough && (e.present || e.returned) }
 
 // message is what is posted. It says that all is resolved if it has no findings.
 type message struct {

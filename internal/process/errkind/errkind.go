@@ -48,7 +48,7 @@ type wrapped struct {
 	Marks
 }
 
-func (e *wrapped) Unwrap() error { return e.error }
+func (w *wrapped) Unwrap() error { return w.error }
 
 func asMarkable(err error) markable {
 	if m, is := err.(markable); is { //nolint:errorlint // an error that it wraps must not change

@@ -61,7 +61,7 @@ type world struct {
 	orders   []order
 }
 
-func (s world) clone() world { return world{slices.Clone(s.features), slices.Clone(s.orders)} }
+func (w world) clone() world { return world{slices.Clone(w.features), slices.Clone(w.orders)} }
 
 func (w *writer) run(ctx context.Context, limiter *rate.Limiter) error {
 	for limiter.Wait(ctx) == nil {

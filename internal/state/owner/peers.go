@@ -71,16 +71,16 @@ func hash(text string) int32 {
 }
 
 // tableKey identifies the table in an advisory lock.
-func (t *Polled) tableKey() int32 { return hash("tidegate poller of " + t.Table) }
+func (p *Polled) tableKey() int32 { return hash("tidegate poller of " + p.Table) }
 
 // selectionKey packs the choice of rows into one key of an advisory lock. The high 16 bits are a hash of Only. The low 16 are a hash of
 // Mark, from 1 to 0xffff, or 0 if rows are deleted. So 0x1234_0007 and 0x1234_0000 have the same filter, and the second deletes its rows.
-func (t *Polled) selectionKey() int32 {
-	filter := hash(t.Only) &^ markBits
-	if t.Mark == "" {
+func (p *Polled) selectionKey() int32 {
+	filter := hash(p.Only) &^ markBits
+	if p.Mark == "" {
 		return filter
 	}
-	mark := hash(t.Mark)%markBits + 1
+	mark := hash(p.Mark)%markBits + 1
 	return filter | mark
 }
 

@@ -72,13 +72,13 @@ type logHook struct {
 	onMessage func(message string)
 }
 
-func (a logHook) Handle(ctx context.Context, r slog.Record) error {
-	a.onMessage(r.Message)
-	return a.Handler.Handle(ctx, r)
+func (h logHook) Handle(ctx context.Context, r slog.Record) error {
+	h.onMessage(r.Message)
+	return h.Handler.Handle(ctx, r)
 }
 
-func (a logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return logHook{a.Handler.WithAttrs(attrs), a.onMessage}
+func (h logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return logHook{h.Handler.WithAttrs(attrs), h.onMessage}
 }
 
 // StandsBy reports whether another instance holds the slot.

@@ -45,61 +45,61 @@ type pruning struct {
 // value reads a value, and returns what is left of it. The paths begin at the value.
 // An empty path selects the whole value, which then uses up room in place of its parts. If it does not fit, only what the longer paths select is
 // left. Here and below, ok is false if the input is not JSON.
-func (s *pruning) value(paths [][]Step) (kept []byte, ok bool) {
-	s.space()
+func (p *pruning) value(paths [][]Step) (kept []byte, ok bool) {
+	p.space()
 	longer := slices.DeleteFunc(slices.Clone(paths), func(path []Step) bool { return len(path) == 0 })
 	if len(longer) == len(paths) {
-		return s.members(longer)
+		return p.members(longer)
 	}
-	room := s.room
-	s.record(room)
-	kept, ok = s.members(longer)
-	whole, fits := s.recorded()
+	room := p.room
+	p.record(room)
+	kept, ok = p.members(longer)
+	whole, fits := p.recorded()
 	if !fits {
-		s.cut = true
+		p.cut = true
 		return kept, ok
 	}
-	s.room = room - len(whole)
+	p.room = room - len(whole)
 	return whole, ok
 }
 
 // members reads a value, and returns it with only the members or elements that paths lead into. A scalar becomes an empty object,
 // which has no members either, and cannot be mistaken for a value. No path may be empty.
-func (s *pruning) members(paths [][]Step) (kept []byte, ok bool) {
-	first := s.peek()
+func (p *pruning) members(paths [][]Step) (kept []byte, ok bool) {
+	first := p.peek()
 	end := closing(first)
 	if end == 0 || len(paths) == 0 {
-		return []byte("{}"), s.skip()
+		return []byte("{}"), p.skip()
 	}
-	s.at++
+	p.at++
 	kept = []byte{first}
 	lastIndex := slices.MaxFunc(paths, func(a, b []Step) int { return a[0].Index - b[0].Index })[0].Index
-	for index := 0; !s.token(end); index++ {
-		if index > 0 && !s.token(',') {
+	for index := 0; !p.token(end); index++ {
+		if index > 0 && !p.token(',') {
 			return nil, false
 		}
 		var item []byte
 		if first == '{' {
-			item, ok = s.member(paths)
+			item, ok = p.member(paths)
 		} else {
-			item, ok = s.element(paths, index, lastIndex)
+			item, ok = p.element(paths, index, lastIndex)
 		}
 		if !ok {
 			return nil, false
 		}
-		kept = s.appendItem(kept, item)
+		kept = p.appendItem(kept, item)
 	}
 	return append(kept, end), true
 }
 
 // appendItem appends a member or element, unless it is nil. Repeated names could make the result grow without a bound.
-// So an item is dropped once kept is too long, and s.cut is set. kept begins with its opening bracket.
-func (s *pruning) appendItem(kept, item []byte) []byte {
+// So an item is dropped once kept is too long, and p.cut is set. kept begins with its opening bracket.
+func (p *pruning) appendItem(kept, item []byte) []byte {
 	switch {
 	case item == nil:
 		return kept
-	case len(kept) > s.Limit+maxName:
-		s.cut = true
+	case len(kept) > p.Limit+maxName:
+		p.cut = true
 		return kept
 	case len(kept) > 1:
 		kept = append(kept, ',')
@@ -108,39 +108,39 @@ func (s *pruning) appendItem(kept, item []byte) []byte {
 }
 
 // member reads a name and its value. It returns nil if no path leads there.
-func (s *pruning) member(paths [][]Step) (kept []byte, ok bool) {
-	s.space()
-	s.record(maxName)
-	ok = s.text()
-	quoted, fits := s.recorded()
-	if !ok || !s.token(':') {
+func (p *pruning) member(paths [][]Step) (kept []byte, ok bool) {
+	p.space()
+	p.record(maxName)
+	ok = p.text()
+	quoted, fits := p.recorded()
+	if !ok || !p.token(':') {
 		return nil, false
 	}
 	if !fits {
-		return nil, s.skip()
+		return nil, p.skip()
 	}
-	name := s.unquote(quoted)
+	name := p.unquote(quoted)
 	inside := follow(paths, func(step Step) bool { return step.Name == name })
 	if inside == nil {
-		return nil, s.skip()
+		return nil, p.skip()
 	}
-	value, ok := s.value(inside)
+	value, ok := p.value(inside)
 	return slices.Concat(quoted, []byte{':'}, value), ok
 }
 
 // element reads an element of an array. One that no path leads to is replaced, so that those up to lastIndex keep their places.
-func (s *pruning) element(paths [][]Step, index, lastIndex int) (kept []byte, ok bool) {
+func (p *pruning) element(paths [][]Step, index, lastIndex int) (kept []byte, ok bool) {
 	if index > lastIndex {
-		return nil, s.skip()
+		return nil, p.skip()
 	}
-	return s.value(follow(paths, func(step Step) bool { return step.Index == index }))
+	return p.value(follow(paths, func(step Step) bool { return step.Index == index }))
 }
 
 // unquote returns the text of a valid JSON string.
-func (s *pruning) unquote(quoted []byte) string {
+func (p *pruning) unquote(quoted []byte) string {
 	text := string(quoted)
-	if s.ToUTF8 != nil {
-		text = s.ToUTF8(text)
+	if p.ToUTF8 != nil {
+		text = p.ToUTF8(text)
 	}
 	if !slices.Contains(quoted, '\\') {
 		return text[1 : len(text)-1]

@@ -29,37 +29,37 @@ func (f *forgetRequest) awaitsCheckpoint(saved *publish.Checkpoint, now time.Tim
 	return saved.Phase == "" && saved.Parked.Upto < f.upto && now.Before(f.deadline)
 }
 
-func (s *Parker) beginForget(a *activeRequest, now time.Time) {
-	s.forgets = append(s.forgets, &forgetRequest{activeRequest: a, upto: s.session.Publisher.Highest(s.res.Bucket).Seq, deadline: now.Add(checkpointWait)})
+func (p *Parker) beginForget(a *activeRequest, now time.Time) {
+	p.forgets = append(p.forgets, &forgetRequest{activeRequest: a, upto: p.session.Publisher.Highest(p.res.Bucket).Seq, deadline: now.Add(checkpointWait)})
 }
 
-// startForget carries out the oldest request to forget rows, in the background. It shares s.refreshing with startRefresh, so only one of
-// them runs at a time. The request stays first in s.forgets until finishForget answers it.
-func (s *Parker) startForget(now time.Time) {
-	if len(s.forgets) == 0 || s.refreshing || !s.res.Link.State().Up {
+// startForget carries out the oldest request to forget rows, in the background. It shares p.refreshing with startRefresh, so only one of
+// them runs at a time. The request stays first in p.forgets until finishForget answers it.
+func (p *Parker) startForget(now time.Time) {
+	if len(p.forgets) == 0 || p.refreshing || !p.res.Link.State().Up {
 		return
 	}
-	f := s.forgets[0]
-	saved := s.removable()
+	f := p.forgets[0]
+	saved := p.removable()
 	if now.Before(f.retryAt) || f.awaitsCheckpoint(&saved, now) {
 		return
 	}
-	s.refreshing = true
-	s.session.Spawn(func(ctx context.Context) {
+	p.refreshing = true
+	p.session.Spawn(func(ctx context.Context) {
 		refused := map[int]string{}
-		err := bucket.Forget(ctx, s.res, &saved, f.Rows, refused, func() {})
-		s.session.Post(ctx, func(now time.Time) error {
-			s.finishForget(f, refused, err, now)
+		err := bucket.Forget(ctx, p.res, &saved, f.Rows, refused, func() {})
+		p.session.Post(ctx, func(now time.Time) error {
+			p.finishForget(f, refused, err, now)
 			return nil
 		})
 	})
 }
 
 // finishForget answers the request, or schedules another attempt after an error.
-func (s *Parker) finishForget(f *forgetRequest, refused map[int]string, err error, now time.Time) {
-	s.refreshing = false
+func (p *Parker) finishForget(f *forgetRequest, refused map[int]string, err error, now time.Time) {
+	p.refreshing = false
 	if err != nil {
-		s.session.Log.Warn("cannot forget discarded rows; retrying", "error", err)
+		p.session.Log.Warn("cannot forget discarded rows; retrying", "error", err)
 		f.retryAt = now.Add(time.Second)
 		return
 	}
@@ -67,12 +67,12 @@ func (s *Parker) finishForget(f *forgetRequest, refused map[int]string, err erro
 		if refused[i] != "" {
 			continue
 		}
-		kept := s.rows[ref.Name]
+		kept := p.rows[ref.Name]
 		if kept != nil && kept.State == parking.Discarded && !kept.busy {
-			delete(s.rows, ref.Name)
+			delete(p.rows, ref.Name)
 		}
 	}
-	s.forgets = s.forgets[1:]
+	p.forgets = p.forgets[1:]
 	f.Answer = parking.Answer{Finished: len(f.Rows), Refused: refused, Done: true}
-	s.answer(f.activeRequest, s.reserveAnswer(f.activeRequest), now)
+	p.answer(f.activeRequest, p.reserveAnswer(f.activeRequest), now)
 }

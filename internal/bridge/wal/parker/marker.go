@@ -14,8 +14,8 @@ import (
 // A change behind it that cannot be published then moves to the queue of its aggregate.
 
 // HasParked reports whether rows of a table are parked.
-func (s *Parker) HasParked(o *source.Outbox) bool {
-	return s.aggregates[o] > 0 || s.queues[o.TableQueueKey] != nil
+func (p *Parker) HasParked(o *source.Outbox) bool {
+	return p.aggregates[o] > 0 || p.queues[o.TableQueueKey] != nil
 }
 
 // ofMarkers reports whether q is the queue of a whole published table.
@@ -33,17 +33,17 @@ func queueKey(r *inflight.Row) string {
 }
 
 // markerWaits reports whether r is a marker that has to wait for parked rows.
-func (s *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && s.HasParked(r.Outbox) }
+func (p *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && p.HasParked(r.Outbox) }
 
 // mayLeave reports whether a row may be published together with those before it in its queue. A waiting row may, and a parked one only on
 // request. It does not check the earlier rows: callers stop at the first that may not leave.
-func (s *Parker) mayLeave(r *parkedRow) bool {
+func (p *Parker) mayLeave(r *parkedRow) bool {
 	if r.Marker {
 		q := r.queue
 		if q.rows[0] != r {
 			return false
 		}
-		if q.table && s.aggregates[q.outbox] > 0 {
+		if q.table && p.aggregates[q.outbox] > 0 {
 			// Earlier changes of the table are parked in the queues of their aggregates.
 			return false
 		}
@@ -53,26 +53,26 @@ func (s *Parker) mayLeave(r *parkedRow) bool {
 
 // discarded tells the table's copy of a discarded row. If that was a truncation, consumers keep their old rows. So the table is
 // copied again, because the end of a full copy removes them.
-func (s *Parker) discarded(r *parking.Row) {
-	s.session.Discarded(r.Table)
-	if state, live := s.session.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
+func (p *Parker) discarded(r *parking.Row) {
+	p.session.Discarded(r.Table)
+	if state, live := p.session.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
 		state.Wanted = "a truncation was discarded"
-		s.session.SetTableState(r.Table, state)
+		p.session.SetTableState(r.Table, state)
 	}
 }
 
 // endQueue removes an empty queue. A marker may have waited for that. It does nothing if q has ended before, even if a new queue has its
 // key.
-func (s *Parker) endQueue(q *parkedQueue, now time.Time) {
-	if s.queues[q.key] != q {
+func (p *Parker) endQueue(q *parkedQueue, now time.Time) {
+	if p.queues[q.key] != q {
 		return
 	}
-	delete(s.queues, q.key)
+	delete(p.queues, q.key)
 	if q.table || q.outbox == nil {
 		return
 	}
-	s.aggregates[q.outbox]--
-	if whole := s.queues[q.outbox.TableQueueKey]; whole != nil && whole.ofMarkers() {
-		s.advanceQueue(whole, now)
+	p.aggregates[q.outbox]--
+	if whole := p.queues[q.outbox.TableQueueKey]; whole != nil && whole.ofMarkers() {
+		p.advanceQueue(whole, now)
 	}
 }

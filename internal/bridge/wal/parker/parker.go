@@ -111,61 +111,61 @@ func newParker(s *pipeline.Session) *Parker {
 }
 
 // MustWait reports whether a row has to wait behind a parked one.
-func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || s.markerWaits(r) }
+func (p *Parker) MustWait(r *inflight.Row) bool { return p.queueOf(r) != nil || p.markerWaits(r) }
 
 // IsFull reports whether there is no room to park another row.
-func (s *Parker) IsFull() bool {
-	return s.count >= s.res.Config.Park.MaxRows || s.room.IsFull(s.unstored)
+func (p *Parker) IsFull() bool {
+	return p.count >= p.res.Config.Park.MaxRows || p.room.IsFull(p.unstored)
 }
 
 // Park parks a reserved row that cannot be published or has to wait.
-func (s *Parker) Park(r *inflight.Row, now time.Time) { s.park(r, s.queueOf(r), now) }
+func (p *Parker) Park(r *inflight.Row, now time.Time) { p.park(r, p.queueOf(r), now) }
 
 // Step starts to release rows, and to carry out requests of commands.
-func (s *Parker) Step(now time.Time) {
-	s.startRelease(now)
-	s.startRequest(now)
-	s.startRefresh(now)
-	s.startForget(now)
+func (p *Parker) Step(now time.Time) {
+	p.startRelease(now)
+	p.startRequest(now)
+	p.startRefresh(now)
+	p.startForget(now)
 }
 
 // queueOf returns the queue in which r has to wait; nil if there is none.
-func (s *Parker) queueOf(r *inflight.Row) *parkedQueue {
-	if len(s.queues) == 0 || r.Outbox == nil {
+func (p *Parker) queueOf(r *inflight.Row) *parkedQueue {
+	if len(p.queues) == 0 || r.Outbox == nil {
 		return nil
 	}
-	if q := s.queues[r.Outbox.TableQueueKey]; q != nil {
+	if q := p.queues[r.Outbox.TableQueueKey]; q != nil {
 		return q
 	}
-	return s.ownQueue(r)
+	return p.ownQueue(r)
 }
 
 // ownQueue returns the queue of r's aggregate; nil if there is none.
-func (s *Parker) ownQueue(r *inflight.Row) *parkedQueue {
-	return s.queues[queueKey(r)]
+func (p *Parker) ownQueue(r *inflight.Row) *parkedQueue {
+	return p.queues[queueKey(r)]
 }
 
 // newQueue creates the queue of an aggregate. A row whose aggregate is unknown gets a queue of its own.
-func (s *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
+func (p *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
 	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.TableQueueKey}
 	if aggregate == "" {
 		q.key = name
 	}
 	if o != nil && !q.table {
-		s.aggregates[o]++
+		p.aggregates[o]++
 	}
-	s.queues[q.key] = q
+	p.queues[q.key] = q
 	return q
 }
 
 // IsParked reports whether a row that the slot sends again is in the bucket already. The keys are compared too: after a failover
 // or a restore, another row may have the same position. A row that was released or discarded counts too, because the caller skips the row
 // on true. If either key is unknown, the name alone decides.
-func (s *Parker) IsParked(r *inflight.Row) bool {
-	if len(s.rows) == 0 || r.Pub.Position.Compare(s.resentUpTo) > 0 {
+func (p *Parker) IsParked(r *inflight.Row) bool {
+	if len(p.rows) == 0 || r.Pub.Position.Compare(p.resentUpTo) > 0 {
 		return false
 	}
-	at := s.rows[bucket.NameOf(r)]
+	at := p.rows[bucket.NameOf(r)]
 	if at == nil {
 		return false
 	}
@@ -177,41 +177,41 @@ func (s *Parker) IsParked(r *inflight.Row) bool {
 // the row waits in memory.
 //
 // park takes r over, and finishes it once the bucket has it. It does not check IsFull.
-func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
-	s.refuseRequested(r, now)
+func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
+	p.refuseRequested(r, now)
 	name := bucket.NameOf(r)
-	switch at := s.rows[name]; {
+	switch at := p.rows[name]; {
 	case at != nil && at.State.Unresolved(): // a command has requested a row that is parked already
-		s.finishReserved(r)
+		p.finishReserved(r)
 		return
 	case q == nil:
-		q = s.newQueue(r.Outbox, queueKey(r), name)
+		q = p.newQueue(r.Outbox, queueKey(r), name)
 	case q.releasing:
 		q.waiting = append(q.waiting, r)
 		return
 	}
 
 	if r.Unpublishable != nil {
-		s.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
+		p.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
 			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
-	kept := &parkedRow{Row: s.describe(r, q), queue: q}
+	kept := &parkedRow{Row: p.describe(r, q), queue: q}
 	// Writes in one lane are stored in order.
 	lane := r.Pub.Aggregate
 	if q.ofUnreadableTable() { // a marker needs no common lane: its barrier lets it be parked alone
 		lane = r.Outbox.UnreadableAggregate
 	}
 
-	s.rows[name] = kept
-	s.count++
+	p.rows[name] = kept
+	p.count++
 	q.writing++
 	r.Shed()
-	s.write(s.session.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
+	p.write(p.session.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Queue, kept.Revision = seq, seq
-		s.finishReserved(r)
+		p.finishReserved(r)
 		q.writing--
 		q.rows = slices.Insert(q.rows, q.placeFor(seq), kept)
-		s.advanceQueue(q, now)
+		p.advanceQueue(q, now)
 	})
 }
 
@@ -229,30 +229,30 @@ func (q *parkedQueue) placeFor(seq uint64) int {
 }
 
 // finishReserved tells the publisher that a reserved row is done, and frees it.
-func (s *Parker) finishReserved(r *inflight.Row) {
-	s.session.Publisher.MarkDone(&r.Pub)
-	s.session.FinishRow(r)
+func (p *Parker) finishReserved(r *inflight.Row) {
+	p.session.Publisher.MarkDone(&r.Pub)
+	p.session.FinishRow(r)
 }
 
 // advanceQueue continues a queue when none of its rows is being released or discarded. If its first row may leave, it is released
 // next. Otherwise the rows that waited in memory are parked behind the others. If the queue is empty it ends, and the waiting
 // rows are published.
-func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
-	s.shown = false
+func (p *Parker) advanceQueue(q *parkedQueue, now time.Time) {
+	p.shown = false
 	switch {
 	case q.busy > 0: // the last busy row calls this again
 		return
-	case len(q.rows) > 0 && s.mayLeave(q.rows[0]): // release the first row
+	case len(q.rows) > 0 && p.mayLeave(q.rows[0]): // release the first row
 		q.releasing = true
 		q.blocked = false
-		s.ready[q] = true
+		p.ready[q] = true
 		return
 	case q.writing > 0: // each finished write calls this again
 		return
 	case len(q.rows) > 0 && !q.releasing: // the rows stay, and none waits in memory
 		return
 	case len(q.rows) == 0:
-		s.endQueue(q, now)
+		p.endQueue(q, now)
 	}
 
 	waiting := q.waiting
@@ -261,112 +261,112 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	q.blocked = false
 	for _, kept := range q.rows {
 		if kept.Marker {
-			s.recordResult(kept, "it waits for the earlier parked rows of its table")
+			p.recordResult(kept, "it waits for the earlier parked rows of its table")
 		} else {
-			s.recordResult(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
+			p.recordResult(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
 		}
 	}
 
 	for _, r := range waiting {
-		next := s.queues[q.key] // q, or a queue that an earlier waiting row has begun
+		next := p.queues[q.key] // q, or a queue that an earlier waiting row has begun
 		if next == nil && q.table {
-			next = s.ownQueue(r)
+			next = p.ownQueue(r)
 		}
-		if next != nil || r.Unpublishable != nil || s.markerWaits(r) {
-			s.park(r, next, now)
+		if next != nil || r.Unpublishable != nil || p.markerWaits(r) {
+			p.park(r, next, now)
 		} else {
-			s.session.Publisher.Enqueue(&r.Pub, now)
+			p.session.Publisher.Enqueue(&r.Pub, now)
 		}
 	}
 }
 
 // Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate. They are parked even
 // if IsFull. The caller has set refused.Unpublishable.
-func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
-	for _, p := range s.session.Publisher.Remove(&refused.Pub) {
-		switch r := inflight.Of(p); {
-		case p.Stream == s.res.Bucket: // a write to the bucket is sent again
-			s.session.Publisher.Enqueue(p, now)
+func (p *Parker) Refused(refused *inflight.Row, now time.Time) {
+	for _, pub := range p.session.Publisher.Remove(&refused.Pub) {
+		switch r := inflight.Of(pub); {
+		case pub.Stream == p.res.Bucket: // a write to the bucket is sent again
+			p.session.Publisher.Enqueue(pub, now)
 		case r.Parked:
-			s.session.Publisher.MarkDone(p)
-			s.parkAgain(r, now)
+			p.session.Publisher.MarkDone(pub)
+			p.parkAgain(r, now)
 		default: // not behind rows of an unreadable table, which are later
-			s.park(r, s.ownQueue(r), now)
+			p.park(r, p.ownQueue(r), now)
 		}
 	}
 }
 
 // describe returns the bucket's entry for a row. It must be called before r is counted in q.writing, and before r.Shed.
-func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
-	p := bucket.EntryOf(s.res.Config.Source.Name, r, time.Now())
-	p.Position = r.Pub.Position
-	p.Run = r.Event.Run
-	p.Late = event.LateParked
-	p.State = parking.Waiting
-	p.HasLeft = r.HasLeft()
-	p.Marker = r.IsMarker()
-	p.Content.CommittedAt = r.Event.CommittedAt
-	if q.key != p.Name {
-		p.Aggregate = q.key
+func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
+	entry := bucket.EntryOf(p.res.Config.Source.Name, r, time.Now())
+	entry.Position = r.Pub.Position
+	entry.Run = r.Event.Run
+	entry.Late = event.LateParked
+	entry.State = parking.Waiting
+	entry.HasLeft = r.HasLeft()
+	entry.Marker = r.IsMarker()
+	entry.Content.CommittedAt = r.Event.CommittedAt
+	if q.key != entry.Name {
+		entry.Aggregate = q.key
 	}
 	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
-		p.Late = r.Event.Late
+		entry.Late = r.Event.Late
 	}
 
 	// The first row of an unreadable table has the reason for all. A change behind a marker gets its reason when its turn comes.
 	behind := len(q.rows)+q.writing > 0 && (q.ofMarkers() || errorpolicy.IsSchema(r.Unpublishable))
 	if r.Unpublishable != nil && !behind {
-		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
+		entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	}
 
 	large := isOversize(r.Unpublishable)
 	isChange := r.Outbox.Changes != nil
 	if large && !isChange {
 		// The values are left out, and a retry reads the row from its outbox.
-		return p
+		return entry
 	}
 	_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
-	p.Content.Columns, p.Content.Values = r.Content()
+	entry.Content.Columns, entry.Content.Values = r.Content()
 	if isChange && (large || hasStray) {
-		p.Content.SetIncomplete(r.Unpublishable.Error())
+		entry.Content.SetIncomplete(r.Unpublishable.Error())
 	}
-	return p
+	return entry
 }
 
 // write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
 // bucket has it. done runs in the loop. Large values are sent first, as parts in the same lane. write clears the values in state.Content.
-func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
-	conn := s.res.Conn
+func (p *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
+	conn := p.res.Conn
 	var size int64
-	if s.unstored == 0 {
-		s.storedUpTo = s.session.Publisher.Highest(s.res.Bucket).Seq
+	if p.unstored == 0 {
+		p.storedUpTo = p.session.Publisher.Highest(p.res.Bucket).Seq
 	}
 	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
-		p := s.session.ReserveBucketWrite(r.Pub.Aggregate)
-		p.Pub.Msg = part
+		put := p.session.ReserveBucketWrite(r.Pub.Aggregate)
+		put.Pub.Msg = part
 		size += bucket.SizeOf(&part)
-		s.session.Send(p, now)
+		p.session.Send(put, now)
 	}
 	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
 	size += bucket.SizeOf(&r.Pub.Msg)
-	s.unstored += size
+	p.unstored += size
 	r.Stored = func(seq uint64, now time.Time) {
-		s.unstored -= size
-		s.room.Add(size)
+		p.unstored -= size
+		p.room.Add(size)
 		done(seq, now)
 	}
-	s.session.Send(r, now)
+	p.session.Send(r, now)
 }
 
 // Show updates metrics and health. It does nothing unless advanceQueue has run since the last call.
-func (s *Parker) Show() {
-	if s.shown {
+func (p *Parker) Show() {
+	if p.shown {
 		return
 	}
-	s.shown = true
+	p.shown = true
 	stats := instance.ParkedStats{}
 	var unreadable []string
-	for _, q := range s.queues {
+	for _, q := range p.queues {
 		if q.ofUnreadableTable() && len(q.rows) > 0 {
 			unreadable = append(unreadable, q.rows[0].Table)
 		}
@@ -375,7 +375,7 @@ func (s *Parker) Show() {
 		}
 	}
 	slices.Sort(unreadable)
-	s.res.ShowParked(stats, problemText(stats, unreadable))
+	p.res.ShowParked(stats, problemText(stats, unreadable))
 }
 
 // problemText describes the parked rows for the health report. It is empty if there are none.

@@ -47,38 +47,38 @@ type fetched struct {
 }
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them. One batch is
-// read at a time, in the background, and release then gets it in the loop. A queue that is busy or being written is dropped from s.ready,
+// read at a time, in the background, and release then gets it in the loop. A queue that is busy or being written is dropped from p.ready,
 // because advanceQueue adds it again.
-func (s *Parker) startRelease(now time.Time) {
-	if len(s.ready) == 0 || s.fetching {
+func (p *Parker) startRelease(now time.Time) {
+	if len(p.ready) == 0 || p.fetching {
 		return
 	}
-	if now.Before(s.fetchAfter) || !s.res.Link.State().Up {
+	if now.Before(p.fetchAfter) || !p.res.Link.State().Up {
 		return
 	}
 
 	var batch []*fetched
-	for q := range s.ready {
+	for q := range p.ready {
 		if len(batch) >= releaseRows {
 			break
 		}
-		if q.ofUnreadableTable() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
+		if q.ofUnreadableTable() && p.hasWaitingRows() { // rows from before the table became unreadable are published first
 			continue
 		}
-		if s.awaitsRegroup(q) {
+		if p.awaitsRegroup(q) {
 			continue
 		}
-		delete(s.ready, q)
+		delete(p.ready, q)
 		if q.busy+q.writing > 0 {
 			continue
 		}
 		for _, kept := range q.rows {
-			if !s.mayLeave(kept) || len(batch) >= releaseRows {
+			if !p.mayLeave(kept) || len(batch) >= releaseRows {
 				break
 			}
-			s.setBusy(kept)
+			p.setBusy(kept)
 			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
-			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(s.fetchAfter) > fetchTimeout
+			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(p.fetchAfter) > fetchTimeout
 			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), tooLarge: kept.tooLarge, together: together})
 			if kept.Marker {
 				break
@@ -89,32 +89,32 @@ func (s *Parker) startRelease(now time.Time) {
 		return
 	}
 
-	s.fetching = true
-	s.session.Spawn(func(ctx context.Context) {
+	p.fetching = true
+	p.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		err := fetcher{s.res}.fetch(bounded, batch)
+		err := fetcher{p.res}.fetch(bounded, batch)
 		last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) })
 		if err == nil && last.readAt != 0 {
-			err = s.session.SaveTableRead(ctx, last.readAt)
+			err = p.session.SaveTableRead(ctx, last.readAt)
 		}
-		s.session.Post(ctx, func(now time.Time) error {
-			s.fetching = false
-			return s.release(batch, err, now)
+		p.session.Post(ctx, func(now time.Time) error {
+			p.fetching = false
+			return p.release(batch, err, now)
 		})
 	})
 }
 
 // awaitsRegroup reports whether earlier rows of q's aggregate may still be leaving the queue of their table. A row that cannot be
 // published moves to q before those are stored.
-func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
+func (p *Parker) awaitsRegroup(q *parkedQueue) bool {
 	if q.table || q.outbox == nil {
 		return false
 	}
 	if len(q.rows) == 0 || len(q.waiting) > 0 {
 		return false
 	}
-	whole := s.queues[q.outbox.TableQueueKey]
+	whole := p.queues[q.outbox.TableQueueKey]
 	if whole == nil || len(whole.rows) == 0 {
 		return false
 	}
@@ -124,8 +124,8 @@ func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
 }
 
 // hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.
-func (s *Parker) hasWaitingRows() bool {
-	for _, q := range s.queues {
+func (p *Parker) hasWaitingRows() bool {
+	for _, q := range p.queues {
 		if !q.table && len(q.waiting) > 0 {
 			return true
 		}
@@ -134,56 +134,56 @@ func (s *Parker) hasWaitingRows() bool {
 }
 
 // setBusy records that a row is being released or discarded. clearBusy ends that.
-func (s *Parker) setBusy(kept *parkedRow) {
+func (p *Parker) setBusy(kept *parkedRow) {
 	kept.busy = true
 	kept.queue.busy++
 }
 
-func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
+func (p *Parker) clearBusy(kept *parkedRow, now time.Time) {
 	kept.busy = false
 	kept.queue.busy--
-	s.advanceQueue(kept.queue, now)
+	p.advanceQueue(kept.queue, now)
 }
 
 // fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch. An error fails the
 // whole batch, whereas the fault of one row goes to its fetched.err.
 //
 // It runs outside the loop, and writes kept.Content. The rows are busy, so the loop does not use their content meanwhile.
-func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
-	reader := bucket.NewReader(b.res)
+func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
+	reader := bucket.NewReader(f.res)
 	defer reader.SQL.Close(ctx)
 	size, began := 0, time.Now()
-	for i, f := range batch {
+	for i, item := range batch {
 		if size > bucket.ReadBytes || time.Since(began) > releaseTime {
 			return nil
 		}
-		if f.loaded == nil {
-			if err := b.load(ctx, batch[i:]); err != nil {
+		if item.loaded == nil {
+			if err := f.load(ctx, batch[i:]); err != nil {
 				return errorpolicy.FromNATS(err)
 			}
 		}
-		if f.loaded == nil {
+		if item.loaded == nil {
 			return errorpolicy.FromNATS(&publish.LostError{
-				Stream: b.res.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
+				Stream: f.res.Bucket.Name, From: item.kept.Revision, To: item.kept.Revision, Reason: "parked row " + item.kept.Name + " was removed",
 			})
 		}
 
-		f.kept.Content, f.loaded = f.loaded.Content, nil
-		f.row, f.err = reader.Parked(ctx, f.kept.Row)
-		if f.err != nil && !bucket.IsUnpublishable(f.err) {
-			return f.err
+		item.kept.Content, item.loaded = item.loaded.Content, nil
+		item.row, item.err = reader.Parked(ctx, item.kept.Row)
+		if item.err != nil && !bucket.IsUnpublishable(item.err) {
+			return item.err
 		}
-		incomplete := f.kept.Content.Incomplete()
-		if f.kept.Parts > 0 { // a new state of the row keeps its parts
-			f.kept.Content = parking.Content{CommittedAt: f.kept.Content.CommittedAt}
+		incomplete := item.kept.Content.Incomplete()
+		if item.kept.Parts > 0 { // a new state of the row keeps its parts
+			item.kept.Content = parking.Content{CommittedAt: item.kept.Content.CommittedAt}
 		}
 
-		if f.row != nil && (incomplete != "" || f.tooLarge) {
-			size += changes.Memory(f.kept.Content.Values)
-			b.repair(ctx, &reader.SQL, f, incomplete)
+		if item.row != nil && (incomplete != "" || item.tooLarge) {
+			size += changes.Memory(item.kept.Content.Values)
+			f.repair(ctx, &reader.SQL, item, incomplete)
 		}
-		if f.row != nil {
-			size += f.row.Event.Size()
+		if item.row != nil {
+			size += item.row.Event.Size()
 		}
 	}
 	return nil
@@ -191,14 +191,14 @@ func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
 
 // load reads the first row from the bucket, and at the same time some that follow it. It sets their field loaded, which stays nil for a row
 // that the bucket does not have.
-func (b fetcher) load(ctx context.Context, batch []*fetched) error {
+func (f fetcher) load(ctx context.Context, batch []*fetched) error {
 	var reads errgroup.Group
-	for i, f := range batch {
-		if i > 0 && (!f.together || i*b.res.Conn.MaxEntry() >= loadBytes) {
+	for i, item := range batch {
+		if i > 0 && (!item.together || i*f.res.Conn.MaxEntry() >= loadBytes) {
 			break
 		}
 		reads.Go(func() (err error) {
-			f.loaded, err = parking.LoadWithin(ctx, b.res.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
+			item.loaded, err = parking.LoadWithin(ctx, f.res.Conn, item.kept.Source, item.kept.Name, f.longestValue(item.kept.Table))
 			return err
 		})
 	}
@@ -210,107 +210,107 @@ func (b fetcher) load(ctx context.Context, batch []*fetched) error {
 //
 // err is the error of reading the batch. A fatal one is returned, and ends the session. After any other, the whole batch is read again. A
 // row that outboxes[].only now excludes is discarded.
-func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
+func (p *Parker) release(batch []*fetched, err error, now time.Time) error {
 	if err != nil {
 		if errorpolicy.Fatal(err) != nil {
 			return err
 		}
-		s.session.Log.Warn("cannot read parked rows; retrying", "error", err)
-		s.fetchAfter = now.Add(time.Second)
+		p.session.Log.Warn("cannot read parked rows; retrying", "error", err)
+		p.fetchAfter = now.Add(time.Second)
 	}
 
 	sent := 0
 	for _, f := range batch {
 		unread := f.row == nil && f.err == nil
 		if err != nil || unread {
-			s.clearBusy(f.kept, now)
+			p.clearBusy(f.kept, now)
 			continue
 		}
 
-		f.kept.stateWrite = s.session.ReserveBucketWrite([]byte(f.kept.Name))
+		f.kept.stateWrite = p.session.ReserveBucketWrite([]byte(f.kept.Name))
 		if errors.Is(f.err, bucket.ErrExcluded) {
-			s.session.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
-			s.res.Metrics.Filtered.Inc()
+			p.session.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
+			p.res.Metrics.Filtered.Inc()
 			f.kept.Reason = f.err.Error()
-			s.resolve(f.kept, parking.Discarded, now)
+			p.resolve(f.kept, parking.Discarded, now)
 			continue
 		}
 		if f.err != nil {
-			s.cancelRelease(f.kept, f.err, now)
+			p.cancelRelease(f.kept, f.err, now)
 			continue
 		}
 
 		sent++
 		r := f.row
 		r.Owner, r.Parked = f.kept, true
-		s.session.PublishOutOfOrder(r)
+		p.session.PublishOutOfOrder(r)
 	}
 	if sent > 0 {
-		s.session.Log.Info("publishing parked rows", "rows", sent)
+		p.session.Log.Info("publishing parked rows", "rows", sent)
 	}
 	return nil
 }
 
 // TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested. A row that is Pub.Done was found
 // in its stream, and is only recorded as stored.
-func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
+func (p *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
 	if kept, parked := r.Owner.(*parkedRow); parked && kept.HasLeft { // a repair may have made another departure, under the same id
 		r.Pub.Begun = r.Pub.First != nil
 	}
-	if r.Parked && !r.Pub.Done && s.parkAgain(r, now) {
+	if r.Parked && !r.Pub.Done && p.parkAgain(r, now) {
 		return
 	}
 	switch {
 	case r.Pub.Done:
-		s.Stored(r, now)
-	case !r.Parked && (r.Unpublishable != nil || s.MustWait(r)):
-		s.session.Publisher.Reserve(&r.Pub)
-		s.Park(r, now)
+		p.Stored(r, now)
+	case !r.Parked && (r.Unpublishable != nil || p.MustWait(r)):
+		p.session.Publisher.Reserve(&r.Pub)
+		p.Park(r, now)
 	default:
-		s.session.Publisher.Add(&r.Pub, now)
+		p.session.Publisher.Add(&r.Pub, now)
 	}
 }
 
 // Stored records that the stream of a late row has stored it. It returns r to the pool, which clears r.Owner.
-func (s *Parker) Stored(r *inflight.Row, now time.Time) {
+func (p *Parker) Stored(r *inflight.Row, now time.Time) {
 	owner := r.Owner
-	s.session.FinishRow(r)
+	p.session.FinishRow(r)
 	switch owner := owner.(type) {
 	case *parkedRow:
-		s.resolve(owner, parking.Released, now)
+		p.resolve(owner, parking.Released, now)
 	case *requestedRow:
-		s.publishedOne(owner.activeRequest, now)
+		p.publishedOne(owner.activeRequest, now)
 	}
 }
 
 // resolve writes to the bucket that a row is released or discarded, and removes it from its queue. kept.State changes at once, but the row
 // leaves its queue only when the write is stored. A row with a stateWrite is being released, and is busy already.
-func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
+func (p *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 	if kept.stateWrite == nil {
-		s.setBusy(kept)
-		kept.stateWrite = s.session.ReserveBucketWrite([]byte(kept.Name))
+		p.setBusy(kept)
+		kept.stateWrite = p.session.ReserveBucketWrite([]byte(kept.Name))
 	}
 	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
-	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
-		s.remove(kept)
-		s.count--
+	p.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
+		p.remove(kept)
+		p.count--
 		if as == parking.Discarded {
-			s.discarded(kept.Row)
+			p.discarded(kept.Row)
 		}
-		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
-			delete(s.rows, kept.Name)
+		if as == parking.Released && kept.Position.Compare(p.resentUpTo) > 0 { // otherwise the slot may still send it
+			delete(p.rows, kept.Name)
 		}
 		refused := ""
 		if as == parking.Discarded && kept.request != nil && kept.request.Action == parking.Retry {
 			refused = kept.Reason
 		}
-		s.recordResult(kept, refused)
-		s.clearBusy(kept, now)
+		p.recordResult(kept, refused)
+		p.clearBusy(kept, now)
 	})
 }
 
 // remove removes a row from its queue.
-func (s *Parker) remove(kept *parkedRow) {
+func (p *Parker) remove(kept *parkedRow) {
 	q := kept.queue
 	at := slices.Index(q.rows, kept)
 	q.rows = slices.Delete(q.rows, at, at+1)
@@ -320,10 +320,10 @@ func (s *Parker) remove(kept *parkedRow) {
 //
 // r must come from release, so that its Owner is a busy parkedRow with a stateWrite. After true, r is back in the pool, and that write is
 // sent or cancelled. After false, nothing has changed, and the caller publishes r.
-func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
+func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why := r.Unpublishable
-	own := s.ownQueue(r)
+	own := p.ownQueue(r)
 	hasLeft := why != nil && r.HasLeft()
 	if hasLeft { // the next retry must not repeat the message for the previous place
 		kept.Content.Columns, kept.Content.Values = r.Content()
@@ -335,29 +335,29 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 		kept.tooLarge = true
 		q.blocked = true
 		if !hasLeft {
-			s.cancelRelease(kept, nil, now)
+			p.cancelRelease(kept, nil, now)
 			break
 		}
-		s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+		p.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
 			kept.Revision, kept.stateWrite = seq, nil
-			s.clearBusy(kept, now)
+			p.clearBusy(kept, now)
 		})
 	case kept.mustRegroup(own, why != nil):
 		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 		kept.Late = r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
 		if own == nil {
-			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
+			own = p.newQueue(r.Outbox, kept.Aggregate, kept.Name)
 		}
-		s.regroup(kept, own, why, now)
+		p.regroup(kept, own, why, now)
 	case q.table && q.blocked: // it stays behind an earlier row, and its own reason is not recorded
-		s.cancelRelease(kept, nil, now)
+		p.cancelRelease(kept, nil, now)
 	case q.blocked || why != nil:
-		s.cancelRelease(kept, why, now)
+		p.cancelRelease(kept, why, now)
 	default:
 		return false
 	}
-	s.session.FinishRow(r)
+	p.session.FinishRow(r)
 	return true
 }
 
@@ -379,48 +379,48 @@ func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
 
 // cancelRelease leaves a busy row in its queue. If why is nil, its entry in the bucket stays as it is, and the reserved write is given
 // back. Otherwise why is stored as its reason, and the queue is blocked, so that the rows behind it stay too.
-func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
+func (p *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	if why == nil {
-		s.finishReserved(kept.stateWrite)
+		p.finishReserved(kept.stateWrite)
 		kept.stateWrite, kept.Content = nil, parking.Content{CommittedAt: kept.Content.CommittedAt}
-		s.clearBusy(kept, now)
+		p.clearBusy(kept, now)
 		return
 	}
 	kept.queue.blocked = true
-	s.rewrite(kept, why, now, func(now time.Time) { s.clearBusy(kept, now) })
+	p.rewrite(kept, why, now, func(now time.Time) { p.clearBusy(kept, now) })
 }
 
 // regroup moves a row to another queue, to its place in the order in which rows were parked. The move happens when the row's new entry is
 // stored. Until then to.writing keeps that queue from ending or being released. For why see rewrite.
-func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
+func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
 	to.writing++
 	if kept.Aggregate != "" { // writes for one aggregate are stored in order
 		kept.stateWrite.Pub.Aggregate = append(kept.stateWrite.Pub.Aggregate[:0], kept.Aggregate...)
 	}
-	s.rewrite(kept, why, now, func(now time.Time) {
-		s.remove(kept)
-		s.clearBusy(kept, now)
+	p.rewrite(kept, why, now, func(now time.Time) {
+		p.remove(kept)
+		p.clearBusy(kept, now)
 		kept.queue = to
 		to.rows = append(to.rows, kept)
 		slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
 		to.writing--
-		s.advanceQueue(to, now)
+		p.advanceQueue(to, now)
 	})
 }
 
 // rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot. It uses up
 // kept.stateWrite. The row stays busy, so done must call clearBusy.
-func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
+func (p *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
 	refused := parking.RefusedBehindParked
 	if why != nil {
-		s.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name)
+		p.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name)
 		kept.State, kept.Reason = parking.Parked, why.Error()
 		refused = kept.Reason
 	}
-	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+	p.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Revision, kept.stateWrite = seq, nil
-		s.recordResult(kept, refused)
+		p.recordResult(kept, refused)
 		done(now)
 	})
 }

@@ -52,25 +52,25 @@ func (q *parkedQueue) extendRetry() {
 
 // longestValue returns the bytes above which a parked value of a table is not loaded, because a repair replaces it; 0 for an outbox. The
 // bucket escapes the JSON of a change again, which may double it.
-func (b fetcher) longestValue(table string) int {
-	if o := b.res.Source.Outbox(table); o == nil || o.Changes == nil {
+func (f fetcher) longestValue(table string) int {
+	if o := f.res.Source.Outbox(table); o == nil || o.Changes == nil {
 		return 0
 	}
-	return 2 * b.res.Pool.ChangeLimits().JSON()
+	return 2 * f.res.Pool.ChangeLimits().JSON()
 }
 
 // repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
-// reason for which the change is incomplete. f.row must not be nil. It runs outside the loop, and sets f.readAt, which startRelease
+// reason for which the change is incomplete. item.row must not be nil. It runs outside the loop, and sets item.readAt, which startRelease
 // saves in the checkpoint before the row is published.
-func (b fetcher) repair(ctx context.Context, sql *source.LazySQL, f *fetched, why string) {
-	lost, p := f.row, f.kept.Row
-	if !f.requested { // it has only waited behind a marker
+func (f fetcher) repair(ctx context.Context, sql *source.LazySQL, item *fetched, why string) {
+	lost, p := item.row, item.kept.Row
+	if !item.requested { // it has only waited behind a marker
 		lost.Unpublishable = errors.New(why)
 		return
 	}
-	key, present, err := b.readPresent(ctx, sql, lost)
+	key, present, err := f.readPresent(ctx, sql, lost)
 	if err == nil {
-		f.readAt, err = flushedEnd(ctx, sql)
+		item.readAt, err = flushedEnd(ctx, sql)
 	}
 	lost.Unpublishable = err
 	if err != nil {
@@ -78,8 +78,8 @@ func (b fetcher) repair(ctx context.Context, sql *source.LazySQL, f *fetched, wh
 	}
 	c := lost.Outbox.Shape.Repair(&lost.Event, key, present)
 	origin := inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: event.LateRepair, Run: p.Run}
-	f.row = b.res.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
-	f.row.Pub.OutOfOrder = true
+	item.row = f.res.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
+	item.row.Pub.OutOfOrder = true
 }
 
 // flushedEnd returns the end of the WAL, once it is flushed.
@@ -96,8 +96,8 @@ func flushedEnd(ctx context.Context, sql *source.LazySQL) (decoder.LSN, error) {
 }
 
 // readPresent returns the key of a change, and the table's row with that key; nil if there is none.
-func (b fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
-	shape, most := r.Outbox.Shape, int(b.res.Config.Publish.MaxRow)
+func (f fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
+	shape, most := r.Outbox.Shape, int(f.res.Config.Publish.MaxRow)
 	if shape == nil {
 		return nil, nil, fmt.Errorf("table %s is not published at present: see tidegate doctor", r.Outbox.Table.Name)
 	}

@@ -79,40 +79,40 @@ const (
 
 // startRequest continues the request to publish rows, and looks for new requests. Requests begin in the order of their revisions, so one
 // that has to wait also delays all later ones.
-func (s *Parker) startRequest(now time.Time) {
-	s.publishNext(now)
-	if s.asking || now.Before(s.askAt) || !s.res.Link.State().Up {
+func (p *Parker) startRequest(now time.Time) {
+	p.publishNext(now)
+	if p.asking || now.Before(p.askAt) || !p.res.Link.State().Up {
 		return
 	}
 
-	s.asking = true
+	p.asking = true
 	switch {
-	case now.Before(s.awaitsNext):
-		s.askAt = now.Add(nextRequestEvery)
-	case len(s.rows) > 0 || now.Sub(s.foundAt) < attentiveFor:
-		s.askAt = now.Add(requestEvery)
+	case now.Before(p.awaitsNext):
+		p.askAt = now.Add(nextRequestEvery)
+	case len(p.rows) > 0 || now.Sub(p.foundAt) < attentiveFor:
+		p.askAt = now.Add(requestEvery)
 	default:
-		s.askAt = now.Add(idleRequestEvery)
+		p.askAt = now.Add(idleRequestEvery)
 	}
 
-	after := s.after
-	s.session.Spawn(func(ctx context.Context) {
-		next, err := s.nextRequest(ctx, after)
+	after := p.after
+	p.session.Spawn(func(ctx context.Context) {
+		next, err := p.nextRequest(ctx, after)
 		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
-		s.res.Pool.LimitChanges(s.res.Config.Publish.MaxRow, s.res.Conn.MaxPayload())
-		s.session.Post(ctx, func(now time.Time) error {
-			s.asking = false
+		p.res.Pool.LimitChanges(p.res.Config.Publish.MaxRow, p.res.Conn.MaxPayload())
+		p.session.Post(ctx, func(now time.Time) error {
+			p.asking = false
 			if err != nil && ctx.Err() == nil {
-				s.session.Log.Warn("cannot read requests of commands; retrying", "error", err)
+				p.session.Log.Warn("cannot read requests of commands; retrying", "error", err)
 			}
 			if next == nil { // there is none, or the read has failed
 				return nil
 			}
-			s.foundAt = now
+			p.foundAt = now
 			// A request that has to wait is read again soon.
-			if s.begin(next, now) {
-				s.after = next.Revision
-				s.askAt = time.Time{}
+			if p.begin(next, now) {
+				p.after = next.Revision
+				p.askAt = time.Time{}
 			}
 			return nil
 		})
@@ -120,59 +120,59 @@ func (s *Parker) startRequest(now time.Time) {
 }
 
 // nextRequest returns the first request after a revision, or nil. It may run outside the loop.
-func (s *Parker) nextRequest(ctx context.Context, after uint64) (*parking.Received, error) {
-	return parking.NextRequest(ctx, s.res.Conn, s.res.Config.Source.Name, after, s.session.Log)
+func (p *Parker) nextRequest(ctx context.Context, after uint64) (*parking.Received, error) {
+	return parking.NextRequest(ctx, p.res.Conn, p.res.Config.Source.Name, after, p.session.Log)
 }
 
 // begin starts a request, unless it was finished or removed. It returns false if the request has to wait until another one is
 // finished.
-func (s *Parker) begin(next *parking.Received, now time.Time) bool {
+func (p *Parker) begin(next *parking.Received, now time.Time) bool {
 	if !next.IsOpen() {
 		return true
 	}
-	if next.Request.Action == parking.Publish && s.publishing != nil {
+	if next.Request.Action == parking.Publish && p.publishing != nil {
 		return false
 	}
 	a := &activeRequest{Request: *next.Request, Answer: next.Answer, revision: next.Revision}
 	if a.Refused == nil {
 		a.Refused = map[int]string{}
 	}
-	next.LogReceived(s.session.Log)
+	next.LogReceived(p.session.Log)
 	switch a.Action {
 	case parking.Copy:
-		s.beginCopy(a)
+		p.beginCopy(a)
 	case parking.Forget:
-		s.beginForget(a, now)
+		p.beginForget(a, now)
 	case parking.Publish:
-		s.publishing = a
+		p.publishing = a
 		// An earlier session may have published some of its rows, and no checkpoint may cover them yet.
-		if s.mayPublish(a) {
-			a.answer = s.reserveAnswer(a)
+		if p.mayPublish(a) {
+			a.answer = p.reserveAnswer(a)
 		}
 	default:
-		s.retryOrDiscard(a, now)
+		p.retryOrDiscard(a, now)
 	}
 	return true
 }
 
 // beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
-func (s *Parker) beginCopy(a *activeRequest) {
-	s.session.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
+func (p *Parker) beginCopy(a *activeRequest) {
+	p.session.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
 		a.Done = true
 		if refused != "" {
 			a.Refused[0] = refused
 		}
-		s.answer(a, s.reserveAnswer(a), time.Now())
+		p.answer(a, p.reserveAnswer(a), time.Now())
 	})
 }
 
 // retryOrDiscard carries out a request to retry or discard parked rows. The answer is written when every row has a result, usually after
-// this returns. A row that is not in s.rows counts as released, because released rows are dropped from there.
-func (s *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
+// this returns. A row that is not in p.rows counts as released, because released rows are dropped from there.
+func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 	a.open = len(a.Rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	retried := map[*parkedQueue]bool{}
 	for i, ref := range a.Rows {
-		kept := s.rows[ref.Name]
+		kept := p.rows[ref.Name]
 		switch {
 		case kept == nil || !kept.State.Unresolved(): // as requested, if an earlier answer was lost
 			as := parking.Released
@@ -195,21 +195,21 @@ func (s *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 			retried[kept.queue] = true
 		default:
 			kept.request = a
-			s.resolve(kept, parking.Discarded, now)
+			p.resolve(kept, parking.Discarded, now)
 		}
 	}
 
 	for q := range retried {
 		q.extendRetry()
 		q.releasing = true // so that advanceQueue answers for rows that are not first
-		s.advanceQueue(q, now)
+		p.advanceQueue(q, now)
 	}
-	s.answerRows(a, now)
+	p.answerRows(a, now)
 }
 
 // recordResult records the result for a row whose retry or discard was requested. refused is empty if it has succeeded. It ends the request
 // for this row, and may be called for a row without one. The retry that Load starts gets no answer.
-func (s *Parker) recordResult(kept *parkedRow, refused string) {
+func (p *Parker) recordResult(kept *parkedRow, refused string) {
 	a := kept.request
 	kept.follows, kept.tooLarge = false, false
 	kept.request = nil
@@ -221,56 +221,56 @@ func (s *Parker) recordResult(kept *parkedRow, refused string) {
 			a.Refused[i] = refused
 		}
 	}
-	s.answerRows(a, time.Now())
+	p.answerRows(a, time.Now())
 }
 
 // answerRows counts one result, and answers the request after the last one.
-func (s *Parker) answerRows(a *activeRequest, now time.Time) {
+func (p *Parker) answerRows(a *activeRequest, now time.Time) {
 	a.open--
 	if a.open == 0 {
 		a.Finished, a.Done = len(a.Rows), true
-		s.answer(a, s.reserveAnswer(a), now)
+		p.answer(a, p.reserveAnswer(a), now)
 	}
 }
 
 // reserveAnswer reserves the row that writes an answer.
-func (s *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
-	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.res.Config.Source.Name, a.revision)))
+func (p *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
+	return p.session.ReserveBucketWrite([]byte(parking.AnswerKey(p.res.Config.Source.Name, a.revision)))
 }
 
 // answer writes the progress of a request to the bucket. by comes from reserveAnswer. The next rows of a request to publish, or the next
 // such request, begin only when the answer is stored.
-func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
-	source := s.res.Config.Source.Name
-	a.Answer.Fill(&by.Pub.Msg, source, s.res.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
+func (p *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
+	source := p.res.Config.Source.Name
+	a.Answer.Fill(&by.Pub.Msg, source, p.res.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
 	by.Stored = func(_ uint64, now time.Time) {
 		a.busy, a.answer = false, nil
-		if a.Done && s.publishing == a {
-			s.publishing = nil
+		if a.Done && p.publishing == a {
+			p.publishing = nil
 			if a.More {
-				s.askAt, s.awaitsNext = now, now.Add(requestEvery)
+				p.askAt, p.awaitsNext = now, now.Add(requestEvery)
 			}
 		}
 	}
-	s.session.Send(by, now)
+	p.session.Send(by, now)
 }
 
 // resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first. It stops
 // at the first request that has to wait. startRequest continues from there.
-func (s *Parker) resumeRequests(ctx context.Context) error {
+func (p *Parker) resumeRequests(ctx context.Context) error {
 	for {
-		next, err := s.nextRequest(ctx, s.after)
+		next, err := p.nextRequest(ctx, p.after)
 		if err != nil || next == nil {
 			return errorpolicy.FromNATS(err)
 		}
-		if !s.begin(next, time.Now()) {
+		if !p.begin(next, time.Now()) {
 			return nil
 		}
-		s.after = next.Revision
+		p.after = next.Revision
 	}
 }
 
-func (s *Parker) mayPublish(a *activeRequest) bool { return isDue(&a.Request, s.session.Saved()) }
+func (p *Parker) mayPublish(a *activeRequest) bool { return isDue(&a.Request, p.session.Saved()) }
 
 // isDue reports whether the saved checkpoint has reached the LSN at which a request's rows were selected. Until then they may still come
 // from the slot. A request without a valid LSN does not wait for that. A repair also waits for the end of a replay or an initial copy,
@@ -284,29 +284,29 @@ func isDue(r *parking.Request, saved publish.Checkpoint) bool {
 }
 
 // publishNext goes on with the request to publish rows: it sends those that were read ahead, and reads the next in the background.
-func (s *Parker) publishNext(now time.Time) {
-	a := s.publishing
-	if a == nil || !s.mayPublish(a) {
+func (p *Parker) publishNext(now time.Time) {
+	a := p.publishing
+	if a == nil || !p.mayPublish(a) {
 		return
 	}
 	if !a.busy && a.ahead != nil {
 		next := a.ahead
 		a.busy, a.ahead = true, nil
-		s.publishRequested(a, next.rows, next.refused, now)
+		p.publishRequested(a, next.rows, next.refused, now)
 	}
 
 	keys := a.Keys[min(a.Finished, len(a.Keys)):]
 	hasNextRows := a.reading || a.ahead != nil
 	publishesLastRows := a.busy && len(keys) == 0
-	if hasNextRows || publishesLastRows || now.Before(s.fetchAfter) {
+	if hasNextRows || publishesLastRows || now.Before(p.fetchAfter) {
 		return
 	}
 
 	a.reading = true
-	s.session.Spawn(func(ctx context.Context) {
-		if err := s.storedRows.Find(ctx, s.res, &a.Request); err != nil { // the check of the streams decides whether that is a loss
-			s.session.Post(ctx, func(now time.Time) error {
-				s.readAgainLater(a, err, now)
+	p.session.Spawn(func(ctx context.Context) {
+		if err := p.storedRows.Find(ctx, p.res, &a.Request); err != nil { // the check of the streams decides whether that is a loss
+			p.session.Post(ctx, func(now time.Time) error {
+				p.readAgainLater(a, err, now)
 				return nil
 			})
 			return
@@ -314,25 +314,25 @@ func (s *Parker) publishNext(now time.Time) {
 
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		reader := bucket.NewReader(s.res)
+		reader := bucket.NewReader(p.res)
 		select {
-		case reader.SQL = <-s.spareSQL:
+		case reader.SQL = <-p.spareSQL:
 		default:
 		}
 		rows, refused, err := reader.ReadRequested(bounded, &a.Request, keys[:min(len(keys), bucket.RequestedRows)])
-		s.storedRows.Skip(rows)
+		p.storedRows.Skip(rows)
 		var offering sync.WaitGroup
 		defer offering.Wait()
-		offering.Go(func() { s.offerSQL(ctx, reader.SQL) })
-		s.session.Post(ctx, func(now time.Time) error {
+		offering.Go(func() { p.offerSQL(ctx, reader.SQL) })
+		p.session.Post(ctx, func(now time.Time) error {
 			switch {
 			case err == nil:
 				a.reading, a.ahead = false, &readAhead{rows, refused}
-				s.publishNext(now)
+				p.publishNext(now)
 			case errorpolicy.Fatal(err) != nil:
 				return err
 			default:
-				s.readAgainLater(a, err, now)
+				p.readAgainLater(a, err, now)
 			}
 			return nil
 		})
@@ -340,17 +340,17 @@ func (s *Parker) publishNext(now time.Time) {
 }
 
 // readAgainLater ends a read of requested rows that has failed.
-func (s *Parker) readAgainLater(a *activeRequest, err error, now time.Time) {
-	s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
+func (p *Parker) readAgainLater(a *activeRequest, err error, now time.Time) {
+	p.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
 	a.reading = false
-	s.fetchAfter = now.Add(time.Second)
+	p.fetchAfter = now.Add(time.Second)
 }
 
 // offerSQL hands a connection to the next read of requested rows, or closes it if none comes soon. A new backend would have to map
 // every page of the table's index again.
-func (s *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
+func (p *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 	select {
-	case s.spareSQL <- sql:
+	case p.spareSQL <- sql:
 		return
 	case <-time.After(2 * requestEvery):
 	case <-ctx.Done():
@@ -360,9 +360,9 @@ func (s *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 
 // publishRequested sends the next rows of a request. Where rows has nil, refused has the reason at the same index. a.Finished advances at
 // once, so that publishNext can read ahead. The command sees it only in the answer, after each of these rows has a result.
-func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
+func (p *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
 	if a.answer == nil {
-		a.answer = s.reserveAnswer(a)
+		a.answer = p.reserveAnswer(a)
 	}
 	a.open = len(rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	first := a.Finished
@@ -374,14 +374,14 @@ func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 			continue
 		}
 		r.Owner = &requestedRow{a, first + i}
-		s.session.PublishOutOfOrder(r)
+		p.session.PublishOutOfOrder(r)
 	}
-	s.publishedOne(a, now)
+	p.publishedOne(a, now)
 }
 
 // refuseRequested records that a row which a command wants published was parked instead. The command does not wait for its
 // release. It does nothing for other rows. It clears r.Owner, so a row that passes through park twice is counted once.
-func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
+func (p *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 	asked, ok := r.Owner.(*requestedRow)
 	if !ok {
 		return
@@ -391,14 +391,14 @@ func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 	if r.Unpublishable != nil {
 		asked.Refused[asked.index] = r.Unpublishable.Error()
 	}
-	s.publishedOne(asked.activeRequest, now)
+	p.publishedOne(asked.activeRequest, now)
 }
 
 // publishedOne counts one result in the current batch of a request, and writes the answer after the last one.
-func (s *Parker) publishedOne(a *activeRequest, now time.Time) {
+func (p *Parker) publishedOne(a *activeRequest, now time.Time) {
 	a.open--
 	if a.open == 0 {
 		a.Done = a.Finished >= len(a.Keys)
-		s.answer(a, a.answer, now)
+		p.answer(a, a.answer, now)
 	}
 }

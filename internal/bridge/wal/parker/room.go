@@ -21,31 +21,31 @@ type space struct {
 }
 
 // removable returns the checkpoint up to which entries may be removed.
-func (s *Parker) removable() publish.Checkpoint {
-	saved := s.session.Saved()
-	if s.unstored > 0 { // parts are stored before their row, and look abandoned until then
-		saved.Parked.Upto = min(saved.Parked.Upto, s.storedUpTo)
+func (p *Parker) removable() publish.Checkpoint {
+	saved := p.session.Saved()
+	if p.unstored > 0 { // parts are stored before their row, and look abandoned until then
+		saved.Parked.Upto = min(saved.Parked.Upto, p.storedUpTo)
 	}
 	return saved
 }
 
 // startRefresh refreshes the room in the background. If room is scarce it also removes old entries, except while the checkpoint has a
 // phase: see bucket.IsPassed.
-func (s *Parker) startRefresh(now time.Time) {
-	if s.refreshing || !s.room.IsDue(now) || !s.res.Link.State().Up {
+func (p *Parker) startRefresh(now time.Time) {
+	if p.refreshing || !p.room.IsDue(now) || !p.res.Link.State().Up {
 		return
 	}
-	s.refreshing = true
-	saved := s.removable()
-	s.session.Spawn(func(ctx context.Context) {
-		s.room.Refresh(ctx, s.res, func(ctx context.Context, r *instance.Resources) error {
+	p.refreshing = true
+	saved := p.removable()
+	p.session.Spawn(func(ctx context.Context) {
+		p.room.Refresh(ctx, p.res, func(ctx context.Context, r *instance.Resources) error {
 			if saved.Phase != "" {
 				return nil
 			}
 			return bucket.RemoveOld(ctx, r, &saved, now)
 		})
-		s.session.Post(ctx, func(time.Time) error {
-			s.refreshing = false
+		p.session.Post(ctx, func(time.Time) error {
+			p.refreshing = false
 			return nil
 		})
 	})

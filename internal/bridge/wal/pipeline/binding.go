@@ -70,67 +70,67 @@ type tableBinding struct {
 // bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE. The result is
 // never nil. An outbox is found by its name, or else by its OID. In the latter case it was renamed, and its rows are parked, unless it has
 // got its name back.
-func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
-	last := s.bindings[rel.OID]
+func (r *receiver) bind(rel *decoder.Relation) *tableBinding {
+	last := r.bindings[rel.OID]
 	same := last != nil && last.relation == rel
 	// The server does not describe a partitioned table again when it gets its name back.
-	renamedBack := same && last.formerName && s.begin.FinalLSN >= s.namedAt
+	renamedBack := same && last.formerName && r.begin.FinalLSN >= r.namedAt
 	if same && !renamedBack {
 		return last
 	}
 
 	name := rel.Namespace + "." + rel.Name
-	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
-	for _, f := range s.featureTables {
+	b := &tableBinding{relation: rel, outbox: r.outboxes[name]}
+	for _, f := range r.featureTables {
 		if p, ok := f.Columns(rel); ok && f.Name == name {
 			b.features = append(b.features, p)
 		}
 	}
 	if b.outbox == nil {
-		b.role = roleOf(name, s.published, len(s.tables) > 0)
+		b.role = roleOf(name, r.published, len(r.tables) > 0)
 	}
 	if renamedBack {
-		b.outbox = s.oids[rel.OID]
+		b.outbox = r.oids[rel.OID]
 	}
 
 	switch {
 	case b.outbox != nil:
 		b.binding, b.drift = b.outbox.Table.Bind(rel)
-		s.bindOlder(b)
-	case s.oids[rel.OID] != nil:
-		b.outbox = s.oids[rel.OID]
+		r.bindOlder(b)
+	case r.oids[rel.OID] != nil:
+		b.outbox = r.oids[rel.OID]
 		b.binding, _ = b.outbox.Table.Bind(rel)
 		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
-		b.formerName = s.begin.FinalLSN < s.namedAt
+		b.formerName = r.begin.FinalLSN < r.namedAt
 	case b.role == roleFeaturesOnly, b.features != nil: // it is sent for its geometries
-	case b.role == rolePublishedTable, s.tables[rel.OID] != nil: // it is sent for its changes
-	case !s.warned[name]:
-		s.warned[name] = true
-		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
+	case b.role == rolePublishedTable, r.tables[rel.OID] != nil: // it is sent for its changes
+	case !r.warned[name]:
+		r.warned[name] = true
+		r.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
 	}
 	// The role was found by name. A renamed outbox must not keep one with which its rows would be left out.
 	if b.outbox != nil && b.role != roleUnknown {
 		b.role = roleCounted
 	}
-	s.warnUnmapped(last, b)
+	r.warnUnmapped(last, b)
 
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
-		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
+		b.announces = r.directChangesOf(b.outbox.FeatureTable.Name)
 	}
 	if b.features != nil {
-		b.direct = s.directChangesOf(name)
+		b.direct = r.directChangesOf(name)
 	}
-	s.bindings[rel.OID] = b
+	r.bindings[rel.OID] = b
 	return b
 }
 
 // bindOlder corrects the binding of rows that were written before their table got a mapped column. If the table keeps its rows, they
 // are still parked, because a migration may have filled the column there.
-func (s *receiver) bindOlder(b *tableBinding) {
+func (r *receiver) bindOlder(b *tableBinding) {
 	table := b.outbox.Table
-	now := s.columns[b.outbox]
+	now := r.columns[b.outbox]
 	lacked := outboxsql.LackedColumn(b.drift, b.binding.Columns())
-	if lacked == "" || now == nil || s.begin.FinalLSN >= s.namedAt {
+	if lacked == "" || now == nil || r.begin.FinalLSN >= r.namedAt {
 		return
 	}
 	binding := outboxsql.BindOlder(table, b.binding.Columns(), now)
@@ -141,7 +141,7 @@ func (s *receiver) bindOlder(b *tableBinding) {
 		}
 		return
 	}
-	s.log.Warn("rows are older than a mapped column, which counts as NULL in them", "table", table.Name, "column", lacked)
+	r.log.Warn("rows are older than a mapped column, which counts as NULL in them", "table", table.Name, "column", lacked)
 	b.binding = binding
 	b.drift = nil
 	b.older = true
@@ -156,7 +156,7 @@ func (b *tableBinding) complete(values decoder.Tuple) decoder.Tuple {
 }
 
 // warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.
-func (s *receiver) warnUnmapped(before, now *tableBinding) {
+func (r *receiver) warnUnmapped(before, now *tableBinding) {
 	wasOutbox := before != nil && before.binding != nil
 	isReadable := now.binding != nil && now.drift == nil
 	if !wasOutbox || !isReadable {
@@ -164,17 +164,17 @@ func (s *receiver) warnUnmapped(before, now *tableBinding) {
 	}
 	for _, name := range before.binding.Mapped() {
 		if !slices.Contains(now.binding.Mapped(), name) {
-			s.log.Warn("an optional column can no longer be read; events lack its value", "table", now.outbox.Table.Name, "column", name)
+			r.log.Warn("an optional column can no longer be read; events lack its value", "table", now.outbox.Table.Name, "column", name)
 		}
 	}
 }
 
 // directChangesOf returns the counts of a features table.
-func (s *receiver) directChangesOf(table string) *features.DirectChanges {
-	d := s.directChanges[table]
+func (r *receiver) directChangesOf(table string) *features.DirectChanges {
+	d := r.directChanges[table]
 	if d == nil {
 		d = &features.DirectChanges{}
-		s.directChanges[table] = d
+		r.directChanges[table] = d
 	}
 	return d
 }

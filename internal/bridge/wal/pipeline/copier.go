@@ -75,8 +75,8 @@ func (s *Session) notifySaved() {
 }
 
 // reached adds the copied rows that belong at an LSN between transactions.
-func (s *receiver) reached(lsn decoder.LSN) {
-	if s.copier != nil {
-		s.pending = s.copier.Reached(lsn, s.pending)
+func (r *receiver) reached(lsn decoder.LSN) {
+	if r.copier != nil {
+		r.pending = r.copier.Reached(lsn, r.pending)
 	}
 }

@@ -19,14 +19,14 @@ type attachCheck struct {
 }
 
 // requestAttachCheck is called after a Relation message. If that describes a known partition again, reading pauses until the answer.
-func (s *receiver) requestAttachCheck() {
-	table, part := s.described[0], s.described[1]
-	if s.attachChecks == nil || table == nil {
+func (r *receiver) requestAttachCheck() {
+	table, part := r.described[0], r.described[1]
+	if r.attachChecks == nil || table == nil {
 		return
 	}
-	if t := s.tables[table.OID]; t != nil && t.described[part.OID] && !t.hasEnded(s.at.Commit) {
-		s.awaitsAttachCheck.Store(true)
-		s.attachChecks <- attachCheck{t, part.OID, s.at.Commit} // it has room, because nothing is read until the answer
+	if t := r.tables[table.OID]; t != nil && t.described[part.OID] && !t.hasEnded(r.at.Commit) {
+		r.awaitsAttachCheck.Store(true)
+		r.attachChecks <- attachCheck{t, part.OID, r.at.Commit} // it has room, because nothing is read until the answer
 	}
 }
 

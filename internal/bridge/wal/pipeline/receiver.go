@@ -110,83 +110,83 @@ type receiver struct {
 	contested func(by string, at time.Time)
 }
 
-// Handle processes one message of the replication stream. An error ends the session. Rows collect in s.pending until Flush.
-func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
+// Handle processes one message of the replication stream. An error ends the session. Rows collect in r.pending until Flush.
+func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	switch m.Kind {
 	case decoder.KindBegin:
-		s.begin = m.Begin
-		s.at = event.Position{Timeline: s.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
-		if err := s.checkRollback(); err != nil {
+		r.begin = m.Begin
+		r.at = event.Position{Timeline: r.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
+		if err := r.checkRollback(); err != nil {
 			return err
 		}
-		if s.renumbered != nil && s.renumbered.Has(s.at.Commit) {
-			s.at.Index = renumberedIndex
+		if r.renumbered != nil && r.renumbered.Has(r.at.Commit) {
+			r.at.Index = renumberedIndex
 		}
 	case decoder.KindInsert:
-		return s.insert(m)
+		return r.insert(m)
 	case decoder.KindCommit:
-		s.commit(m.Commit.EndLSN)
+		r.commit(m.Commit.EndLSN)
 	case decoder.KindUpdate, decoder.KindDelete:
-		published := s.tableChanged(m.Relation, m, nil)
-		b := s.bind(m.Relation)
+		published := r.tableChanged(m.Relation, m, nil)
+		b := r.bind(m.Relation)
 		if b.features != nil {
-			s.featureChanged(b, m)
+			r.featureChanged(b, m)
 		} else if !published && b.role != rolePublishedTable {
-			s.ignore(m)
+			r.ignore(m)
 		}
 	case decoder.KindTruncate:
-		s.truncate(m)
+		r.truncate(m)
 	case decoder.KindLogical:
-		s.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
-		if string(m.Logical.Prefix) == s.contestPrefix {
-			s.contested(fmt.Sprintf("source %.64q, which has the same slot.name,", m.Logical.Content), s.begin.CommitTime)
+		r.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
+		if string(m.Logical.Prefix) == r.contestPrefix {
+			r.contested(fmt.Sprintf("source %.64q, which has the same slot.name,", m.Logical.Content), r.begin.CommitTime)
 		}
 	case decoder.KindRelation: // each row refers to its relation
-		s.described = [2]*decoder.Relation{s.described[1], m.Relation}
-		s.requestAttachCheck()
+		r.described = [2]*decoder.Relation{r.described[1], m.Relation}
+		r.requestAttachCheck()
 	case decoder.KindOrigin, decoder.KindType:
 	}
 	return nil
 }
 
 // commit ends the open transaction and adds its milestone.
-func (s *receiver) commit(end decoder.LSN) {
-	s.pending = s.geometry.End(s.pending)
-	for _, d := range s.directChanges {
-		d.End(s.metrics.DirectChanges)
+func (r *receiver) commit(end decoder.LSN) {
+	r.pending = r.geometry.End(r.pending)
+	for _, d := range r.directChanges {
+		d.End(r.metrics.DirectChanges)
 	}
-	s.pending = inflight.AppendMilestone(s.pending, end, end)
-	s.lastCommit = end
-	s.reached(end)
+	r.pending = inflight.AppendMilestone(r.pending, end, end)
+	r.lastCommit = end
+	r.reached(end)
 }
 
 // Oversize handles a row larger than publish.max_row, of which only the beginning was read. If it belongs to an outbox, it
 // becomes a row that cannot be published. It is skipped if the checkpoint covers it, or if the columns that were read show that the filter
 // excludes it. An update is no event, and takes no position. Changes of published tables go to HandlePart instead.
-func (s *receiver) Oversize(e *slot.TooLargeError) error {
-	b := s.bind(e.Relation)
+func (r *receiver) Oversize(e *slot.TooLargeError) error {
+	b := r.bind(e.Relation)
 	if b.features != nil {
-		s.oversizedFeatureChange(b, e)
+		r.oversizedFeatureChange(b, e)
 	}
 	if e.Update {
 		return nil
 	}
-	at, isEvent, err := s.position(b)
-	if err != nil || !isEvent || at.Compare(s.storedUpTo) <= 0 {
+	at, isEvent, err := r.position(b)
+	if err != nil || !isEvent || at.Compare(r.storedUpTo) <= 0 {
 		return err
 	}
-	rec := s.record(b, at, partOf(e))
+	rec := r.record(b, at, partOf(e))
 	for i := len(e.Prefix); i < len(e.Relation.Columns); i++ {
 		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would get a default, or be filtered
 	}
-	if s.filters(b, rec.Values) {
+	if r.filters(b, rec.Values) {
 		return nil
 	}
 	rec.Unreadable = e
 	if b.drift != nil {
 		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
 	}
-	s.add(s.pool.Row(rec))
+	r.add(r.pool.Row(rec))
 	return nil
 }
 
@@ -200,44 +200,44 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 }
 
 // Idle adds a milestone at the end of the server's WAL. It is called while no transaction is open in the stream.
-func (s *receiver) Idle(walEnd decoder.LSN) {
-	if walEnd > s.lastCommit { // a walsender that keeps up repeats the end of each commit, which need not wake transformer and loop again
-		s.pending = inflight.AppendMilestone(s.pending, walEnd, 0)
+func (r *receiver) Idle(walEnd decoder.LSN) {
+	if walEnd > r.lastCommit { // a walsender that keeps up repeats the end of each commit, which need not wake transformer and loop again
+		r.pending = inflight.AppendMilestone(r.pending, walEnd, 0)
 	}
-	s.reached(walEnd)
+	r.reached(walEnd)
 }
 
 // Flush passes on the rows and milestones that were added since the last Flush.
-func (s *receiver) Flush() {
-	s.out.Put(s.pending...)
-	clear(s.pending)
-	s.pending = s.pending[:0]
+func (r *receiver) Flush() {
+	r.out.Put(r.pending...)
+	clear(r.pending)
+	r.pending = r.pending[:0]
 }
 
 // Full is the back-pressure: reading pauses until the session opens the gate, until messages are sent, until memory is free, or until
 // transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
 // then look nothing up until all earlier rows are stored.
-func (s *receiver) Full() bool {
-	toldToPause := !s.started.Load() || s.awaitsAttachCheck.Load() || s.saturated.Load()
+func (r *receiver) Full() bool {
+	toldToPause := !r.started.Load() || r.awaitsAttachCheck.Load() || r.saturated.Load()
 	if toldToPause {
 		return true
 	}
-	return s.budget.Full() || s.out.Long() || s.routed.Long()
+	return r.budget.Full() || r.out.Long() || r.routed.Long()
 }
 
 // featureChanged processes a change in a features table whose geometries are taken from the WAL.
-func (s *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
+func (r *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
 	features.FillUnchanged(m)
 	for _, p := range b.features {
-		s.pending = s.geometry.Change(s.pending, p, m)
+		r.pending = r.geometry.Change(r.pending, p, m)
 	}
 	b.direct.Add(b.features[0], m)
 }
 
 // oversizedFeatureChange processes a change in such a table that was too large to be read. It may concern any feature. So
 // geometries that the transaction has written before are not used any more, and rows that wait for one are looked up.
-func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError) {
-	s.pending = s.geometry.Missed(s.pending)
+func (r *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError) {
+	r.pending = r.geometry.Missed(r.pending)
 	m := decoder.Message{Kind: decoder.KindInsert, New: partOf(e)}
 	if e.Update {
 		m.Kind = decoder.KindUpdate
@@ -246,24 +246,24 @@ func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 }
 
 // position returns the outbox position of an insert. Inserts into every table of the outboxes' publication have one, but only
-// those into an outbox are events. It advances s.at, so it must be called exactly once for an insert, even one that is then skipped or
+// those into an outbox are events. It advances r.at, so it must be called exactly once for an insert, even one that is then skipped or
 // filtered.
-func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
+func (r *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
 	switch b.role {
 	case roleCounted:
 	case roleFeaturesOnly:
 		return at, false, nil
 	case rolePublishedTable:
-		if !s.readsTables() { // another session may get this transaction without the insert
+		if !r.readsTables() { // another session may get this transaction without the insert
 			return at, false, nil
 		}
 	case roleUnknown:
-		if s.begin.FinalLSN > s.published.UpTo { // the table may have been added to either publication
+		if r.begin.FinalLSN > r.published.UpTo { // the table may have been added to either publication
 			return at, false, errorpolicy.ErrPublicationGrew
 		}
 	}
-	at = s.at
-	s.at.Index++
+	at = r.at
+	r.at.Index++
 	if b.announces != nil {
 		b.announces.Announce()
 	}
@@ -272,72 +272,72 @@ func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, e
 
 // insert makes a row of an insert into an outbox, unless the filter excludes it or the checkpoint covers it. Rows that were stored
 // after the checkpoint are skipped later, by Preparer.SkipStored.
-func (s *receiver) insert(m *decoder.Message) error {
-	b := s.bind(m.Relation)
+func (r *receiver) insert(m *decoder.Message) error {
+	b := r.bind(m.Relation)
 	if b.features != nil {
-		s.featureChanged(b, m)
+		r.featureChanged(b, m)
 	}
-	if s.tableChanged(m.Relation, m, nil) {
+	if r.tableChanged(m.Relation, m, nil) {
 		return nil
 	}
-	at, isEvent, err := s.position(b)
+	at, isEvent, err := r.position(b)
 	if err != nil || !isEvent {
 		return err
 	}
-	if s.filters(b, m.New) {
+	if r.filters(b, m.New) {
 		return nil
 	}
-	stored := at.Compare(s.storedUpTo) <= 0
+	stored := at.Compare(r.storedUpTo) <= 0
 	if stored {
-		s.metrics.Skipped.Inc()
+		r.metrics.Skipped.Inc()
 		// Within a transaction, the geometry of a stored event is the previous one for the feature's next event. TxGeometry drops
 		// the row after it has noted that.
-		if b.outbox.FeatureTable == nil || at.Commit != s.storedUpTo.Commit {
+		if b.outbox.FeatureTable == nil || at.Commit != r.storedUpTo.Commit {
 			return nil
 		}
 	}
-	r := s.pool.Row(s.record(b, at, m.New))
-	r.Pub.Done = stored
-	s.add(r)
+	row := r.pool.Row(r.record(b, at, m.New))
+	row.Pub.Done = stored
+	r.add(row)
 	return nil
 }
 
 // filters reports whether outboxes[].only excludes an insert, and counts it. The insert must have its position already, so that a change
 // of the filter does not renumber a transaction that is sent again.
-func (s *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
+func (r *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
 	if b.binding.Selects(b.complete(values)) {
 		return false
 	}
-	s.metrics.Filtered.Inc()
+	r.metrics.Filtered.Inc()
 	return true
 }
 
 // record returns the record of an insert in the open transaction.
-func (s *receiver) record(b *tableBinding, at event.Position, values decoder.Tuple) inflight.Record {
+func (r *receiver) record(b *tableBinding, at event.Position, values decoder.Tuple) inflight.Record {
 	return inflight.Record{
 		Outbox: b.outbox, Binding: b.binding, Values: b.complete(values), Unreadable: b.drift,
-		Origin: inflight.Origin{Position: at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID},
+		Origin: inflight.Origin{Position: at, CommittedAt: r.begin.CommitTime, XID: r.begin.XID},
 	}
 }
 
 // add appends a row. One read can bring thousands, so they are passed on in parts: Full sees only what was passed on.
-func (s *receiver) add(r *inflight.Row) {
+func (r *receiver) add(row *inflight.Row) {
 	const part = 256
-	s.pending = s.geometry.Add(s.pending, r)
-	if len(s.pending) >= part {
-		s.Flush()
+	r.pending = r.geometry.Add(r.pending, row)
+	if len(r.pending) >= part {
+		r.Flush()
 	}
 }
 
 // ignore logs a change that is not published, once for each table and kind. Only inserts into an outbox are events.
-func (s *receiver) ignore(m *decoder.Message) {
+func (r *receiver) ignore(m *decoder.Message) {
 	name := "(several)"
 	if m.Relation != nil {
 		name = m.Relation.Namespace + "." + m.Relation.Name
 	}
 	key := name + "/" + string(rune(m.Kind))
-	if !s.warned[key] {
-		s.warned[key] = true
-		s.log.Warn("publication sends changes that are not inserts; they are not published", "table", name, "message", string(rune(m.Kind)))
+	if !r.warned[key] {
+		r.warned[key] = true
+		r.log.Warn("publication sends changes that are not inserts; they are not published", "table", name, "message", string(rune(m.Kind)))
 	}
 }

@@ -23,16 +23,16 @@ const (
 // restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the
 // bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again. It does so once in a
 // session, and its only error is a failure to record the gap.
-func (s *receiver) checkRollback() error {
-	if s.at.Compare(s.storedUpTo) > 0 || !s.begin.CommitTime.After(s.storedBefore) {
+func (r *receiver) checkRollback() error {
+	if r.at.Compare(r.storedUpTo) > 0 || !r.begin.CommitTime.After(r.storedBefore) {
 		return nil
 	}
-	noticedBefore := s.rolledBack.Swap(true)
+	noticedBefore := r.rolledBack.Swap(true)
 	if noticedBefore {
 		return nil
 	}
-	s.log.Error(rollbackWhy, "from", s.at.String(), "up_to", s.storedUpTo.String(), "hint", rollbackHint)
-	return s.recordSkipped(s.begin.CommitTime)
+	r.log.Error(rollbackWhy, "from", r.at.String(), "up_to", r.storedUpTo.String(), "hint", rollbackHint)
+	return r.recordSkipped(r.begin.CommitTime)
 }
 
 // recordSkipped opens a gap for the rows that were committed from a time until now. The transaction ids of the checkpoint belong to the

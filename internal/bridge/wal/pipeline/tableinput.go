@@ -107,23 +107,23 @@ func (t *tableInput) takeNotes() (notes []changes.Note) {
 }
 
 // isCovered reports whether the present change needs no copy: an earlier session has dealt with it, or a copy follows anyway.
-func (s *receiver) isCovered(t *tableInput) bool {
-	return s.at.Compare(s.storedUpTo) < 0 || s.at.Commit < t.covered
+func (r *receiver) isCovered(t *tableInput) bool {
+	return r.at.Compare(r.storedUpTo) < 0 || r.at.Commit < t.covered
 }
 
 // notePartition notes the partition of a change, if the stream has just described it. It does that after describing the table, before a
 // session's first change in the partition and after each change of its definition. The catalog has no trace of a dropped partition.
 //
-// It consumes s.described, so it must be called for every change, also of other tables. It suspends the table if the partition's replica
+// It consumes r.described, so it must be called for every change, also of other tables. It suspends the table if the partition's replica
 // identity was not sufficient.
-func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
-	table, part := s.described[0], s.described[1]
-	s.described = [2]*decoder.Relation{}
+func (r *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
+	table, part := r.described[0], r.described[1]
+	r.described = [2]*decoder.Relation{}
 	describesPartition := table != nil && table.OID == rel.OID && part.OID != rel.OID
 	if !describesPartition || m.Kind == decoder.KindTruncate {
 		return
 	}
-	t := s.tables[rel.OID]
+	t := r.tables[rel.OID]
 	if t == nil || t.outbox == nil {
 		return
 	}
@@ -135,20 +135,20 @@ func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 	}
 	_, lacksKey := t.outbox.Shape.Bind(part)
 	wasUnfit := t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.NeedsOldRow())
-	if wasUnfit && !s.isCovered(t) { // even if the partition is fixed by now
-		t.suspend(s.at.Commit)
+	if wasUnfit && !r.isCovered(t) { // even if the partition is fixed by now
+		t.suspend(r.at.Commit)
 	}
 	if t.listed {
-		t.note(changes.Note{Part: part.OID, Commit: s.at.Commit, Covered: s.isCovered(t)})
-	} else if !s.isCovered(t) && !slices.Contains(t.outbox.Shape.Parts, part.OID) {
+		t.note(changes.Note{Part: part.OID, Commit: r.at.Commit, Covered: r.isCovered(t)})
+	} else if !r.isCovered(t) && !slices.Contains(t.outbox.Shape.Parts, part.OID) {
 		t.misread.Store(true)
 	}
 }
 
 // counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
-func (s *receiver) counted(rel *decoder.Relation) *tableInput {
-	t := s.tables[rel.OID]
-	if t == nil || !t.counts(s.at.Commit) {
+func (r *receiver) counted(rel *decoder.Relation) *tableInput {
+	t := r.tables[rel.OID]
+	if t == nil || !t.counts(r.at.Commit) {
 		return nil
 	}
 	return t
@@ -157,25 +157,25 @@ func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 // tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
 // one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart. true means that the change has taken its positions,
 // even if no row was made: the caller must not count it again.
-func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
-	s.notePartition(rel, m)
-	t := s.counted(rel)
+func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
+	r.notePartition(rel, m)
+	t := r.counted(rel)
 	if t == nil {
 		return false
 	}
 
-	covered := s.isCovered(t)
-	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
-	s.at.Index++
+	covered := r.isCovered(t)
+	origin := inflight.Origin{Position: r.at, CommittedAt: r.begin.CommitTime, XID: r.begin.XID}
+	r.at.Index++
 	if m.Kind == decoder.KindUpdate {
-		s.at.Index++
+		r.at.Index++
 	}
 
-	if t.outbox == nil || t.hasEnded(s.at.Commit) {
+	if t.outbox == nil || t.hasEnded(r.at.Commit) {
 		return true
 	}
 	t.bind(rel)
-	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
+	if (t.reader == nil || t.reader.Differs) && r.at.Compare(r.storedUpTo) > 0 {
 		t.misread.Store(true)
 	}
 	if t.reader == nil {
@@ -186,7 +186,7 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	all := t.reader.ReadPart(m, tooLarge)
 	if !covered {
 		if t.reader.Undecided { // to park it would store a key that may be outside the filter
-			t.suspend(s.at.Commit)
+			t.suspend(r.at.Commit)
 		}
 		t.noteLabels(t.filterLabels, t.reader.Filtered())
 	}
@@ -195,13 +195,13 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		if !covered && !t.reader.Differs {
 			t.noteLabels(t.labels, all[i].New)
 		}
-		if origin.Position.Compare(s.storedUpTo) <= 0 {
-			s.metrics.Skipped.Inc()
+		if origin.Position.Compare(r.storedUpTo) <= 0 {
+			r.metrics.Skipped.Inc()
 		} else {
-			if s.copier != nil {
-				s.copier.Changed(t.outbox, s.begin.XID, &all[i])
+			if r.copier != nil {
+				r.copier.Changed(t.outbox, r.begin.XID, &all[i])
 			}
-			s.add(s.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
+			r.add(r.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
 		}
 		origin.Position.Index++
 	}
@@ -209,8 +209,8 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 }
 
 // Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table.
-func (s *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
-	t := s.counted(rel)
+func (r *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
+	t := r.counted(rel)
 	if t == nil {
 		return nil, nil
 	}
@@ -222,36 +222,36 @@ func (s *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
 }
 
 // HandlePart processes such a change. It is parked unless the wanted columns are complete.
-func (s *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
-	if b := s.bind(m.Relation); b.features != nil {
-		s.oversizedFeatureChange(b, e)
+func (r *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
+	if b := r.bind(m.Relation); b.features != nil {
+		r.oversizedFeatureChange(b, e)
 	}
 	var tooLarge error
 	if !complete {
 		e.Prefix = nil // the error's text must not show an unpublished column
 		tooLarge = e
 	}
-	s.tableChanged(m.Relation, m, tooLarge)
+	r.tableChanged(m.Relation, m, tooLarge)
 	return nil
 }
 
 // truncate processes a TRUNCATE, which may name several tables.
-func (s *receiver) truncate(m *decoder.Message) {
+func (r *receiver) truncate(m *decoder.Message) {
 	published := false
 	for _, rel := range m.Truncated {
-		if s.tableChanged(rel, m, nil) {
+		if r.tableChanged(rel, m, nil) {
 			published = true
 		}
 	}
 	if !published {
-		s.ignore(m)
+		r.ignore(m)
 	}
 }
 
 // readsTables reports whether the open transaction is always sent with the tables' publication.
-func (s *receiver) readsTables() bool {
-	for _, t := range s.tables {
-		if t.counts(s.at.Commit) {
+func (r *receiver) readsTables() bool {
+	for _, t := range r.tables {
+		if t.counts(r.at.Commit) {
 			return true
 		}
 	}

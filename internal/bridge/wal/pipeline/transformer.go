@@ -32,12 +32,12 @@ func newTransformer(p *instance.Preparer, in, out *inflight.Queue, budget *infli
 }
 
 // run processes rows until ctx ends, or until an error ends the session.
-func (g *transformer) run(ctx context.Context) error {
+func (t *transformer) run(ctx context.Context) error {
 	var items []inflight.Item
 	for {
 		var finished chan struct{}
-		if len(g.released.waiting)+len(g.requested.waiting) > 0 {
-			finished = g.budget.Finished
+		if len(t.released.waiting)+len(t.requested.waiting) > 0 {
+			finished = t.budget.Finished
 		}
 
 		var err error
@@ -45,12 +45,12 @@ func (g *transformer) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-finished:
-			err = g.passOutOfOrder(ctx)
-		case <-g.outOfOrder.Ready:
-			err = g.passOutOfOrder(ctx)
-		case <-g.in.Ready:
-			items = g.in.Take(items)
-			err = g.pass(ctx, items)
+			err = t.passOutOfOrder(ctx)
+		case <-t.outOfOrder.Ready:
+			err = t.passOutOfOrder(ctx)
+		case <-t.in.Ready:
+			items = t.in.Take(items)
+			err = t.pass(ctx, items)
 		}
 		if err != nil {
 			return err
@@ -59,43 +59,43 @@ func (g *transformer) run(ctx context.Context) error {
 }
 
 // pass processes items in chunks and passes them to the loop. Before a chunk with look-ups it waits for room.
-func (g *transformer) pass(ctx context.Context, items []inflight.Item) error {
+func (t *transformer) pass(ctx context.Context, items []inflight.Item) error {
 	for len(items) > 0 {
 		n, features := instance.ChunkSize(items)
 		if features {
-			if err := g.awaitRoom(ctx); err != nil {
+			if err := t.awaitRoom(ctx); err != nil {
 				return err
 			}
 		}
-		n, err := g.Prepare(ctx, items[:n])
+		n, err := t.Prepare(ctx, items[:n])
 		if err != nil {
 			return err
 		}
-		g.handOver(items[:n])
+		t.handOver(items[:n])
 		items = items[n:]
 	}
 	return nil
 }
 
 // handOver passes prepared items to the loop, and forgets them, so that their messages are freed once they are stored.
-func (g *transformer) handOver(items []inflight.Item) {
-	g.budget.AddInLoop(items)
-	g.out.Put(items...)
+func (t *transformer) handOver(items []inflight.Item) {
+	t.budget.AddInLoop(items)
+	t.out.Put(items...)
 	clear(items)
 }
 
 // awaitRoom waits while the budget is full, because geometries count against it too. The oldest unfinished row never waits, so
 // this cannot deadlock. Late rows are processed while it waits, because the earlier rows may be waiting until parked rows have
 // left the bucket.
-func (g *transformer) awaitRoom(ctx context.Context) error {
-	for g.budget.Full() && g.budget.InLoop() > 0 {
+func (t *transformer) awaitRoom(ctx context.Context) error {
+	for t.budget.Full() && t.budget.InLoop() > 0 {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-g.budget.Finished:
-		case <-g.outOfOrder.Ready:
+		case <-t.budget.Finished:
+		case <-t.outOfOrder.Ready:
 		}
-		if err := g.passOutOfOrder(ctx); err != nil {
+		if err := t.passOutOfOrder(ctx); err != nil {
 			return err
 		}
 	}
@@ -103,31 +103,31 @@ func (g *transformer) awaitRoom(ctx context.Context) error {
 }
 
 // passOutOfOrder processes the late rows that have room. It does not wait for the others.
-func (g *transformer) passOutOfOrder(ctx context.Context) error {
-	for _, it := range g.outOfOrder.Take(nil) {
-		kind := &g.requested
+func (t *transformer) passOutOfOrder(ctx context.Context) error {
+	for _, it := range t.outOfOrder.Take(nil) {
+		kind := &t.requested
 		if it.Row.Parked {
-			kind = &g.released
+			kind = &t.released
 		}
 		kind.waiting = append(kind.waiting, it)
 	}
 
-	if err := g.passLate(ctx, &g.released); err != nil {
+	if err := t.passLate(ctx, &t.released); err != nil {
 		return err
 	}
-	return g.passLate(ctx, &g.requested)
+	return t.passLate(ctx, &t.requested)
 }
 
 // passLate processes late rows while half of the budget is free, which leaves the rest to new rows. Beyond that, it looks up one chunk at
 // a time. So late rows wait only for their own kind.
-func (g *transformer) passLate(ctx context.Context, late *lateRows) error {
+func (t *transformer) passLate(ctx context.Context, late *lateRows) error {
 	for len(late.waiting) > 0 {
-		if g.budget.Used() >= g.budget.Limit/2 && late.inLoop.Load() > 0 {
+		if t.budget.Used() >= t.budget.Limit/2 && late.inLoop.Load() > 0 {
 			return nil
 		}
 
 		n, _ := instance.ChunkSize(late.waiting)
-		n, err := g.Prepare(ctx, late.waiting[:n])
+		n, err := t.Prepare(ctx, late.waiting[:n])
 		if err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (g *transformer) passLate(ctx context.Context, late *lateRows) error {
 				late.inLoop.Add(1)
 			}
 		}
-		g.handOver(late.waiting[:n])
+		t.handOver(late.waiting[:n])
 		late.waiting = late.waiting[n:]
 	}
 	return nil
