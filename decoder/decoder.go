@@ -14,12 +14,13 @@ var ErrMalformed = errors.New("malformed pgoutput message")
 // Relation messages, so a new session needs a new Decoder. It is not safe for concurrent use.
 type Decoder struct {
 	relations map[uint32]description
-	// bases holds the name of each domain's underlying built-in type, by the domain's OID.
+	// bases maps the OID of each domain (a type made by CREATE DOMAIN) to the name of its underlying built-in type.
 	bases map[uint32]string
-	// last is the relation of the last row. The next row usually has the same, which saves a lookup.
+	// last is the relation of the previous row. The next row usually belongs to the same table, and then needs no
+	// lookup in relations.
 	last *Relation
 
-	// This memory is reused for the slices of each Message.
+	// The slices of each Message point into these buffers, which the next call of Decode overwrites.
 	newTuple, oldTuple Tuple
 	truncated          []*Relation
 }
@@ -29,12 +30,13 @@ func New() *Decoder {
 	return &Decoder{relations: make(map[uint32]description), bases: make(map[uint32]string)}
 }
 
-// Decode decodes data, which is exactly one message, into m. Rows cause no allocation. How long m's contents are valid
-// is described at Message. A Relation message that repeats the previous one of its table yields the same *Relation, so
-// comparing pointers shows whether a table has changed.
+// Decode decodes data, which is exactly one message, into m. Decoding a row allocates no memory. The comment of Message
+// says how long m's contents are valid. If a Relation message describes its table exactly as the previous Relation
+// message did, Decode yields the same *Relation. So comparing pointers shows whether a table's definition has changed.
 //
-// Decode never panics. It allocates memory by a length in the message only if the message has that many bytes. After an
-// error, which wraps ErrMalformed, m is invalid and the relations are unchanged.
+// Decode never panics. It checks a length field against the size of data before it allocates memory, so a forged length
+// cannot exhaust the memory. After an error, which wraps ErrMalformed, m is invalid and the known relations are
+// unchanged.
 func (d *Decoder) Decode(data []byte, m *Message) error {
 	c := cursor{data: data}
 	m.Kind = Kind(c.uint8("empty message"))
@@ -96,7 +98,9 @@ func logical(c *cursor, l *Logical) {
 	l.Content = c.bytes(c.uint32("short content length"), "short content")
 }
 
-// timestamp reads microseconds since the start of 2000 in UTC. It represents the whole range of the protocol without loss.
+// timestamp reads a time, which the protocol sends as microseconds since the start of 2000 in UTC. Seconds and fraction
+// are converted separately, so that no 64-bit value overflows. short is the error text for a message that ends too
+// early.
 func timestamp(c *cursor, short string) time.Time {
 	const epoch = 946_684_800 // 2000-01-01 in seconds since 1970
 	us := int64(c.uint64(short))

@@ -17,26 +17,31 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
-// Handler receives the messages of a stream. The goroutine of Run calls its methods, so they must not block.
+// Handler receives the messages of a replication stream. Its methods must not block, because the goroutine that calls
+// them also sends the status updates that keep the connection alive.
 //
-// Text is in UTF-8, unless the database's encoding is SQL_ASCII. A byte without a Unicode equivalent, such as 0x81 in WIN1252, arrives as NUL
-// and two hexadecimal digits.
+// Text is in UTF-8, unless the database's encoding is SQL_ASCII. A byte without a Unicode equivalent, such as 0x81 in
+// WIN1252, arrives as NUL and two hexadecimal digits.
 type Handler interface {
-	// Handle receives one message. The message, and everything it refers to except Relations, is valid only during the
-	// call. walStart is the LSN in XLogData, which is 0 for Relation, Type and Origin. An error ends Run, which returns it.
+	// Handle receives one message. The message and everything it refers to are valid only during the call, except that
+	// a Relation may be kept. walStart is the LSN that the server has sent with the message, which is 0 for Relation,
+	// Type and Origin. An error ends Run, and Run returns that error.
 	Handle(m *decoder.Message, walStart decoder.LSN) error
-	// Idle is called when no transaction is open in the stream. Every transaction whose commit record begins
-	// before walEnd has been handed over, so walEnd may be confirmed as soon as all of them are durable.
+	// Idle is called when the server reports how far it has read its WAL, and no transaction is open in the stream.
+	// Handle has received every transaction whose commit record begins before walEnd. So walEnd may be confirmed as
+	// soon as the handler has stored those transactions durably.
 	Idle(walEnd decoder.LSN)
-	// Full reports whether the handler can accept nothing more until Stream.Wake. It is checked before each message.
+	// Full reports whether the handler has no room for another message. Run asks before each message, and stops reading
+	// while the answer is true. Call Stream.Wake when there is room again.
 	Full() bool
-	// Flush is called before the stream waits for more data, so that the handler can pass on what
-	// Handle collected: once for each read, not for each row.
+	// Flush is called before the stream waits for more data, so that the handler can pass on all that Handle has
+	// collected. That happens once for each read from the socket, not once for each row.
 	Flush()
 }
 
-// OversizeHandler is a Handler that also receives rows above Config.MaxRow; an error from Oversize
-// ends Run. With any other Handler, such an insert ends Run and such an update is skipped.
+// OversizeHandler is a Handler that is also told of inserts and updates that are larger than Config.MaxRow. An error
+// from Oversize ends Run. If the handler lacks this method, an oversized insert ends Run, and an oversized update is
+// skipped.
 type OversizeHandler interface {
 	Oversize(*TooLargeError) error
 }
@@ -50,7 +55,8 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 	}
 	defer s.interruptWhenDone(ctx)()
 	s.clock.start(time.Now(), s.timeout)
-	defer s.gather.end() // Finish must not wait for gatherBytes
+	// A busy stream waits for gatherBytes of data before it reads. That must end with Run, or it would delay Finish.
+	defer s.gather.end()
 
 	for {
 		if err := context.Cause(ctx); err != nil {
@@ -80,7 +86,8 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 	}
 }
 
-// drain passes the buffered messages to h until h is full, more bytes are needed, or an error occurs. It does not read from the socket.
+// drain passes the buffered messages to h until h is full, more bytes are needed, or an error occurs. It does not read
+// from the socket.
 func (s *Stream) drain(h Handler) (full bool, err error) {
 	for {
 		if h.Full() {
@@ -152,12 +159,14 @@ func (s *Stream) change(h Handler, body []byte) error {
 	return h.Handle(&s.msg, walStart)
 }
 
-// isStreamAbort reports whether a message is Stream Abort, with its two transaction ids. PostgreSQL 18 sends it even with protocol 1, for a
-// large transaction that was rolled back. It has sent no row of that transaction, so there is nothing to undo.
+// isStreamAbort reports whether a message is Stream Abort, with its two transaction ids. PostgreSQL 18 sends it even
+// with protocol 1, for a large transaction that was rolled back. It has sent no row of that transaction, so there is
+// nothing to undo.
 func isStreamAbort(data []byte) bool { return len(data) == 9 && data[0] == 'A' }
 
-// keepalive notes how far the server has read its WAL. h learns of that only between transactions, because inside one there are
-// rows that it has not received yet.
+// keepalive handles the message in which the server reports how far it has read its WAL. The handler is told that LSN
+// only between transactions. Inside a transaction, the handler still lacks rows from before that LSN, and must not
+// confirm it.
 func (s *Stream) keepalive(h Handler, body []byte) error {
 	walEnd, reply, err := wire.Keepalive(body)
 	if err != nil {
@@ -175,8 +184,9 @@ func (s *Stream) keepalive(h Handler, body []byte) error {
 	return nil
 }
 
-// oversize handles the prefix of a message above the limit. Rows go to oversizeRow, and a Truncate is decoded from the prefix. A Begin,
-// Commit or Relation ends the stream with an error. Any other message, such as a logical one, is logged and skipped.
+// oversize handles a message that exceeds the size limit, of which only the first bytes were read. An insert, update or
+// delete goes to oversizeRow. A Truncate is decoded from those first bytes. A Begin, Commit or Relation ends the stream
+// with an error. Any other message, such as a logical one, is logged and skipped.
 func (s *Stream) oversize(h Handler, m wire.Message) error {
 	walStart, data, err := wire.XLogData(m.Body)
 	if err != nil || len(data) == 0 {
@@ -187,7 +197,7 @@ func (s *Stream) oversize(h Handler, m wire.Message) error {
 	switch kind {
 	case decoder.KindInsert, decoder.KindUpdate, decoder.KindDelete:
 		return s.oversizeRow(h, walStart, data, m.Size-wire.XLogHeader)
-	case decoder.KindTruncate: // the prefix has room for 16,000 tables
+	case decoder.KindTruncate: // the first bytes have room for 16,000 tables
 		return s.change(h, m.Body)
 	case decoder.KindBegin, decoder.KindCommit, decoder.KindRelation:
 		return fmt.Errorf("%w: type %q of %d bytes", wire.ErrMalformed, kind, m.Size)
@@ -197,8 +207,14 @@ func (s *Stream) oversize(h Handler, m wire.Message) error {
 	}
 }
 
-// oversizeRow handles the first bytes of an insert, update or delete of the given size. It offers the row to a partHandler first.
-// Otherwise a delete is skipped, and an OversizeHandler gets the rest. Without one, an update is skipped and an insert ends Run.
+// oversizeRow handles an insert, update or delete that is too large. data holds its first bytes, and size is its full
+// length. The first case that applies decides:
+//
+//   - The handler is a partHandler and wants some columns of this table: only those columns are read.
+//   - The change is a delete: it is logged and skipped.
+//   - The handler is an OversizeHandler: its Oversize is called.
+//   - The change is an update: it is skipped.
+//   - The change is an insert: Run ends with a *TooLargeError.
 func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size int) error {
 	kind := decoder.Kind(data[0])
 	oid, row := insertPrefix(data)
@@ -213,7 +229,7 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 	}
 	tooLarge.Update = kind == decoder.KindUpdate
 	if tooLarge.Update && !isNewRow(data) {
-		// The leading columns are those of the old row, and must not be taken for the new one.
+		// This update begins with the old row. Its values must not be mistaken for the values of the new row.
 		tooLarge.Prefix = nil
 	}
 
@@ -237,8 +253,8 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 // isNewRow reports whether an Update begins with the new row. The old row, if it was sent, comes first.
 func isNewRow(data []byte) bool { return len(data) > 5 && data[5] == 'N' }
 
-// control handles a message that is not CopyData. It returns an error also when the server ends the
-// stream in order, because the client has not requested that.
+// control handles a message that is not CopyData, such as an error or a notice. Even an orderly end of the stream is an
+// error, because the client has not asked the server to stop.
 func (s *Stream) control(m wire.Message) error {
 	switch m.Kind {
 	case msgError:
@@ -268,9 +284,10 @@ func (s *Stream) control(m wire.Message) error {
 	return fmt.Errorf("%w: type %q", wire.ErrMalformed, m.Kind)
 }
 
-// notice returns an error if PostgreSQL 18 reports a missing publication. A notice is the only sign: the stream
-// continues without its rows. The text may be translated, so notice only looks for the publication's name. That holds for
-// Config.Publication and Config.Changes. Every other notice is only logged, also one about Config.Features.
+// notice returns an error if PostgreSQL 18 reports that the publication Config.Publication or Config.Changes is
+// missing. The server sends only a notice then, and continues the stream without that publication's rows. The notice
+// may be translated, so only its SQLSTATE and the publication's name are examined. Every other notice is just logged,
+// even a notice that Config.Features is missing.
 func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == notInPrerequisiteState && names(n.Message, s.cfg.Publication) {
 		return publicationGone(s.cfg.Publication, pgconn.ErrorResponseToPgError((*pgproto3.ErrorResponse)(n)))
@@ -282,8 +299,8 @@ func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	return nil
 }
 
-// read reads from the socket once. It returns nil when data has arrived, a timer is due, or another goroutine has interrupted it, so nil
-// does not promise data. An error means that the connection has ended.
+// read reads from the socket once. It returns nil when data has arrived, when a timer is due, or when another goroutine
+// has interrupted the read. So nil does not promise data. An error means that the connection has ended.
 func (s *Stream) read() error {
 	due := s.due()
 	if s.gather.on {
@@ -325,7 +342,7 @@ func (s *Stream) pause(ctx context.Context) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	// Nothing was read during the pause, so it does not count as silence of the server.
+	// The socket was not read during the pause, so that time must not count towards the timeout for a silent server.
 	s.clock.heard(time.Now())
 }
 

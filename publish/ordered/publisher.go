@@ -1,5 +1,5 @@
-// Package ordered stores rows in JetStream: each once, and the rows of an aggregate in order. It decides which message is sent
-// when, matches acknowledgements, and tracks up to where every row is stored.
+// Package ordered stores rows in JetStream: each once, and the rows of an aggregate in order. It decides which message
+// is sent when, matches acknowledgements, and tracks up to where every row is stored.
 package ordered
 
 import (
@@ -13,8 +13,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Sender sends one message. It must not retain the message after PublishMsg returns, because its memory is reused. After an error
-// that Classify calls Transient, the message may have been sent; after any other error it was not.
+// Sender sends one message. It must not retain the message after PublishMsg returns, because the message's memory is
+// reused. If publish.Classify calls the returned error Transient, the message may have been sent. After any other
+// error, it was not sent.
 type Sender interface {
 	PublishMsg(m *nats.Msg) error
 }
@@ -23,16 +24,19 @@ type Sender interface {
 type Options struct {
 	// MaxInFlight limits the messages that are sent and not yet acknowledged.
 	MaxInFlight int
-	// MaxInFlightBytes limits the sum of their sizes. A larger row is sent alone.
+	// MaxInFlightBytes limits the total size of the messages in flight. A row that exceeds the limit by itself is sent
+	// when nothing else is in flight.
 	MaxInFlightBytes int64
-	// AckTimeout is the time without an answer after which an outcome is unknown.
+	// AckTimeout is how long to wait for an acknowledgement. After that, it is unknown whether the message was stored.
 	AckTimeout time.Duration
-	// MaxUncovered limits the sent rows that no checkpoint covers, which a restart has to read back. OutOfOrder rows may exceed it.
+	// MaxUncovered limits the rows that were sent and that no saved checkpoint covers yet. A restart has to read their
+	// messages back from the stream, so this limit keeps a restart short. Rows with OutOfOrder may exceed it.
 	MaxUncovered int
-	// Single turns atomic batches off.
+	// Single makes the publisher send each message by itself, and never in an atomic batch of JetStream.
 	Single bool
-	// MaxAhead is a higher MaxUncovered that applies while the oldest row waits for a consumer or for another stream. With 0, there is
-	// none.
+	// MaxAhead is a higher limit that replaces MaxUncovered while the oldest row is stuck, because it waits for a
+	// consumer or for another stream that refuses messages. No checkpoint can advance then, so MaxUncovered would stop
+	// all other rows too. With 0, MaxUncovered always applies.
 	MaxAhead int
 }
 
@@ -51,12 +55,16 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Publisher stores rows and keeps the order within each aggregate, as a broker does within a partition key. Of each aggregate, at
-// most one message or one batch is in flight. Only one goroutine may use it, and it passes in the current time. Publisher takes
-// no locks and never waits.
+// Publisher stores rows and keeps the order within each aggregate, as a broker does within a partition key. Each
+// aggregate has at most one message or one batch in flight. For example, given rows A1, A2 and B1 of the aggregates A
+// and B, and no batches, it sends A1 and B1 at once, and A2 when A1 is acknowledged.
 //
-// A message that was refused temporarily is sent again with the same id, one message at a time until one succeeds. Once an
-// outcome is unknown, nothing is sent until the owner has read what the streams hold and calls Resolve.
+// Only one goroutine may use a Publisher, and that goroutine passes in the current time. Publisher takes no locks and
+// never waits.
+//
+// If a stream refuses a message temporarily, the message is sent again with the same id. That stream then gets one
+// message at a time, until it accepts a message. If it is unknown whether a message was stored, nothing more is sent
+// until the caller has read the streams and has called Resolve.
 type Publisher struct {
 	sender Sender
 	opts   Options
@@ -67,11 +75,13 @@ type Publisher struct {
 	// spare is a list of empty queues for reuse, linked by next.
 	spare *aggregateQueue
 
-	// noConsumer holds the queues whose first row the stream would drop, because it has no consumer for it.
+	// noConsumer holds the queues that wait for a consumer. Their stream keeps a message only if a consumer wants it,
+	// so it would drop their first row.
 	noConsumer queueList
-	// releaseAt is when those queues are examined next.
+	// releaseAt is when to check again whether the queues in noConsumer have a consumer.
 	releaseAt time.Time
-	// exemptBelow is the row number below which MaxUncovered does not apply: see mayExceedUncovered.
+	// Rows whose number (Row.ord) is below exemptBelow may be sent although MaxUncovered is reached: see
+	// mayExceedUncovered.
 	exemptBelow uint64
 
 	inFlight inFlightTable
@@ -81,9 +91,11 @@ type Publisher struct {
 
 	// halted is set once Halt was called.
 	halted bool
-	// uncertain says why outcomes are unknown. While it is set, nothing is sent.
+	// uncertain is the reason, such as a timeout, why it is unknown whether some messages were stored. While it is not
+	// empty, nothing is sent.
 	uncertain string
-	// broken is set if the client has refused a message. Nothing is sent until its row is removed.
+	// broken is set if the NATS client has refused to send a message. Nothing is sent until the caller has passed that
+	// message's row to Remove.
 	broken *SendError
 
 	// headers is reused for the headers of each message of a batch.
@@ -95,7 +107,8 @@ type Publisher struct {
 	stats Stats
 }
 
-// New returns a publisher that sends through s and asks for acknowledgements at "<inbox>.<entry>.<token>".
+// New returns a publisher that sends through s. Each message asks for its acknowledgement on the subject
+// "<inbox>.<entry>.<token>", by which Ack finds the message's row.
 func New(s Sender, inbox string, o Options) *Publisher {
 	o.setDefaults()
 	return &Publisher{
@@ -109,8 +122,9 @@ func New(s Sender, inbox string, o Options) *Publisher {
 	}
 }
 
-// Open registers a stream for the session. cp is the checkpoint from which the session starts, nil if there is none, and t is the
-// tail that was read after the checkpoint's mark. Open must be called before the first Add or Skip for the stream.
+// Open registers a stream for the session. cp is the checkpoint from which the session starts, or nil if there is none.
+// t is the stream's tail: the messages after the stream sequence that cp records for this stream. Open must be called
+// before the first Add or Skip for the stream.
 func (p *Publisher) Open(cp *publish.Checkpoint, t *publish.Tail) {
 	var none publish.Checkpoint
 	if cp == nil {
@@ -119,8 +133,8 @@ func (p *Publisher) Open(cp *publish.Checkpoint, t *publish.Tail) {
 	p.tracker.open(t, cp.Streams[t.Stream.Name], cp.Normalized().Position)
 }
 
-// Add queues a row for sending. Rows must be added in the order of their positions, because checkpoints cover them in the order
-// of adding. A row with OutOfOrder may be added at any time.
+// Add queues a row for sending. Rows must be added in the order of their positions, because checkpoints cover them in
+// the order of adding. A row with OutOfOrder may be added at any time.
 func (p *Publisher) Add(r *Row, now time.Time) {
 	p.Reserve(r)
 	p.enqueue(r, now)
@@ -148,7 +162,9 @@ func (p *Publisher) enqueue(r *Row, now time.Time) {
 		return
 	}
 	p.makeReady(q)
-	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
+	// Send at once, unless this stream's rows are being collected into batches and a message is in flight. Then the
+	// next Tick or Ack sends this row together with the rows that are added meanwhile.
+	if !p.gathers(r.acks) || r.acks.inFlight == 0 {
 		p.pump(now)
 	}
 }
@@ -156,22 +172,30 @@ func (p *Publisher) enqueue(r *Row, now time.Time) {
 // Halt stops all sending permanently. Messages in flight may still be acknowledged.
 func (p *Publisher) Halt() { p.halted = true }
 
-// Skip is called instead of Add for a row after the checkpoint that its stream already holds. Until a checkpoint covers the row,
-// the stream's mark stays before its message, so that the next session reads the message too.
+// Skip is called instead of Add for a row that the checkpoint does not cover, but that its stream holds already. Until
+// a checkpoint covers the row, the stream sequence that checkpoints record stays before the row's message. So after
+// another crash, the next session finds the message again, and skips the row too.
 func (p *Publisher) Skip(s *publish.Stream, at event.Position) {
 	p.tracker.skip(s, at)
-	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit { // an earlier session has passed rows
+	// More rows than MaxUncovered allows are stored already, so an earlier session has sent them ahead of a stuck row.
+	// The rows that they have overtaken are exempt from the limit, or each would need a checkpoint of its own.
+	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit {
 		p.exemptBelow = p.tracker.end
 	}
 }
 
-// Ack handles an acknowledgement, which is a message that the inbox has received. It returns the rows that are now stored: one,
-// or those of a batch. It returns none if the answer came too late, if the rows will be sent again, or if only a row's First is
-// stored. If an error concerns a row, Ack returns that row, which is not Done, and its queue stops. Classify returns what the
-// error means. After a *DuplicateError, call Confirm, Again or Rename. The slice is valid until the next call.
+// Ack handles a message that the inbox has received, which is JetStream's answer to a published message. It returns the
+// rows that are now stored: one row, or all rows of a batch. The slice is valid until the next call. It is empty if the
+// answer came too late, if the rows will be sent again, or if only the first of a row's two messages (Row.First) is
+// stored.
 //
-// Two errors come without a row: a *publish.ForeignAckError for another JetStream domain, and a *publish.ForgedAckError for a second,
-// different answer. Both are checked also for a message that is no longer in flight.
+// If an error concerns a row, Ack returns that row together with the error. The row is not Done, and the later rows of
+// its aggregate wait. publish.Classify says what the error means. After a *DuplicateError, call Confirm, Again or
+// Rename.
+//
+// Two errors come without a row: a *publish.ForeignAckError if a stream of another JetStream domain has answered, and a
+// *publish.ForgedAckError if a message gets a second answer that differs from the first. Ack detects both even if the
+// message is no longer in flight.
 func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	a := p.inFlight.find(m.Subject)
 	if a == nil {
@@ -179,7 +203,8 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		return nil, nil
 	}
 	ack, err := readAck(m)
-	if s := a.stream; err == nil && string(ack.domain) != s.Domain() { // over a leaf node, a message reaches the streams of all domains
+	// Over a leaf node, a message reaches the streams of all JetStream domains, so the wrong domain may answer.
+	if s := a.stream; err == nil && string(ack.domain) != s.Domain() {
 		return nil, &publish.ForeignAckError{
 			Subject: strings.Join(s.Subjects, ", "), Want: inDomain(s.Name, s.Domain()), Got: inDomain(string(ack.stream), string(ack.domain)),
 		}
@@ -226,13 +251,15 @@ func (p *Publisher) answerWith(r *Row) []*Row {
 	return p.answered
 }
 
-// Confirm continues with a row that Ack returned with a *DuplicateError, after VerifyDuplicate has found that the message is the
-// row's own. It reports whether that completes the row.
+// Confirm records a duplicate as stored. Call it for a row that Ack has returned with a *DuplicateError, after
+// VerifyDuplicate has found that the stored message is this row's own. It reports whether the row is done, which it is
+// not if the duplicate was only the first of the row's two messages.
 func (p *Publisher) Confirm(r *Row, seq uint64, now time.Time) (done bool) {
 	return p.succeeded(r, seq, true, now)
 }
 
-// succeeded records that the message of r that was sent last is stored, and reports whether that completes the row.
+// succeeded records that the stream has stored the message that was last sent for r, and reports whether the row is
+// done. If that message was r.First, the row is not done, and r.Msg is sent next.
 func (p *Publisher) succeeded(r *Row, seq uint64, duplicate bool, now time.Time) (done bool) {
 	r.acks.window.succeeded(r, p.opts.MaxInFlight)
 	if r.Outgoing() == &r.Msg {
@@ -243,29 +270,32 @@ func (p *Publisher) succeeded(r *Row, seq uint64, duplicate bool, now time.Time)
 			p.takeOutOfFlight(r)
 		}
 		p.begun(r, seq)
-		r.acks.retry.pushBack(r.queue) // finish rows whose First is stored before starting others
+		// The retry list has priority, so this half-stored row is finished before other rows begin.
+		r.acks.retry.pushBack(r.queue)
 	}
 	p.pump(now)
 	return r.Done
 }
 
-// begun records that r's First is stored at a stream sequence.
+// begun records that r.First, the first of the row's two messages, is stored at the stream sequence seq.
 func (p *Publisher) begun(r *Row, seq uint64) {
 	r.Begun = true
 	r.outcomeUnknown = false
 	p.tracker.acked(r, seq, r.First.ID)
 }
 
-// Again resends a row that Ack returned with a *DuplicateError and that is not stored: VerifyDuplicate returned ErrForgotten, or
-// Rename returned false. The stream stores the row once it has forgotten the id.
+// Again resends a row that Ack has returned with a *DuplicateError, although the stream does not hold the row. Call it
+// if VerifyDuplicate has returned ErrForgotten, or Rename has returned false. The stream stores the row once the
+// message id has left its duplicate window.
 func (p *Publisher) Again(r *Row, now time.Time) {
 	r.acks.retry.pushBack(r.queue)
 	p.pump(now)
 }
 
-// Rename resends a row that Ack returned with a *DuplicateError under a new id, which contains the row's position. It is for a
-// row whose id the stream holds with another event, as VerifyDuplicate has found. It returns false for a row that has no position
-// or was renamed before: such a row has to wait until the stream forgets the id.
+// Rename resends a row under a new message id, which contains the row's position. Call it for a row that Ack has
+// returned with a *DuplicateError, after VerifyDuplicate has found that the stored message with this id is a different
+// event. Rename returns false, and sends nothing, if the row has no position or was renamed before. Such a row has to
+// wait until the id has left the stream's duplicate window.
 func (p *Publisher) Rename(r *Row, now time.Time) bool {
 	own := event.OwnMsgID(r.Msg.ID)
 	if r.Position.IsZero() || own != r.Msg.ID {
@@ -279,8 +309,9 @@ func (p *Publisher) Rename(r *Row, now time.Time) bool {
 	return true
 }
 
-// Tick declares overdue outcomes unknown and sends what is due. Its error is a *SendError. Tick returns it again until Remove is
-// called for the row.
+// Tick sends the messages that are due. If an acknowledgement is overdue, Tick stops all sending instead, until the
+// caller has called Resolve. An error is a *SendError, and every Tick returns the same error until the caller passes
+// its row to Remove.
 func (p *Publisher) Tick(now time.Time) error {
 	if r := p.inFlight.first; r != nil && p.uncertain == "" && now.Sub(r.sentAt) >= p.opts.AckTimeout {
 		p.stats.Timeouts++
@@ -294,7 +325,8 @@ func (p *Publisher) Tick(now time.Time) error {
 	return nil
 }
 
-// Next returns when Tick will have something to do. It is zero if only an acknowledgement or another call can change anything.
+// Next returns the time at which Tick will next have something to do. It returns the zero time if no timeout or retry
+// is pending, so that only an acknowledgement or another call can change anything.
 func (p *Publisher) Next() time.Time {
 	if p.uncertain != "" {
 		return time.Time{}
@@ -319,7 +351,8 @@ func (p *Publisher) Next() time.Time {
 	return next
 }
 
-// refuse handles an answer that is an error. After a transient error the row is queued for a retry; any other is returned.
+// refuse handles an answer that is an error. After a transient error, the row is queued for a retry. Any other error is
+// returned, together with the row.
 func (p *Publisher) refuse(r *Row, err error, now time.Time) ([]*Row, error) {
 	class, reason := publish.Classify(err)
 	p.takeOutOfFlight(r)
@@ -328,7 +361,9 @@ func (p *Publisher) refuse(r *Row, err error, now time.Time) ([]*Row, error) {
 	}
 	p.stats.Retries[reason]++
 	if reason == publish.ReasonDuplicateInProcess && !r.outcomeUnknown {
-		r.outcomeUnknown, r.lookedUp = true, now // the stream remembers the id from now on
+		// The stream is still processing an earlier message with this id, which may get stored. Its duplicate window
+		// protects the row from now on, so this moment counts as the last look at the stream.
+		r.outcomeUnknown, r.lookedUp = true, now
 	}
 	r.acks.retry.pushBack(r.queue)
 	r.acks.window.failed(r, reason, now)
@@ -342,8 +377,9 @@ func (p *Publisher) takeOutOfFlight(r *Row) {
 	p.waiting++
 }
 
-// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue. r must be the head of the
-// queue, and the queue must be in no list or heap. r.queue and r.acks are nil afterwards.
+// complete records that r is stored at the stream sequence seq, which is 0 if it is not known, and removes r from the
+// queue of its aggregate. r must be the first row of that queue, and the queue must not be waiting in the ready, retry
+// or noConsumer collections. r.queue and r.acks are nil afterwards.
 func (p *Publisher) complete(r *Row, seq uint64) {
 	if r.inFlight {
 		p.takeOutOfFlight(r)
@@ -359,7 +395,8 @@ func (p *Publisher) complete(r *Row, seq uint64) {
 	p.advance(r.queue)
 }
 
-// advance removes the completed row at the head of a queue. The next row becomes ready, unless it is in flight in the same batch.
+// advance removes the completed row at the head of a queue. The next row becomes ready, unless it is in flight in the
+// same batch.
 func (p *Publisher) advance(q *aggregateQueue) {
 	r := q.pop()
 	r.queue, r.acks = nil, nil
@@ -372,7 +409,8 @@ func (p *Publisher) advance(q *aggregateQueue) {
 
 // makeReady makes the first row of a queue ready to be sent.
 func (p *Publisher) makeReady(q *aggregateQueue) {
-	if q.head.outcomeUnknown { // it was in a batch that was refused or interrupted
+	// A row of a refused or interrupted batch may be stored already, so it is sent as a retry.
+	if q.head.outcomeUnknown {
 		q.head.acks.retry.pushBack(q)
 	} else {
 		q.head.acks.ready.push(q)

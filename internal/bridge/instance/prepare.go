@@ -21,15 +21,19 @@ type Preparer struct {
 	// Lookup is nil if no outbox looks geometries up.
 	Lookup  *lookup.Lookup
 	Builder inflight.Builder
-	// Renumbered holds the stream sequences of stored rows that are sent again with other positions. It is nil if there can be none.
+	// Renumbered finds stored messages by commit LSN and message id, and gives their stream sequences. It is needed for
+	// transactions that the slot sends again without their changes of published tables, because their rows then get
+	// other positions than before. It is nil if there are no such transactions.
 	Renumbered map[CommitRow]uint64
 
 	budget *inflight.Budget
 	// room is how many bytes one look-up may return.
 	room int
-	// tails holds what each stream has stored of the rows that may come again.
+	// tails holds the tail of each stream: its most recent messages, whose rows may arrive again, as they do after a
+	// restart. Prepare skips those rows.
 	tails map[*publish.Stream]*publish.Tail
-	// overlap is nil unless SkipOverlap was called.
+	// overlap finds the rows that were published from a former database, before the source moved to this one. It is nil
+	// unless SkipOverlap was called.
 	overlap *overlap
 	source  string
 	metrics *metrics.Metrics
@@ -42,17 +46,19 @@ type Preparer struct {
 	key []byte
 }
 
-// CommitRow identifies a row without its position.
+// CommitRow identifies a row by the commit LSN of its transaction and its message id, without its index in the
+// transaction.
 type CommitRow struct {
 	Commit decoder.LSN
 	MsgID  string
 }
 
 const (
-	// chunk is the most rows without a look-up that are processed together.
+	// chunk limits how many rows that need no geometry look-up are passed to one call of Prepare.
 	chunk = 256
-	// lookupShare divides publish.max_in_flight_bytes into the room for one look-up. Its GeoJSON and the messages for two places take
-	// four times as much, and three pollers work at once. Together they then exceed the budget by half at most.
+	// lookupShare limits the result of one geometry look-up to 1/24 of publish.max_in_flight_bytes. The result grows
+	// fourfold, as GeoJSON and as the messages for a feature's new and former place, and three pollers work at once. So
+	// look-ups exceed the budget by at most 3 * 4/24, which is half.
 	lookupShare = 24
 )
 
@@ -66,7 +72,8 @@ func (r *Resources) NewPreparer(budget *inflight.Budget, l *lookup.Lookup, maxPa
 	return p
 }
 
-// SetTail sets the rows that a stream holds already, which Prepare then skips. nil means none.
+// SetTail sets the messages that were read from the end of a stream. Prepare skips the rows of those messages. With
+// nil, it skips none.
 func (p *Preparer) SetTail(s *publish.Stream, t *publish.Tail) { p.tails[s] = t }
 
 // Tail returns what SetTail has set.
@@ -75,7 +82,8 @@ func (p *Preparer) Tail(s *publish.Stream) *publish.Tail { return p.tails[s] }
 // LookingUp reports whether a look-up is in progress. Any goroutine may call it.
 func (p *Preparer) LookingUp() bool { return p.lookingUp.Load() }
 
-// ChunkSize returns how many items to pass to Prepare at once, and whether any of them needs a look-up. n is at least 1, unless items is empty.
+// ChunkSize returns how many of the first items to pass to one call of Prepare, and whether any of those needs a
+// geometry look-up. n is at least 1, unless items is empty.
 func ChunkSize(items []inflight.Item) (n int, features bool) {
 	lookups, others := 0, 0
 	for n < len(items) && lookups < lookup.MostRows && others < chunk {
@@ -90,13 +98,15 @@ func ChunkSize(items []inflight.Item) (n int, features bool) {
 	return n, lookups > 0
 }
 
-// Prepare processes the first items, and returns their number. That is less than all if their geometries are large or slow, but at least one. The
-// caller passes the others again.
+// Prepare makes the messages for a prefix of items, and returns the length of that prefix. The prefix is shorter than
+// items if geometries are large or slow to look up, but has at least one item. The caller passes the remaining items
+// again.
 //
-// It fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable). It adds the memory of the
-// messages to the budget, also after an error. Items that are no rows of an outbox or a table are skipped.
+// A row gets no message if it is stored already (Done) or cannot be published (Unpublishable). The memory of the
+// messages is added to the budget, even if Prepare returns an error. Items that are not rows of an outbox or a
+// published table are left as they are.
 func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) (int, error) {
-	defer func() { clear(p.batch) }() // finished rows must not stay reachable
+	defer func() { clear(p.batch) }() // so that finished rows can be garbage collected
 	readInterest(ctx, items)
 	if err := p.screen(ctx, items); err != nil {
 		return 0, err
@@ -112,7 +122,8 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) (int, err
 	return slices.IndexFunc(items, func(it inflight.Item) bool { return it.Row == p.batch[built] }), nil
 }
 
-// screen skips the rows that are stored already, and collects those that need a message in p.batch. It examines each row only once.
+// screen sets Done on the rows that are stored already, and collects the rows that need a message in p.batch. A row
+// that is passed to Prepare a second time is not searched for again.
 func (p *Preparer) screen(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
 	for i, it := range items {
@@ -144,39 +155,46 @@ func (p *Preparer) screen(ctx context.Context, items []inflight.Item) error {
 	return nil
 }
 
-// account adds built rows to the budget, and looks for their messages among the stored ones. err is the builder's. It is returned, or else
-// the first error of that search.
+// account adds the memory of rows whose messages were just built to the budget. It also looks for those messages among
+// the stored messages, in the two checks that need a finished message. err is the error of the builder. account returns
+// err if it is not nil, and otherwise the first error of its own search.
 func (p *Preparer) account(ctx context.Context, rows []*inflight.Row, err error) error {
 	for _, r := range rows {
 		p.budget.Grow(r)
-		hasMessage := r.Unpublishable == nil || inflight.IsLimit(r.Unpublishable) // the limit may have been higher when it was stored
+		// A row that exceeds a limit now may still have been stored earlier, when the limit was higher.
+		hasMessage := r.Unpublishable == nil || inflight.IsLimit(r.Unpublishable)
 		if err == nil && hasMessage {
 			err = p.skipOverlapping(ctx, r, true)
 		}
 		if r.Pub.First == nil {
 			continue
 		}
-		if tail := p.tails[r.Pub.Stream]; tail != nil { // the stream may have the message for the previous place already
+		// A feature that has moved has two messages. The stream may hold the first already, which is for the former
+		// place.
+		if tail := p.tails[r.Pub.Stream]; tail != nil {
 			_, r.Pub.Begun = tail.Began(&r.Pub.Row)
 		}
 	}
 	return err
 }
 
-// Identify sets the row's stream, and the aggregate in whose order the row is stored. A row whose aggregate is unknown has none.
+// Identify sets the row's stream and its aggregate key. Rows with the same key are stored in order. If the row's
+// aggregate is unknown, the key stays empty, except that all rows which do not fit their outbox's mapping share one
+// key.
 func (p *Preparer) Identify(r *inflight.Row) {
 	r.Pub.Stream = r.Outbox.Stream
 	r.Pub.Aggregate = r.Pub.Aggregate[:0]
 	r.Pub.Varies = mayBeReadFromTable(r)
 	switch {
-	case r.Unpublishable != nil && errorpolicy.IsSchema(r.Unpublishable): // IsSchema allocates
+	case r.Unpublishable != nil && errorpolicy.IsSchema(r.Unpublishable): // the nil check saves an allocation
 		r.Pub.Aggregate = append(r.Pub.Aggregate, r.Outbox.UnreadableAggregate...)
 	case inflight.HasAggregate(r):
 		r.Pub.Aggregate = event.AggregateKey(r.Pub.Aggregate, r.Outbox.Table.Name, r.Event.AggregateType, r.Event.AggregateID)
 	}
 }
 
-// mayBeReadFromTable reports whether the row's message may be made from a table as it is now, and so differ between two attempts.
+// mayBeReadFromTable reports whether the row's message may contain data that is read from a table at the time of
+// sending, such as a geometry. Two attempts to send the same row may then produce different messages.
 func mayBeReadFromTable(r *inflight.Row) bool {
 	if r.Outbox.Features != nil {
 		return true
@@ -184,12 +202,18 @@ func mayBeReadFromTable(r *inflight.Row) bool {
 	return r.Outbox.Changes != nil && (r.Parked || r.Event.Run != "")
 }
 
-// SkipStored deduplicates after a restart. It sets Done on a row that counts as stored, even if the current mapping could not publish
-// it, and reports whether it did. A row counts as stored if its stream holds its message, or must have held it and removed it since.
-// A row that later ones have passed over is not skipped, but gets Event.Late.
+// SkipStored keeps a row from being stored twice after a restart. If the row counts as stored, SkipStored sets Done and
+// returns true, even if the current mapping could not publish the row.
 //
-// Rows are skipped in four other places: receiver.insert (the checkpoint covers them), Session.dispatch (they are parked),
-// skipOverlapping (a former database has published them), and the poller's skipStored.
+// For example, rows 1, 2 and 3 of one aggregate arrive again, and the stream holds only the message of row 2:
+//
+//   - Row 2 is skipped, because its message was found.
+//   - Row 3 is published as usual.
+//   - Row 1 was due before row 2. If the stream's limits may have removed its message, row 1 counts as stored, and is
+//     skipped. Otherwise it is missing, and is published with Event.Late set, as a repair.
+//
+// Rows are skipped in four other places: receiver.insert (the checkpoint covers them), Session.dispatch (they are
+// parked), skipOverlapping (a former database has published them), and the poller's skipStored.
 func (p *Preparer) SkipStored(r *inflight.Row) bool {
 	tail := p.tails[r.Pub.Stream]
 	if tail == nil || p.knowsNoMessage(tail) || r.Event.ID == nil {
@@ -199,7 +223,8 @@ func (p *Preparer) SkipStored(r *inflight.Row) bool {
 		p.skip(r, seq)
 		return true
 	}
-	if !keepsItsTurn(r.Pub.OutOfOrder, r.Parked, r.Event.Late) { // later messages then say nothing about it
+	// If later rows of the aggregate did not have to wait for this row, their messages do not prove that it was stored.
+	if !keepsItsTurn(r.Pub.OutOfOrder, r.Parked, r.Event.Late) {
 		return false
 	}
 	streamRemoves, overtaken := tail.Overtaken(r.Pub.Aggregate, r.Pub.Position)
@@ -226,15 +251,16 @@ func (p *Preparer) findMessage(tail *publish.Tail, r *inflight.Row) (seq uint64,
 	if seq, ok := tail.Has(p.key, r.Pub.Aggregate, r.Pub.Position); ok {
 		return seq, true
 	}
-	// It has another id if the mapping of created_at has changed since.
+	// The message has another id if the mapping of created_at, which is a part of the id, has changed since.
 	if seq, ok := tail.HasInsert(&r.Event); ok {
 		return seq, true
 	}
-	// It has another position if its transaction is now sent without the changes of tables.
+	// The message has another position if the slot now sends its transaction without the changes of published tables.
 	return p.findRenumbered(r.Pub.Position.Commit, p.key)
 }
 
-// findRenumbered returns the stream sequence of the message with an id, wherever it stood in its transaction.
+// findRenumbered returns the stream sequence of the message with this commit LSN and message id, whichever index its
+// row had in the transaction.
 func (p *Preparer) findRenumbered(commit decoder.LSN, msgID []byte) (seq uint64, ok bool) {
 	if p.Renumbered == nil {
 		return 0, false
@@ -243,8 +269,9 @@ func (p *Preparer) findRenumbered(commit decoder.LSN, msgID []byte) (seq uint64,
 	return seq, ok
 }
 
-// keepsItsTurn reports whether the later rows of a row's aggregate are only sent after it. They also wait behind a parked row, unless
-// that is a repair.
+// keepsItsTurn reports whether the later rows of an aggregate are sent only after this row. That is true for an
+// ordinary row. It is false for a row that is published out of order, with one exception: later rows do wait behind a
+// parked row, unless the parked row is a repair.
 func keepsItsTurn(outOfOrder, parked bool, late string) bool {
 	if !outOfOrder {
 		return true
@@ -252,34 +279,38 @@ func keepsItsTurn(outOfOrder, parked bool, late string) bool {
 	return parked && late != event.LateRepair
 }
 
-// absence is the reason why a stream does not hold the message of a row that keeps its turn.
+// absence is the reason why a stream lacks a row's message. It applies only to rows for which keepsItsTurn is true.
 type absence int
 
 const (
-	// notSentYet means that the row is published as usual.
+	// notSentYet means that the row has not been stored yet, so it is published as usual.
 	notSentYet absence = iota
-	// removedSince means that the stream had the message, so the row counts as stored.
+	// removedSince means that the stream has stored the message and removed it since, so the row is skipped.
 	removedSince
-	// passedOver means that the message is missing before later ones, so the row is published late, as a repair.
+	// passedOver means that the stream holds later events of the aggregate, but has no reason to lack this message. The
+	// row is published late, as a repair.
 	passedOver
 )
 
-// whyAbsent returns that reason. overtaken says whether the stream holds a later event of the row's aggregate, and streamRemoves
-// whether it may have removed messages since the row's turn.
+// whyAbsent returns why a stream lacks a row's message. overtaken says whether the stream holds a later event of the
+// row's aggregate. streamRemoves says whether the stream's limits may have removed the row's message. SkipStored has an
+// example.
 func whyAbsent(overtaken, streamRemoves, parked bool) absence {
 	switch {
 	case !overtaken:
 		return notSentYet
 	case streamRemoves:
 		return removedSince
-	case parked: // its release is no repair
+	case parked: // a parked row is released as usual, not as a repair
 		return notSentYet
 	}
 	return passedOver
 }
 
-// removedAtMarker reports whether a row of a published table was stored and removed since. A marker is ordered with all rows of its
-// table, so it can show that for any aggregate.
+// removedAtMarker reports whether a row of a published table must have been stored, and was removed by the stream
+// since. The proof is a later marker in the stream. A marker is a message about the whole table, such as "truncated",
+// and is sent only after all earlier rows of the table, whatever their aggregates. If the row is itself a marker, any
+// later message of the table is proof.
 func removedAtMarker(tail *publish.Tail, r *inflight.Row) bool {
 	return r.Outbox.Changes != nil && tail.RemovedAtMarker(r.Event.Table.Name, r.IsMarker(), r.Pub.Position)
 }
@@ -292,7 +323,8 @@ func (p *Preparer) skip(r *inflight.Row, seq uint64) {
 	p.metrics.Skipped.Inc()
 }
 
-// lookUpBatch is Builder.LookUp.
+// lookUpBatch looks up the geometries of the first rows of batch, updates the metrics, and returns the number of those
+// rows. The Builder calls it as its LookUp.
 func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, error) {
 	start := time.Now()
 	p.lookingUp.Store(true)
@@ -306,7 +338,8 @@ func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, e
 	p.metrics.Lookup.Observe(time.Since(start).Seconds())
 	p.metrics.LookupsByPrimary.Add(float64(p.Lookup.ByPrimary()))
 	for _, l := range batch {
-		if !l.Given || l.Version != nil { // not a previous geometry
+		// An entry that only carries a feature's previous geometry is not counted as a looked-up row.
+		if !l.Given || l.Version != nil {
 			p.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
 	}

@@ -16,17 +16,21 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// checkpointing is the loop's state for saving checkpoints. Progress is saved in NATS before it is confirmed to PostgreSQL.
+// checkpointing is the loop's state for saving checkpoints. Progress is saved in NATS before it is confirmed to
+// PostgreSQL.
 type checkpointing struct {
-	// saved is the last checkpoint that was written to NATS. Its Phase is "" unless an initial copy or a replay is under way.
+	// saved is the last checkpoint that was written to NATS. Its Phase is "" unless an initial copy or a replay is
+	// under way.
 	saved publish.Checkpoint
-	// savedRows is the publisher's Progress.FinishedRows that saved covers.
+	// savedRows is how many rows the publisher had finished (Progress.FinishedRows) when saved was made.
 	savedRows uint64
-	// renewed is pendingCheckpoint.onlyRenews of saved.
+	// renewed is set if saved recorded no new progress, and was written only to show that this bridge is still running.
 	renewed bool
-	// savedNewest is pendingCheckpoint.newest of saved. It is nil before the session's first checkpoint.
+	// savedNewest holds the newest message that each stream had acknowledged when saved was made. It is nil before the
+	// session's first checkpoint.
 	savedNewest streamcheck.Newest
-	// catalog is the verified catalog in saved. It is nil before the session's first checkpoint.
+	// catalog is the state of publication and tables that saved contains, as a drift check has verified it. It is nil
+	// before the session's first checkpoint.
 	catalog  *drift.Catalog
 	savedAt  time.Time
 	horizons horizons
@@ -36,16 +40,19 @@ type checkpointing struct {
 	// notBefore is when to try again after a failed write.
 	notBefore time.Time
 
-	// ledger is the state of the published tables, which each checkpoint contains.
+	// ledger is the state of the published tables: their definitions, from which commits on their changes are read, and
+	// how far their rows are copied. Each checkpoint contains the ledger.
 	ledger changes.Ledger
-	// ledgerEdits counts the changes of the ledger, and savedEdits those of them that are saved.
+	// ledgerEdits counts the changes of the ledger, and savedEdits is that count as of the saved checkpoint. If they
+	// differ, the ledger has unsaved changes.
 	ledgerEdits, savedEdits uint64
 	// saves holds the calls of AfterSave that wait for a checkpoint.
 	saves []awaitedSave
 }
 
 const (
-	// checkpointEvery is the least time between checkpoints, unless the publisher has to wait for one.
+	// checkpointEvery is the usual time between checkpoints. A checkpoint is saved sooner if rows or tables wait for
+	// it.
 	checkpointEvery = time.Second
 	// checkpointRetry is the delay after a failed write.
 	checkpointRetry = 250 * time.Millisecond
@@ -53,26 +60,33 @@ const (
 	checkpointTimeout = 5 * time.Second
 )
 
-// pendingCheckpoint is a consistent state of tracker and publisher that is being saved as a checkpoint.
+// pendingCheckpoint is a checkpoint that is being saved, with what the loop must remember once the write has succeeded.
+// All of it describes the tracker and the publisher at one moment.
 type pendingCheckpoint struct {
 	checkpoint  publish.Checkpoint
 	rows        uint64
 	confirmable decoder.LSN
-	// newest holds the messages that the streams must still have when the checkpoint is written.
+	// newest holds the newest message that each stream has acknowledged. The checkpoint is written only if the streams
+	// have not lost these messages.
 	newest  streamcheck.Newest
 	catalog *drift.Catalog
 	edits   uint64
-	// passesEnds is set if the checkpoint has used the seen ends, so that ends replaces them.
+	// passesEnds is set if the stream ends in Session.seenEnds have served their purpose with this checkpoint. After
+	// the write, the newer stream ends in the field ends replace them. Such ends shorten the read of a stream after a
+	// restart: see passedEnds.
 	passesEnds bool
 	ends       map[string]streamcheck.End
 
-	// onlyRenews is set if the checkpoint covers no message or transaction beyond the saved one.
+	// onlyRenews is set if the checkpoint covers no more messages or transactions than the saved checkpoint. It is then
+	// written only to show that this bridge is still running.
 	onlyRenews bool
 }
 
-// startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues. One write runs at a time, and none
-// begins while a loss is suspected or NATS is disconnected. A due checkpoint without news is skipped, unless the claim on the source has to
-// be renewed.
+// startCheckpoint saves a checkpoint if one is due. It writes in the background, so that publishing continues. Only one
+// write runs at a time, and no write begins while NATS is disconnected or is suspected of having lost messages.
+//
+// A checkpoint that records nothing new is skipped, unless the saved checkpoint is older than owner.RenewEvery. A fresh
+// checkpoint shows bridges of other servers, such as a copy of the database, that this server still owns the source.
 func (s *Session) startCheckpoint(now time.Time) {
 	age := now.Sub(s.savedAt)
 	endsCopy := s.saved.Phase != "" && s.copied() // rows from the slot wait for this checkpoint
@@ -99,7 +113,8 @@ func (s *Session) startCheckpoint(now time.Time) {
 	})
 }
 
-// hasNews reports whether a checkpoint says more than the saved one. WAL without a transaction is no news.
+// hasNews reports whether c records progress that the saved checkpoint lacks. A higher LSN alone is not enough: it
+// counts only if the slot has sent a commit since the saved checkpoint.
 func (s *Session) hasNews(c *pendingCheckpoint) bool {
 	if c.rows != s.savedRows || !s.TablesSaved() {
 		return true
@@ -111,9 +126,12 @@ func (s *Session) hasNews(c *pendingCheckpoint) bool {
 	return coversNewCommit
 }
 
-// save writes a checkpoint, after checking that the streams still hold the messages that it covers. A renewal confirms
-// no further row, so it leaves that check to watchStreams. It may run outside the loop, and must not use the loop's state. It completes c
-// with the ends and fingerprints of the last check.
+// save writes a checkpoint, after checking that the streams have not lost the messages that the checkpoint covers. A
+// checkpoint with onlyRenews lets no further row be confirmed, so it needs no such check, and the periodic check of
+// watchStreams suffices.
+//
+// save may run outside the loop's goroutine, and must not use the loop's state. It adds to c what the last check has
+// seen: where each stream ended, and the fingerprints by which a later start notices a replaced or purged stream.
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if !c.onlyRenews {
 		if err := s.streamChecker.BeforeCheckpoint(ctx, c.newest, c.checkpoint.Streams); err != nil {
@@ -132,10 +150,12 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	return c
 }
 
-// progress is nextCheckpoint without the tables, which take long to encode.
+// progress returns a checkpoint of everything that is finished now, but without the ledger (the state of the published
+// tables), which takes long to encode.
 //
-// It changes the loop's state: it advances the tracker and the horizons, and moves the receiver's notes into the ledger. So the ledger must
-// be encoded afterwards. The result may be dropped: a later call covers the same progress.
+// progress changes the loop's state. It advances the tracker and the horizon, which is the transaction id below which
+// all rows are finished. It also adds to the ledger what the receiver has seen of the tables, so the caller must encode
+// the ledger after this call. The caller may drop the result, because a later call covers the same progress.
 func (s *Session) progress(now time.Time) pendingCheckpoint {
 	s.tracker.advance()
 	s.takeNotes()
@@ -148,7 +168,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 		point.Subjects[st.Name] = st.StoredUnder()
 	}
 
-	if p.Position.Compare(point.Position) > 0 { // zero before the first row of the session
+	if p.Position.Compare(point.Position) > 0 { // p.Position is zero before the session's first row
 		point.Position = p.Position
 	}
 	if s.tracker.confirmable > point.Confirmable {
@@ -183,10 +203,12 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	}
 }
 
-// checkpointWritten confirms to PostgreSQL what the saved checkpoint covers. If the write has failed, it is tried again later.
+// checkpointWritten handles the result of a write. After a success, it confirms to PostgreSQL what the checkpoint
+// covers. If this checkpoint ends an initial copy or a replay, the receiver may now take rows from the slot. After a
+// temporary failure, the write is tried again later.
 //
-// An error ends the session. It is a fatal error of the write, a conflict with another instance, or ErrReplayed. The checkpoint that ends
-// an initial copy or a replay otherwise lets the receiver take rows.
+// A returned error ends the session. That is a fatal error of the write, a conflict with another instance's write, or
+// ErrReplayed if the session was only to carry out the replay.
 func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Time) error {
 	s.saving = false
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package pipeline carries rows from the replication slot to JetStream. Each row passes through three goroutines of a Session,
-// which queues connect:
+// Package pipeline carries rows from the replication slot to JetStream. Each row passes through three goroutines of a
+// Session, which queues connect:
 //
 //   - receiver turns messages of the replication stream into rows;
 //   - transformer looks geometries up, and fills subject, headers and body;
@@ -16,13 +16,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
 
-// publishLoop is the main loop of a session. Only its goroutine uses the publisher, the tracker and the checkpoint, so they need
-// no locks. It returns the error that ends the session, or the cause of ctx.
+// publishLoop is the main loop of a session. Only its goroutine uses the publisher, the tracker and the checkpoint, so
+// they need no locks. It returns the error that ends the session, or the cause of ctx.
 func (s *Session) publishLoop(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for {
-		// 1. Wait for work: acknowledgements, transformed rows, a finished background job, a NATS connection change, or a tick.
+		// 1. Wait for work: acknowledgements, transformed rows, a finished background job, a NATS connection change, or
+		// a tick.
 		var err error
 		select {
 		case <-ctx.Done():
@@ -48,22 +49,23 @@ func (s *Session) publishLoop(ctx context.Context) error {
 		}
 		now := time.Now()
 
-		// 2. Send as many messages as the window allows, one at a time for each aggregate, and detect overdue acknowledgements.
+		// 2. Send as many messages as the limits on messages in flight allow, in order within each aggregate. Also
+		// detect acknowledgements that are overdue.
 		if err := s.Publisher.Tick(now); err != nil {
 			if err := s.notSent(err, now); err != nil {
 				return err
 			}
 		}
 
-		// 3. Advance the tracker past finished rows, in WAL order, and pause or resume the receiver.
+		// 3. Find the LSN up to which all rows are stored or parked. Pause or resume the receiver.
 		s.tracker.advance()
 		s.applyBackpressure()
 
 		// 4. Confirm an LSN to PostgreSQL, which may then discard the WAL before it.
 		s.confirm()
 
-		// 5. Start the background jobs that are due: save the checkpoint, find out whether messages with an unknown outcome were
-		// stored, park and release rows.
+		// 5. Start the background jobs that are due: save the checkpoint, find out whether messages with an unknown
+		// outcome were stored, park and release rows.
 		s.startCheckpoint(now)
 		s.startReconcile(now)
 		s.retryBlocked(now)
@@ -71,7 +73,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 	}
 }
 
-// confirm tells PostgreSQL up to which LSN it may discard WAL. No other code does.
+// confirm tells PostgreSQL up to which LSN it may discard WAL. This is the only place that confirms an LSN.
 func (s *Session) confirm() {
 	known := evidence{
 		finished:      s.tracker.confirmable,
@@ -88,15 +90,18 @@ func (s *Session) confirm() {
 type evidence struct {
 	// finished is the LSN up to which every transaction is stored or parked.
 	finished decoder.LSN
-	// saved is the LSN that the checkpoint in NATS covers.
+	// saved is the LSN up to which the checkpoint in NATS records that progress.
 	saved decoder.LSN
-	// checked is the LSN up to which a drift check has shown that publication and tables have yielded every row.
+	// checked is the LSN up to which the slot is known to have left out no row. The drift check shows that: it looks
+	// for changes of publication or tables after which PostgreSQL would silently stop sending rows.
 	checked decoder.LSN
 	// lossSuspected means that NATS may have lost messages, so that their WAL may be needed again.
 	lossSuspected bool
 }
 
-// confirmable returns the highest LSN that is finished, saved and checked, or 0 if nothing may be confirmed.
+// confirmable returns the highest LSN that is finished, saved and checked, or 0 if nothing may be confirmed. For
+// example, if rows are stored up to LSN 900, the checkpoint records 800, and the drift check has reached 850, the
+// result is 800.
 func (e evidence) confirmable() decoder.LSN {
 	if e.lossSuspected {
 		return 0
@@ -104,9 +109,10 @@ func (e evidence) confirmable() decoder.LSN {
 	return min(e.finished, e.saved, e.checked)
 }
 
-// dispatchRows takes rows and milestones from the transformer, in order. If a row has to be parked and there is no room (park.max_rows),
-// it waits in s.blocked, and everything behind it waits too. Late rows do not wait: they do not come from the slot, and some of them
-// are parked rows whose release makes room.
+// dispatchRows takes rows and milestones (LSNs that may be confirmed after the rows before them) from the transformer,
+// in order. If a row has to be parked while park.max_rows rows are parked already, the row waits in s.blocked, and so
+// do all items behind it. Only rows with OutOfOrder pass: they do not come from the slot, and some of them are parked
+// rows whose release makes room.
 func (s *Session) dispatchRows(now time.Time) {
 	items := s.routed.Take(s.spare)
 	s.spare = items
@@ -121,9 +127,10 @@ func (s *Session) dispatchRows(now time.Time) {
 	}
 }
 
-// dispatch adds a row or a milestone to the tracker, and publishes, skips or parks the row. It returns false if the row has to be parked
-// and there is no room. Nothing has changed then, and the same item must be dispatched again before any later one. A row of a published
-// table never returns false: it waits at its table's barrier.
+// dispatch adds a row or a milestone to the tracker, and publishes, skips or parks the row. It returns false if the row
+// has to be parked and park.max_rows is reached. Nothing has changed then, and the caller must dispatch the same item
+// again before any later item. For a row of a published table the result is always true, because such a row can wait in
+// its table's own queue: see barrier.
 func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	r := it.Row
 	switch {
@@ -154,7 +161,9 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	return true
 }
 
-// retryBlocked continues with what waits in s.blocked or at a barrier, and reports the problem while there is no room.
+// retryBlocked tries again the rows that could not go on: the rows in s.blocked, which lacked room to be parked, and
+// the rows in the queue of a published table (see barrier). While a row still lacks room to be parked, the bridge
+// reports that as a problem.
 func (s *Session) retryBlocked(now time.Time) {
 	for len(s.blocked) > 0 && s.dispatch(s.blocked[0], now) {
 		s.blocked = s.blocked[1:]
@@ -170,10 +179,11 @@ func (s *Session) retryBlocked(now time.Time) {
 	}
 }
 
-// FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not. The loop calls it exactly once for each row.
-// It does not tell the publisher. r goes back to the pool, and must not be used afterwards.
+// FinishRow records that a row is stored or parked, and frees its memory, even if earlier rows are still unfinished.
+// The loop calls it exactly once for each row. FinishRow does not tell the publisher, so the caller must. r goes back
+// to the pool, and must not be used afterwards.
 func (s *Session) FinishRow(r *inflight.Row) {
-	if !r.Pub.OutOfOrder { // late rows are not in the tracker
+	if !r.Pub.OutOfOrder { // the tracker does not hold rows that are published out of order
 		s.tracker.finishRow(r.Number)
 	}
 	if r.Admitted {
@@ -182,7 +192,8 @@ func (s *Session) FinishRow(r *inflight.Row) {
 	if copied, ok := r.Owner.(CopiedRows); ok {
 		copied.Finished(r)
 	}
-	if r.Unfinished != nil { // before the budget wakes the transformer
+	// Count down first: budget.Finish may wake the transformer, which must then see the new count.
+	if r.Unfinished != nil {
 		r.Unfinished.Add(-1)
 	}
 	s.budget.Finish(r.Pub.Size)
@@ -193,17 +204,26 @@ func (s *Session) FinishRow(r *inflight.Row) {
 const enoughReady = 256
 
 const (
-	// enoughWaiting is the number of waiting rows that keeps batches full. It counts only while the publisher is busy.
+	// enoughWaiting is the number of unsent rows that suffices to fill batches. With that many, the receiver pauses,
+	// but only while the publisher is busy.
 	enoughWaiting = 4096
-	// enoughSent is the number of rows in flight at which the publisher is busy.
+	// enoughSent is the number of messages in flight from which the publisher counts as busy.
 	enoughSent = 32
-	// manySent replaces enoughSent while rows may be waiting for a stream that takes none.
+	// manySent replaces enoughSent while some rows wait for a stream that refuses messages or lacks a consumer. Those
+	// rows inflate the count of unsent rows, and must not pause the rows of other streams so soon.
 	manySent = 512
 )
 
-// applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
-// as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
-// aggregate that is slow or stopped never stops the others. If no case applies, the receiver stays as it is.
+// applyBackpressure pauses the receiver while the publisher has enough to do. An aggregate is ready if its next row
+// only waits for room to be sent. With publish.max_in_flight of 256 or more, the first case that applies decides:
+//
+//   - 256 aggregates are ready: the receiver pauses.
+//   - 4096 rows are unsent, and many messages are in flight: the receiver pauses.
+//   - At most 128 aggregates are ready: the receiver resumes.
+//   - Otherwise the receiver stays paused or running, as it was.
+//
+// So 5000 rows behind one slow aggregate do not pause the receiver while little else is in flight, and the rows of
+// other aggregates are still read.
 func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
 	sent, _ := s.Publisher.InFlight()

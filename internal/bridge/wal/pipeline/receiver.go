@@ -17,80 +17,94 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// receiver turns messages of the replication stream into rows and milestones. It runs on the goroutine of the replication connection,
-// so it only copies data and never waits: otherwise a slow NATS server would keep the connection from sending its status updates.
-// The one exception is checkRollback.
+// receiver turns messages of the replication stream into rows and milestones. A milestone is an LSN that may be
+// confirmed to PostgreSQL once all rows before it are stored or parked. For example, a transaction with two outbox
+// inserts yields two rows, and then a milestone at the end of its commit record.
+//
+// The receiver runs on the goroutine of the replication connection, so it only copies data and never waits. Otherwise a
+// slow NATS server would keep the connection from sending its status updates. Only checkRollback may wait.
 type receiver struct {
-	// Where the stream is.
+	// How far the replication stream has been read.
 
 	// begin is the Begin message of the open transaction.
 	begin decoder.Begin
-	// lastCommit is the end of the last transaction, which has its milestone.
+	// lastCommit is the LSN at which the last commit record ended. A milestone for that LSN has been added already.
 	lastCommit decoder.LSN
-	// at is the outbox position of the next insert.
+	// at is the outbox position that the next insert gets: the timeline and commit LSN of its transaction, and the
+	// index of the insert within that transaction.
 	at event.Position
 	// timeline returns the timeline on which an LSN was written.
 	timeline func(decoder.LSN) uint32
-	// renumbered holds the commits whose rows are counted from renumberedIndex. It is usually nil.
+	// renumbered is a range of commit LSNs, and usually nil. The slot sends these transactions again, but without their
+	// changes of published tables, so their rows cannot get the same indexes as before. They are numbered from
+	// renumberedIndex instead of 0, or the checkpoint might seem to cover them.
 	renumbered *changes.Range
 
 	// What earlier sessions have stored.
 
-	// storedUpTo is the checkpoint's Position. Rows up to it are stored or parked.
+	// storedUpTo is the checkpoint's Position. Every row up to and including this position is stored or parked.
 	storedUpTo event.Position
-	// storedBefore is a time before which all of those rows were committed.
+	// storedBefore is a time before which all rows up to storedUpTo were committed.
 	storedBefore time.Time
-	// rolledBack is set once a younger transaction has had such a position: see checkRollback.
+	// rolledBack is set once a transaction has arrived that committed after storedBefore, and yet has a position up to
+	// storedUpTo. PostgreSQL was then probably restored from a backup: see checkRollback.
 	rolledBack atomic.Bool
-	// recordSkipped opens a gap for the rows that are skipped because of that.
+	// recordSkipped records in NATS that the rows committed since a time may be missing. It is called after such a
+	// restore, because new rows with old positions are skipped as if they were stored.
 	recordSkipped func(since time.Time) error
 
 	// Which table is which: see binding.go.
 
 	// outboxes holds the outboxes by their configured names.
 	outboxes map[string]*source.Outbox
-	// oids holds them by the OIDs of their tables when the session began. A renamed table keeps its OID.
+	// oids holds the outboxes by the OIDs that their tables had when the session began. A renamed table keeps its OID,
+	// so its rows are still recognized.
 	oids map[uint32]*source.Outbox
-	// namedAt is an LSN at which the tables of oids had their configured names.
+	// namedAt is an LSN at which the tables in oids are known to have had their configured names.
 	namedAt decoder.LSN
-	// columns holds the columns that each outbox had then, if they fit its mapping.
+	// columns holds the columns that each outbox had at namedAt. An outbox whose columns did not fit its configured
+	// mapping has no entry.
 	columns map[*source.Outbox][]event.Column
-	// published says which publication had each table when the session began.
+	// published says in which publication each table was when the session began.
 	published source.PublishedTables
-	// bindings holds the last result of bind for each OID.
+	// bindings caches the result of bind, which says how to read a table's rows, by the table's OID.
 	bindings map[uint32]*tableBinding
 
 	// Geometries that are taken from the WAL.
 
 	geometry      inflight.TxGeometry
 	featureTables []*features.Table
-	// directChanges counts the changes that no event announces, by the name of the features table.
+	// directChanges counts, for each features table by name, the changes whose transaction has written no outbox row
+	// about that table. Consumers get no event for such a change.
 	directChanges map[string]*features.DirectChanges
 
 	// Published tables: see tableinput.go.
 
 	// tables holds the state of each table, by OID.
 	tables map[uint32]*tableInput
-	// described holds the last two Relation messages since a change.
+	// described holds the last two Relation messages since the last change. PostgreSQL describes a partitioned table
+	// and then its partition, so this pair shows to which partition the next change belongs.
 	described [2]*decoder.Relation
-	// attachChecks takes the partitions that may have been detached. It is nil if the walsender notices that itself.
+	// attachChecks carries requests to check whether a partition is still attached to its published table. It is nil if
+	// no check is needed, because the walsender itself notices a detached partition.
 	attachChecks chan attachCheck
-	// copier is nil if the session has no tables to copy.
+	// copier publishes the existing rows of published tables. It is nil if the session has no tables to copy.
 	copier Copier
 
 	// Where rows go.
 
 	pool *inflight.Pool
-	// pending holds the items that Flush passes on, when the connection has processed all that it had read.
+	// pending collects rows and milestones. Flush passes them to out when the connection has processed all bytes that
+	// it has read.
 	pending []inflight.Item
 	// out is the queue to the transformer.
 	out *inflight.Queue
 
 	// When reading pauses: see Full.
 
-	// started is true while rows may be taken.
+	// started is true while the session lets the receiver take rows. It is false during an initial copy, for example.
 	started atomic.Bool
-	// awaitsAttachCheck is true until the check is answered.
+	// awaitsAttachCheck is true from a request on attachChecks until that request is answered.
 	awaitsAttachCheck atomic.Bool
 	// saturated is true while enough rows are ready to send. Reading more would only fill memory.
 	saturated atomic.Bool
@@ -102,15 +116,17 @@ type receiver struct {
 
 	metrics *metrics.Metrics
 	log     *slog.Logger
-	// warned holds the tables and kinds of change that are not published, so that each is logged once.
+	// warned records which warnings about unpublished tables and changes were logged, so that each is logged only once.
 	warned map[string]bool
-	// contestPrefix is the prefix of the logical message of another source that has tried to take the slot.
+	// contestPrefix identifies a logical message in the WAL. A bridge of another source, which is configured with the
+	// same slot name, writes that message when it is refused the slot.
 	contestPrefix string
-	// contested reports such an attempt.
+	// contested reports that another source has tried to take this slot.
 	contested func(by string, at time.Time)
 }
 
-// Handle processes one message of the replication stream. An error ends the session. Rows collect in r.pending until Flush.
+// Handle processes one message of the replication stream. An error ends the session. Rows collect in r.pending until
+// Flush.
 func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	switch m.Kind {
 	case decoder.KindBegin:
@@ -141,7 +157,7 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		if string(m.Logical.Prefix) == r.contestPrefix {
 			r.contested(fmt.Sprintf("source %.64q, which has the same slot.name,", m.Logical.Content), r.begin.CommitTime)
 		}
-	case decoder.KindRelation: // each row refers to its relation
+	case decoder.KindRelation: // no need to keep it: each row points to its relation
 		r.described = [2]*decoder.Relation{r.described[1], m.Relation}
 		r.requestAttachCheck()
 	case decoder.KindOrigin, decoder.KindType:
@@ -149,7 +165,7 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	return nil
 }
 
-// commit ends the open transaction and adds its milestone.
+// commit ends the open transaction, and adds a milestone at end, the LSN after its commit record.
 func (r *receiver) commit(end decoder.LSN) {
 	r.pending = r.geometry.End(r.pending)
 	for _, d := range r.directChanges {
@@ -160,9 +176,10 @@ func (r *receiver) commit(end decoder.LSN) {
 	r.reached(end)
 }
 
-// Oversize handles a row larger than publish.max_row, of which only the beginning was read. If it belongs to an outbox, it
-// becomes a row that cannot be published. It is skipped if the checkpoint covers it, or if the columns that were read show that the filter
-// excludes it. An update is no event, and takes no position. Changes of published tables go to HandlePart instead.
+// Oversize handles a row that is larger than publish.max_row, of which only the first columns were read. An insert into
+// an outbox is passed on as a row that cannot be published, so that the loop parks it. The insert is skipped instead if
+// the checkpoint covers it, or if its first columns show that outboxes[].only excludes it. An update is not an event,
+// and gets no position. Changes of published tables go to HandlePart instead.
 func (r *receiver) Oversize(e *slot.TooLargeError) error {
 	b := r.bind(e.Relation)
 	if b.features != nil {
@@ -177,7 +194,9 @@ func (r *receiver) Oversize(e *slot.TooLargeError) error {
 	}
 	rec := r.record(b, at, partOf(e))
 	for i := len(e.Prefix); i < len(e.Relation.Columns); i++ {
-		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would get a default, or be filtered
+		// Mark the columns that were not read as unknown. As NULL, they would get a default value, or make the filter
+		// exclude the row.
+		rec.Values[i].Kind = decoder.ValueUnchanged
 	}
 	if r.filters(b, rec.Values) {
 		return nil
@@ -199,9 +218,12 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 	return all
 }
 
-// Idle adds a milestone at the end of the server's WAL. It is called while no transaction is open in the stream.
+// Idle adds a milestone at walEnd, up to which the server has read its WAL. So the slot advances even while no outbox
+// is written. Idle is called only while no transaction is open in the stream.
 func (r *receiver) Idle(walEnd decoder.LSN) {
-	if walEnd > r.lastCommit { // a walsender that keeps up repeats the end of each commit, which need not wake transformer and loop again
+	// A walsender that has caught up reports the end of each commit once more. That LSN has its milestone already, and
+	// a second milestone would wake the transformer and the loop for nothing.
+	if walEnd > r.lastCommit {
 		r.pending = inflight.AppendMilestone(r.pending, walEnd, 0)
 	}
 	r.reached(walEnd)
@@ -214,9 +236,15 @@ func (r *receiver) Flush() {
 	r.pending = r.pending[:0]
 }
 
-// Full is the back-pressure: reading pauses until the session opens the gate, until messages are sent, until memory is free, or until
-// transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
-// then look nothing up until all earlier rows are stored.
+// Full reports whether reading from the slot must pause. This is the back-pressure. Reading pauses while:
+//
+//   - the session does not let the receiver take rows, or a check of a partition is unanswered;
+//   - enough rows are ready to be sent;
+//   - the rows in memory have used up their budget;
+//   - the queue to the transformer, or the queue to the loop, is long.
+//
+// The queues have limits of their own so that rows which wait for a geometry look-up cannot use up the budget. The
+// transformer would then have no memory for a look-up until all earlier rows are stored.
 func (r *receiver) Full() bool {
 	toldToPause := !r.started.Load() || r.awaitsAttachCheck.Load() || r.saturated.Load()
 	if toldToPause {
@@ -234,8 +262,9 @@ func (r *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
 	b.direct.Add(b.features[0], m)
 }
 
-// oversizedFeatureChange processes a change in such a table that was too large to be read. It may concern any feature. So
-// geometries that the transaction has written before are not used any more, and rows that wait for one are looked up.
+// oversizedFeatureChange processes a change in a features table that was too large to be read. It is unknown which
+// feature has changed, so any geometry that the transaction has written so far may be outdated. Those geometries are
+// dropped, and the rows that wait for a geometry from the WAL get theirs by SQL instead.
 func (r *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError) {
 	r.pending = r.geometry.Missed(r.pending)
 	m := decoder.Message{Kind: decoder.KindInsert, New: partOf(e)}
@@ -245,20 +274,28 @@ func (r *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 	b.direct.Add(b.features[0], &m)
 }
 
-// position returns the outbox position of an insert. Inserts into every table of the outboxes' publication have one, but only
-// those into an outbox are events. It advances r.at, so it must be called exactly once for an insert, even one that is then skipped or
-// filtered.
+// position returns the outbox position of an insert, and whether the insert is an event. Every insert into a table of
+// the outboxes' publication uses up an index, but only an insert into a configured outbox is an event. For example, a
+// transaction inserts into an outbox, into an unconfigured table of that publication, and into the outbox again. Its
+// two events have the indexes 0 and 2.
+//
+// A row must get the same position each time the slot sends it. So position must be called exactly once for each
+// insert, even if the insert is then skipped or filtered.
 func (r *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
 	switch b.role {
 	case roleCounted:
 	case roleFeaturesOnly:
 		return at, false, nil
 	case rolePublishedTable:
-		if !r.readsTables() { // another session may get this transaction without the insert
+		// Another session may get this transaction without this insert, so the insert must not shift the indexes of the
+		// others.
+		if !r.readsTables() {
 			return at, false, nil
 		}
 	case roleUnknown:
-		if r.begin.FinalLSN > r.published.UpTo { // the table may have been added to either publication
+		// The table has joined a publication since the session began. Whether its inserts count depends on which
+		// publication, so the session ends, and the next session reads the publications again.
+		if r.begin.FinalLSN > r.published.UpTo {
 			return at, false, errorpolicy.ErrPublicationGrew
 		}
 	}
@@ -270,8 +307,10 @@ func (r *receiver) position(b *tableBinding) (at event.Position, isEvent bool, e
 	return at, b.outbox != nil, nil
 }
 
-// insert makes a row of an insert into an outbox, unless the filter excludes it or the checkpoint covers it. Rows that were stored
-// after the checkpoint are skipped later, by Preparer.SkipStored.
+// insert turns an insert into an outbox into a row, unless outboxes[].only excludes the insert or the checkpoint covers
+// it. For example, if the checkpoint's position is index 1 of a transaction with four inserts, indexes 0 and 1 are
+// skipped here, and 2 and 3 are passed on. If the stream has stored index 2 after the checkpoint was saved,
+// Preparer.SkipStored skips that row later.
 func (r *receiver) insert(m *decoder.Message) error {
 	b := r.bind(m.Relation)
 	if b.features != nil {
@@ -290,8 +329,9 @@ func (r *receiver) insert(m *decoder.Message) error {
 	stored := at.Compare(r.storedUpTo) <= 0
 	if stored {
 		r.metrics.Skipped.Inc()
-		// Within a transaction, the geometry of a stored event is the previous one for the feature's next event. TxGeometry drops
-		// the row after it has noted that.
+		// A stored row of the transaction in which the checkpoint lies is still needed if it has a geometry: the same
+		// feature's next event in that transaction must know where the feature was before. So the row goes to
+		// TxGeometry, which notes the geometry and then drops the row.
 		if b.outbox.FeatureTable == nil || at.Commit != r.storedUpTo.Commit {
 			return nil
 		}
@@ -302,8 +342,9 @@ func (r *receiver) insert(m *decoder.Message) error {
 	return nil
 }
 
-// filters reports whether outboxes[].only excludes an insert, and counts it. The insert must have its position already, so that a change
-// of the filter does not renumber a transaction that is sent again.
+// filters reports whether outboxes[].only excludes an insert, and counts an excluded insert in the metrics. Call it
+// only after position: an excluded insert must use up its index too. Otherwise a change of the filter would give other
+// positions to the rows of a transaction that the slot sends again.
 func (r *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
 	if b.binding.Selects(b.complete(values)) {
 		return false
@@ -320,7 +361,8 @@ func (r *receiver) record(b *tableBinding, at event.Position, values decoder.Tup
 	}
 }
 
-// add appends a row. One read can bring thousands, so they are passed on in parts: Full sees only what was passed on.
+// add appends a row to r.pending, and flushes once 256 items have collected. One read from the socket can bring
+// thousands of rows, and Full sees only the flushed rows, so it would otherwise pause too late.
 func (r *receiver) add(row *inflight.Row) {
 	const part = 256
 	r.pending = r.geometry.Add(r.pending, row)

@@ -8,9 +8,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// reconciling is the loop's state for messages with an unknown outcome, after a lost connection or a missing acknowledgement. The
-// streams are read before anything is sent again: an outage may last longer than the duplicate window, and then the server does
-// not detect duplicates any more.
+// reconciling is the loop's state for messages with an unknown outcome: they were sent, but the connection broke or no
+// acknowledgement came. The streams are read before anything is sent again. Sending blindly could store a row twice,
+// because JetStream detects duplicates only within its duplicate window, and an outage may last longer.
+//
+// For example, rows 7, 8 and 9 are in flight when the connection breaks, and the last acknowledged message has sequence
+// 500. The loop reads the stream after 500, and finds rows 7 and 8. They count as stored, and only row 9 is sent again.
 type reconciling struct {
 	// reading is true while the streams are being read.
 	reading bool
@@ -20,8 +23,9 @@ type reconciling struct {
 
 const reconcileRetry = 250 * time.Millisecond
 
-// startReconcile finds out in the background which messages with an unknown outcome the streams hold, if there are any and NATS
-// is connected. Each request has a time limit. The whole has none, or a long read would never finish.
+// startReconcile reads the streams in the background, to find out which messages with an unknown outcome were stored.
+// It does nothing if there are no such messages, or while NATS is disconnected. Each request to NATS has a time limit,
+// but the read as a whole has none: a long read would otherwise be cut off at every attempt.
 func (s *Session) startReconcile(now time.Time) {
 	reason, uncertain := s.Publisher.Uncertain()
 	if !uncertain {
@@ -49,7 +53,8 @@ func (s *Session) startReconcile(now time.Time) {
 		var tails []*publish.Tail
 		var err error
 		for _, q := range questions {
-			// A stream that was created again or purged must not be mistaken for one that stored nothing.
+			// First check that the stream has not lost its newest acknowledged message. If it was purged or created
+			// again, finding none of our messages there would not prove that they were never stored.
 			err = s.streamChecker.ConfirmTwice(ctx, func(ctx context.Context) error { return q.stream.VerifyMark(ctx, q.highest) })
 			if err != nil {
 				break
@@ -67,9 +72,12 @@ func (s *Session) startReconcile(now time.Time) {
 	})
 }
 
-// reconciled completes the rows whose messages were found. The publisher sends the others again. drops is the count of NATS disconnections
-// when the read began. Only a fatal error is returned. After another error, or a new disconnection, the outcomes stay unknown, and
-// startReconcile reads again.
+// reconciled handles the result of startReconcile. tails holds the messages that were read from each stream. Rows whose
+// messages are among them count as stored, and the publisher sends the other rows again. drops is the count of NATS
+// disconnections when the read began.
+//
+// Only a fatal error is returned. After any other error, or if NATS was disconnected again during the read, the
+// outcomes stay unknown, and startReconcile reads again.
 func (s *Session) reconciled(reason string, drops uint64, tails []*publish.Tail, err error, now time.Time) error {
 	s.reading = false
 	if err != nil {

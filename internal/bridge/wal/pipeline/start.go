@@ -17,10 +17,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// acquireSlot connects and starts replication from the slot. The slot is the lock: from here on no other instance publishes for
-// this source, so the checkpoint is read afterwards. A slot that this start has created must still be the same one. If another
-// instance has created it again since, rows committed between the snapshot and the new slot would be in neither. The connection may be open
-// after an error too, and the caller closes it.
+// acquireSlot connects, and starts replication from the slot. PostgreSQL lets only one connection read a slot, so from
+// here on no other instance publishes for this source. That is why the checkpoint is read only afterwards.
+//
+// If this start has created the slot, acquireSlot checks that no other instance has dropped or replaced it since. Rows
+// committed between our snapshot and the creation of another slot would be in neither of them, and would be lost.
+//
+// The connection may be open even after an error, and the caller closes it.
 func (s *Session) acquireSlot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*source.AnswerTimeout)
 	defer cancel()
@@ -50,9 +53,12 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 	return err
 }
 
-// loadCheckpoint reads the checkpoint, and compares it with the server. The recovery after a crash begins here too. It sets s.saved and
-// s.ledger. In every mode except ModeResume it also writes a checkpoint. The slot must be held. srv is nil at a first start, which has no
-// history to compare.
+// loadCheckpoint reads the checkpoint, and checks that it fits this PostgreSQL server. A restart after a crash takes
+// the same path as any other. loadCheckpoint sets s.saved, and s.ledger, which is the state of the published tables. In
+// every mode except ModeResume it also writes a checkpoint. The session must hold the slot.
+//
+// srv describes the server's WAL history, for further checks. It is nil at a first start, when nothing was published
+// that the server could lack.
 func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err error) {
 	cp, err := s.checkpoints().Load(ctx, s.sourceName())
 	if err != nil {
@@ -108,8 +114,8 @@ func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err 
 	return srv, nil
 }
 
-// readTails reads the messages that were stored after the checkpoint, and checks that the database has their rows. srv is the result of
-// loadCheckpoint.
+// readTails reads the tail of each stream, which is the messages that the stream has stored after the checkpoint. It
+// then checks that the database still has the transactions of those messages. srv is the result of loadCheckpoint.
 func (s *Session) readTails(ctx context.Context, srv *history.Server) error {
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
@@ -122,16 +128,21 @@ func (s *Session) readTails(ctx context.Context, srv *history.Server) error {
 	return s.checkDatabaseHasLedger(ctx, srv)
 }
 
-// checkDatabaseHasTail checks that the database also has the events that were published after the checkpoint. After a restore or a
-// failover it may not, and new rows may then use the ids of those events again. srv is nil at a first start, which has no history to
-// compare. readTail must have read every stream.
+// checkDatabaseHasTail checks that the server's WAL includes the events that the streams have stored after the
+// checkpoint. After a restore or a failover it may not, and new rows could then reuse the ids of those events. For
+// example, a stream has an event that was committed at LSN 900, but the standby was promoted at LSN 800: the result is
+// a *history.DivergedError.
+//
+// srv is nil at a first start, which has nothing to check. readTail must have read every stream.
 func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
 	if srv == nil {
 		return nil
 	}
 	for _, st := range s.o.Streams {
 		why := srv.Lacks(s.transformer.Tail(st).Newest)
-		// Parked rows that were discarded when a divergence was accepted keep their positions, so only the others count.
+		// The bucket of parked rows may still hold rows of a lost history that an operator has accepted already. Those
+		// rows were discarded then, but keep their positions. So only rows that are not discarded, and were written
+		// since, show a new divergence.
 		if why != "" && st == s.Resources.Bucket {
 			rows, err := parking.List(ctx, s.nats(), cp.Source)
 			if err != nil {
@@ -151,9 +162,10 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 	return nil
 }
 
-// firstCheckpoint saves the first checkpoint of a source that has a slot: nothing is published yet, and everything before the
-// slot's start counts as done. cp is what SavePhase has written, or nil if an existing slot is adopted. Only ModeCopy keeps the phase,
-// until its older rows are stored.
+// firstCheckpoint saves the first checkpoint that names the source's slot. Nothing is published yet, and the checkpoint
+// begins at the slot's confirmed LSN. cp is the preliminary checkpoint that SavePhase has written, or nil if an
+// existing slot is adopted without one. The phase, which shows that a start is unfinished, is cleared, except in
+// ModeCopy: there it stays until the rows that are older than the slot are stored.
 func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, me publish.Identity) (*publish.Checkpoint, error) {
 	if cp == nil {
 		if err := SavePhase(ctx, s.Resources, nil, ModeAdopt, s.o.Streams); err != nil {
@@ -179,8 +191,9 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 	return &first, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &first))
 }
 
-// replayCheckpoint continues from the checkpoint that the lost slot has left: rows up to its position are stored or parked. The
-// replay publishes what may be missing after it, so the new slot's position may be confirmed.
+// replayCheckpoint saves the first checkpoint after a lost slot was replaced. It keeps the old checkpoint's Position,
+// because the rows up to there are stored or parked. But Confirmable jumps to the LSN at which the new slot begins.
+// That loses nothing, because the replay publishes the rows in between from the tables.
 func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (*publish.Checkpoint, error) {
 	if cp == nil || cp.Phase != PhaseReplay {
 		return nil, errorpolicy.ErrConcurrentStart
@@ -192,7 +205,9 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 		return nil, s.addMissingEvents(ctx, srv, srv.Diverged(cp))
 	}
 	next := *cp
-	// A horizon that is not from this server is dropped now. Once the WAL has grown past it, it would look valid.
+	// The horizon says that all transactions below some id had ended at some LSN. If it comes from a history that this
+	// server lacks, it must be dropped now: once this server's WAL has grown past that LSN, the horizon would look
+	// valid.
 	if srv.Horizon(cp).XID == 0 {
 		next.Horizon = nil
 	}
@@ -205,8 +220,12 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	return &next, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &next))
 }
 
-// readTail reads the messages that a stream has stored since the checkpoint, because the slot may send their rows again. An
-// initial copy that was interrupted starts over, so its messages are read from where it began.
+// readTail reads the messages that a stream has stored since the checkpoint. The slot may send their rows again, and
+// those rows must then be skipped. For example, the checkpoint covers the stream up to sequence 500, and the bridge
+// crashed after sequence 520 was stored. readTail reads 501 to 520, so that these 20 rows are not stored twice.
+//
+// An interrupted initial copy starts over from its first row. So in ModeCopy, the stream is read from where it ended
+// before the first attempt.
 func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	cp := s.saved
 	if s.o.Mode == ModeCopy {
@@ -234,8 +253,8 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 // lsn formats an LSN for the log, as PostgreSQL does.
 func lsn(l decoder.LSN) string { return l.String() }
 
-// addMissingEvents adds to a *history.DivergedError the events that the streams hold and the database lacks. It returns other
-// errors as they are.
+// addMissingEvents completes a *history.DivergedError with the list of events that the streams hold and the database
+// lacks, so that the operator sees them. Any other error is returned unchanged.
 func (s *Session) addMissingEvents(ctx context.Context, srv *history.Server, err error) error {
 	parted := (*history.DivergedError)(nil)
 	if !errors.As(err, &parted) {

@@ -18,11 +18,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// oneShotWait is how long the bridge of a repair waits for another process's start. That process would carry out the command's requests too.
+// oneShotWait is how long a bridge that a repair command has started waits for another process that holds the start
+// lock. Waiting is worthwhile, because once that process has started, it carries out the command's requests too.
 const oneShotWait = time.Minute
 
-// lock takes the start lock, unless a command has passed it on. If another process holds it, lock waits for a while, and returns
-// instance.ErrStartAgain, or the error that ends a command.
+// lock takes the start lock, unless a command has already put it into s.Lock. If another process holds the lock, the
+// result is never nil: after a short wait it is instance.ErrStartAgain, or an error that ends a command which cannot
+// wait longer.
 func (s *Starter) lock(ctx context.Context, sql *pgx.Conn) error {
 	var err error
 	if s.Lock == nil {
@@ -42,13 +44,17 @@ func (s *Starter) lock(ctx context.Context, sql *pgx.Conn) error {
 	return s.standByForLock(ctx, sql, held)
 }
 
-// unlock releases the start lock, unless a session has taken its connection. It does nothing if the lock is not held.
+// unlock releases the start lock by closing the connection that holds it. If a session has taken that connection over
+// for replication, the connection stays open, and the lock ends with the session. unlock does nothing if the lock is
+// not held.
 func (s *Starter) unlock() {
 	s.Lock.Release()
 	s.Lock = nil
 }
 
-// standByForLock waits for source.LockWait at most, until the holder has released the start lock or has taken the slot.
+// standByForLock waits until the process that holds the start lock has released the lock or has taken the slot, but no
+// longer than source.LockWait. It then returns instance.ErrStartAgain. If the time runs out, a replay command gets a
+// refusal instead, and so does a repair command that has waited for oneShotWait in all.
 func (s *Starter) standByForLock(ctx context.Context, sql *pgx.Conn, held *slotlock.HeldError) error {
 	s.res.Metrics.Active.Set(0)
 	s.health.SetRole(health.RoleStandby, held.Holder())
@@ -75,11 +81,14 @@ func (s *Starter) standByForLock(ctx context.Context, sql *pgx.Conn, held *slotl
 	if s.replayOnly() || repairHasWaited {
 		return source.LockRefusal(held)
 	}
-	s.health.Report(health.ProblemSession, held.Error()+". "+source.EndHolder(held)) // no process holds the slot, so nothing is published
+	// Unlike an ordinary standby, this is a problem: no process holds the slot, so nothing is published.
+	s.health.Report(health.ProblemSession, held.Error()+". "+source.EndHolder(held))
 	return instance.ErrStartAgain
 }
 
-// leaveSlotToHolder is standBy for a replay that is a command. It waits only for source.LockWait, because a bridge would never leave the slot.
+// leaveSlotToHolder replaces standBy if a replay command finds the slot held. The holder may be a running bridge, which
+// never frees the slot, so the command waits only for source.LockWait. If the slot is still held then, the error says
+// either that another process has recovered the source, or which process is in the way.
 func (s *Starter) leaveSlotToHolder(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, source.LockWait)
 	defer cancel()

@@ -20,13 +20,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// runSession prepares the slot and runs the session. The order matters: the intention is saved before the slot is created, the
-// publication is created before the slot, and the session reads the checkpoint only when it holds the slot.
+// runSession prepares the slot and runs the session. The order matters in three places:
+//
+//   - The checkpoint records the phase of the start before the slot is created. So after a crash, the next start knows
+//     what the slot was created for.
+//   - The publication is created before the slot, because PostgreSQL cannot decode WAL that is older than the
+//     publication.
+//   - The session reads the checkpoint only when it holds the slot, so that no other session is still changing the
+//     checkpoint.
 func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found *findings, streams []*publish.Stream) error {
 	cp := found.checkpoint
 	o := s.sessionOptions(next, found, streams)
 
-	// 1. Read the published tables, and record signs of a lost history, before a new slot and its checkpoint hide them.
+	// 1. Read the definitions of the published tables. If rows may have been missed, as after a restore or when an
+	// earlier slot has vanished, record that now: a new slot and its checkpoint would hide the signs.
 	reading, err := s.tableWatcher.Read(ctx, found.sql, isFirst(next))
 	if err != nil {
 		return err
@@ -36,9 +43,11 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		return err
 	}
 
-	// 2. Create the slot, or check the publications of the existing one. After a crash, the saved phase shows what a new slot was for.
+	// 2. Create the slot, or check the publications of the existing slot.
 	if next.MakesSlot() {
-		if _, err := s.res.Records().NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil { // the phase hides that an earlier replay has ended
+		// If an earlier replay has published the rows of an open gap, record that first. Only the checkpoint's empty
+		// phase shows that this replay has ended, and SavePhase is about to set a phase.
+		if _, err := s.res.Records().NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil {
 			return err
 		}
 		if err := pipeline.SavePhase(ctx, s.res, cp, next, streams); err != nil {
@@ -54,11 +63,12 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		return err
 	}
 
-	// 3. Record from which rows on the slot publishes. Only a slot that exists can show that.
+	// 3. Record the boundary of each outbox, which says which of its rows the slot will never send, such as the rows
+	// that are older than the slot. That is known only once the slot exists.
 	sql := found.sql
 	boundaries := s.prepareBoundaries(sql, &o, cp)
 	o.BeforeRows = func(ctx context.Context) {
-		defer found.closeSQL(ctx) // this is its last use
+		defer found.closeSQL(ctx) // the session does not need this connection afterwards
 		s.beginVerifying(ctx, sql, boundaries.Checkpoint)
 	}
 	o.KeepRecords = boundaries.KeepSelections
@@ -68,8 +78,10 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		}
 		return s.endLostHistory(ctx, sql, next)
 	}
-	// Instances without the start lock compete for a slot that is resumed, so only its winner may record. Any other start records first,
-	// because it must save its checkpoint at once when it has the slot: until then, those instances take it for a stranger.
+	// When to write these records depends on the mode. Instances of earlier releases take no start lock, and may
+	// compete for a slot that is resumed. So a resuming start writes the records only after it has won the slot. Every
+	// other start writes them now, because it must save its checkpoint as soon as it holds the slot. Until then, those
+	// instances would mistake it for an unknown program that reads their slot.
 	if next == pipeline.ModeResume {
 		o.Record = record
 	} else if err := record(ctx); err != nil {
@@ -85,7 +97,9 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	if err := session.ReadTables(ctx, sql); err != nil {
 		return err
 	}
-	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
+	// An existing slot is adopted. Save a checkpoint first, so that other instances know that this source uses the
+	// slot.
+	if cp == nil && !next.MakesSlot() {
 		if err := pipeline.SavePhase(ctx, s.res, nil, next, streams); err != nil {
 			return err
 		}
@@ -125,7 +139,8 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 	return o
 }
 
-// prepareExistingSlot checks the publications of a slot that is resumed or adopted. Only a resumed one has a catalog to compare them with.
+// prepareExistingSlot checks the publications of an existing slot. If the slot is resumed, they are also compared with
+// their state in the checkpoint. A slot that is adopted for the first time has no such saved state.
 func (s *Starter) prepareExistingSlot(ctx context.Context, o *pipeline.Options, found *findings) error {
 	if err := s.source.EnsureFeatures(ctx, found.sql, false); err != nil {
 		return err
@@ -146,18 +161,23 @@ func (s *Starter) rememberEnd(session *pipeline.Session, err error) {
 		s.walsender = session.Walsender
 	}
 	if errors.Is(err, slot.ErrFeaturesAbsent) {
-		s.featuresFrom = session.WALEnd() // the publication was checked before this LSN was read
+		// The start had found the features' publication before the session read this LSN, so the publication existed by
+		// then.
+		s.featuresFrom = session.WALEnd()
 	}
 }
 
-// recordOutboxes stores how this instance publishes its outboxes, and from which rows on.
+// recordOutboxes stores three records in NATS for each outbox, where they apply: how its message ids are made, which of
+// its rows were published before tidegate took the table over, and which rows the slot will never send.
 func (s *Starter) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder) error {
 	for _, o := range s.source.Outboxes {
 		if _, err := s.res.Records().RecordIDs(ctx, sql, o); err != nil {
 			return err
 		}
 	}
-	if err := s.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
+	// This runs after the slot's snapshot was taken, so that the record includes every row that the initial copy skips
+	// as published already.
+	if err := s.recordTakeovers(ctx, next, cp); err != nil {
 		return err
 	}
 	return boundaries.RecordBoundaries(ctx)
@@ -167,8 +187,9 @@ func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, erro
 	return slot.Connect(ctx, c)
 }
 
-// prepareBoundaries tells the observer where a session begins, and returns the recorder of its boundaries. It also sets
-// o.RestartAfter. The slot must exist, as o.Created or o.Found.
+// prepareBoundaries returns the recorder of the outboxes' boundaries, which say which rows the slot will never send. It
+// also tells the observer at which LSN the session begins, and sets o.RestartAfter to the observer's result. The slot
+// must exist, as o.Created or o.Found.
 func (s *Starter) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) *unsent.Recorder {
 	recorder := &unsent.Recorder{Source: s.source, NATS: s.res.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
@@ -185,8 +206,10 @@ func (s *Starter) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publ
 	return recorder
 }
 
-// watchShutdown is slot.Watch, but gives its connection up if a command finds none free. A shutdown of PostgreSQL then waits until the
-// session has confirmed what it has received, or has failed.
+// watchShutdown calls slot.Watch, which keeps an extra connection open to notice a shutdown of PostgreSQL. If a command
+// in this process finds no free connection, watchShutdown closes the extra connection to make room, and only waits for
+// ctx. A shutdown then goes unnoticed, and PostgreSQL waits until the session has confirmed all that it has received,
+// or has failed.
 func watchShutdown(ctx context.Context, c slot.Config, onShutdown func()) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()

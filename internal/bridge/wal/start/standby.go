@@ -18,11 +18,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// standBy waits until the slot is free, and returns instance.ErrStartAgain. There is no leader election: only the
-// instance that holds the slot publishes.
+// standBy waits until the slot is free. It then returns instance.ErrStartAgain, so that the start begins again with
+// fresh facts. There is no leader election: whichever instance holds the slot publishes.
 func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 	s.res.Metrics.Active.Set(0)
-	s.res.Metrics.Checkpoint.Store(0) // another instance writes it now
+	s.res.Metrics.Checkpoint.Store(0) // another instance writes the checkpoint now
 	s.res.HasRun.Store(true)
 
 	last := 0
@@ -32,9 +32,11 @@ func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 	err := slot.WaitFree(ctx, s.source.Slot, func(h slot.Holder) {
 		s.health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
 		startChecks()
-		if last != 0 { // the server may have been restarted
+		// Every call after the first notes again which server this is, because PostgreSQL may have been restarted. An
+		// error is ignored: with an outdated note, a later takeover may only have to wait a little.
+		if last != 0 {
 			if sql, err := s.source.ConnectSQL(ctx, "setup"); err == nil {
-				_ = s.res.FindServer(ctx, sql) // otherwise its turn may have to wait
+				_ = s.res.FindServer(ctx, sql)
 				source.CloseSQL(ctx, sql)
 			}
 		}
@@ -48,7 +50,8 @@ func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 	stopChecks()
 	checking.Wait()
 	s.res.CloseRefused()
-	if errorpolicy.IsMissingSlot(err) { // dropped, or its creation was interrupted; the checkpoint shows which
+	// The slot was dropped, or its creation was interrupted. The next attempt sees from the checkpoint which it was.
+	if errorpolicy.IsMissingSlot(err) {
 		return instance.ErrStartAgain
 	}
 	if err != nil {
@@ -60,8 +63,9 @@ func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 
 const replayPoll = time.Second
 
-// standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered. It then returns
-// instance.ErrStartAgain, unless ctx has ended.
+// standbyForReplay stands by while the checkpoint shows an unfinished replay, which another process may be running. It
+// waits for replayPoll, and returns instance.ErrStartAgain so that the checkpoint is read again. If ctx ends first, it
+// returns that error.
 func (s *Starter) standbyForReplay(ctx context.Context, why *replayingError) error {
 	s.unlock()
 	s.res.Metrics.Active.Set(0)
@@ -78,15 +82,17 @@ func (s *Starter) standbyForReplay(ctx context.Context, why *replayingError) err
 	return instance.ErrStartAgain
 }
 
-// AwaitsPromotion reports whether the only problem is that the server is a standby, although a primary has answered at this
-// address before. Then a failover is under way: the standby is about to be promoted, or the primary will come back.
+// AwaitsPromotion reports whether err only says that the PostgreSQL server is a standby, although a primary has
+// answered at this address before. Then a failover is under way, and a retry is worthwhile: the standby is about to be
+// promoted, or the primary will come back.
 func (s *Starter) AwaitsPromotion(err error) bool {
 	var refused *slot.RefusedError
 	return s.sawPrimary && errors.As(err, &refused) && refused.Check == slot.CheckServer
 }
 
-// terminateOrphan terminates the holder of the slot or of the start lock, if that is the walsender of this process's last attempt. After a
-// connection has broken silently, the server would keep it until a timeout.
+// terminateOrphan terminates the PostgreSQL process with the pid holder, which holds the slot or the start lock, but
+// only if it is the walsender of this bridge's own last attempt. If a connection breaks without the server noticing,
+// its walsender keeps slot and lock until a timeout, and the bridge would stand by for itself.
 func (s *Starter) terminateOrphan(ctx context.Context, sql *pgx.Conn, holder int) {
 	if holder != s.walsender.PID {
 		return

@@ -22,25 +22,30 @@ import (
 type findings struct {
 	sql    *pgx.Conn
 	server *slot.Server
-	// stored is the checkpoint in NATS, or nil.
+	// stored is the checkpoint as NATS has it, or nil if there is none.
 	stored *publish.Checkpoint
-	// checkpoint is the same, but nil if a refused first start has left it.
+	// checkpoint is the checkpoint from which to continue. It equals stored, with one exception: it is nil if an
+	// earlier first start has saved only its phase, and then got no slot. Such a source has not begun.
 	checkpoint *publish.Checkpoint
-	// lost says why PostgreSQL has invalidated the slot, or is nil. It does not end the start, because a replay may replace the slot.
+	// lost says why PostgreSQL has invalidated the slot, or is nil. A lost slot does not end the start at once, because
+	// a replay may replace the slot.
 	lost error
-	// schemaErr says which outbox does not fit its mapping, or is nil. It forbids a new slot. With an existing one, the session deals with it.
+	// schemaErr says which outbox has columns that do not fit its configured mapping, or is nil. With this error, no
+	// new slot is created. If the slot exists, the start goes on, and the session deals with that outbox.
 	schemaErr error
 }
 
-// closeSQL closes the present connection. The creation of a slot replaces it.
+// closeSQL closes whichever connection f.sql holds at the time of the call. createSlot replaces that connection.
 func (f *findings) closeSQL(ctx context.Context) { source.CloseSQL(ctx, f.sql) }
 
-// Run inspects PostgreSQL and NATS, decides how to start, and runs one session. Steps 1 to 6 create no slot, stream or bucket, and save no
-// checkpoint, so a start that they refuse leaves nothing that a later one could take for progress.
+// Run inspects PostgreSQL and NATS, decides how to start, and runs one session. Steps 1 to 6 create no slot, stream or
+// bucket, and save no checkpoint. So a start that is refused in these steps leaves nothing behind that a later start
+// could mistake for progress.
 func (s *Starter) Run(ctx context.Context) error {
 	defer s.unlock()
 
-	// 1. Inspect PostgreSQL. A standby records its server too: after a failover, that tells it from the bridge of a copied database.
+	// 1. Inspect PostgreSQL. Even an instance that will only stand by notes which server it is connected to. After a
+	// failover, that note distinguishes this instance from a bridge that runs on a copy of the database.
 	sql, srv, err := s.inspect(ctx)
 	found := &findings{sql: sql, server: srv, lost: source.LostSlot(err)}
 	if err != nil && found.lost == nil {
@@ -55,13 +60,16 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 
-	// 2. Stand by while the slot is held. This precedes any decision, because the holder is still changing the checkpoint.
+	// 2. Stand by while another process holds the slot. Decide nothing yet, because that process is still changing the
+	// checkpoint.
 	if srv.Slot != nil && srv.Slot.ActivePID != 0 {
 		return s.waitForHolder(ctx, sql, srv)
 	}
 
-	// 3. Take the start lock, unless another server owns the source. The advice of later steps would make a copy publish as its original.
-	// NATS is connected first, so that an instance which cannot reach it delays no other.
+	// 3. Take the start lock, which lets one process at a time create or replace the slot. But first check that the
+	// source is not published from another server. If this database is a copy, the advice in the errors of later steps
+	// would make it publish as if it were the original. That check also connects to NATS, so an instance that cannot
+	// reach NATS never holds the lock and delays no other instance.
 	if err := s.checkOwner(ctx, srv); err != nil {
 		return s.moreSerious(err, found.lost)
 	}
@@ -69,7 +77,8 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 
-	// 4 to 8. Unless it has to stand by for a replay, the start keeps the lock until its session ends.
+	// 4 to 8. The start keeps the lock until its session ends. It releases the lock earlier if it has to stand by for
+	// an unfinished replay.
 	err = s.runLocked(s.Lock.In(ctx), found)
 	if replaying, ok := errors.AsType[*replayingError](err); ok {
 		return s.yieldToReplay(ctx, replaying)
@@ -77,9 +86,10 @@ func (s *Starter) Run(ctx context.Context) error {
 	return err
 }
 
-// runLocked is the part of Run that needs the start lock. ctx has that lock.
+// runLocked is the part of Run that needs the start lock. ctx carries the lock: see slotlock.Lock.In.
 func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
-	// 4. Read the checkpoint, and check that the slot is still as step 1 has found it without the lock.
+	// 4. Read the checkpoint. Step 1 has inspected the slot without the lock, so check that the slot has not changed
+	// since.
 	found.stored, err = s.loadCheckpoint(ctx, found.server)
 	if err != nil {
 		return s.moreSerious(err, found.lost)
@@ -88,12 +98,15 @@ func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
 		return err
 	}
 	found.checkpoint = history.UnlessRefused(found.stored, found.server.Slot != nil)
-	if found.checkpoint == nil && s.Replay != nil { // a replay must not start a removed source anew
+	// The checkpoint has vanished since the replay was asked for, so the source was removed. A replay must not begin it
+	// anew.
+	if found.checkpoint == nil && s.Replay != nil {
 		return overtaken()
 	}
 
-	// 5. Check that configuration and slot belong to what was published before. Step 6 takes a missing checkpoint for a first start, so
-	// its other causes must be ruled out here.
+	// 5. Check that the configuration and the slot fit what was published before. Step 6 treats a missing checkpoint as
+	// a first start. So other reasons for a missing checkpoint, such as a renamed source or data lost in NATS, must be
+	// ruled out here.
 	if err := s.checkSameSource(ctx, found); err != nil {
 		return err
 	}
@@ -101,7 +114,8 @@ func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
 		return err
 	}
 
-	// 6. Decide how to start, and check that this can succeed while the old slot and checkpoint are still untouched.
+	// 6. Decide how to start. Check now that this mode can succeed, while the old slot and checkpoint are still
+	// untouched.
 	mode, err := s.decideMode(ctx, found)
 	if err != nil {
 		return err
@@ -120,7 +134,8 @@ func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
 	return s.runSession(ctx, mode, found, streams)
 }
 
-// waitForHolder stands by until the slot is free, unless a bridge of another source holds it. It closes sql before it waits.
+// waitForHolder stands by until the slot is free, unless a bridge of another source holds it. It closes sql before it
+// waits.
 func (s *Starter) waitForHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
 	s.unlock()
 	if err := s.checkHolder(ctx, sql, srv); err != nil {
@@ -142,8 +157,12 @@ func (s *Starter) checkOwner(ctx context.Context, srv *slot.Server) error {
 	return s.res.CheckServer(ctx, srv)
 }
 
-// moreSerious chooses between an error of NATS or of its records, and that of a lost slot, which may be nil. Another owner comes first. The lost slot
-// comes next, unless a replay may replace it.
+// moreSerious chooses which of two errors to report. loadErr comes from NATS or from a record in NATS. lost says why
+// the slot is lost, and may be nil. The first case that applies decides:
+//
+//   - loadErr says that another server owns the source: loadErr.
+//   - The slot is lost, and no replay may replace it: lost, as a fatal error.
+//   - Otherwise: loadErr.
 func (s *Starter) moreSerious(loadErr, lost error) error {
 	hasOtherOwner := errors.Is(loadErr, instance.ErrStartAgain) || errorpolicy.IsDrift(loadErr)
 	if hasOtherOwner {
@@ -155,8 +174,10 @@ func (s *Starter) moreSerious(loadErr, lost error) error {
 	return loadErr
 }
 
-// checkSameSlot returns ErrConcurrentStart if the slot has changed since this start inspected it. What was read in between may then be the
-// work of another instance, and proves no loss. So call it after such a read. An earlier release changes the slot without the start lock.
+// checkSameSlot returns ErrConcurrentStart if the slot has changed since this start inspected it. Call it after reading
+// something that looks like a loss. For example, this start finds no slot, another instance then creates the slot and
+// saves a checkpoint, and this start reads that checkpoint. The slot would seem to have been dropped. The start lock
+// does not rule this out, because earlier releases change the slot without taking the lock.
 func (s *Starter) checkSameSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
 	now, err := s.readSlot(ctx, sql)
 	if err == nil && !source.IsSameSlot(now, inspected) {
@@ -176,8 +197,9 @@ func (s *Starter) readSlot(ctx context.Context, sql *pgx.Conn) (*slot.State, err
 	return srv.Slot, nil
 }
 
-// checkSameSource refuses a configuration that changes message ids or source.kind, or that drops the outbox by accident. It also describes
-// the published tables: their subjects depend on their columns, and later steps search the streams by these subjects.
+// checkSameSource refuses a configuration that would change message ids or source.kind, or that leaves out a formerly
+// published outbox by accident. It also reads the definitions of the published tables. The subjects of a table depend
+// on its columns, and later steps search the streams by these subjects.
 func (s *Starter) checkSameSource(ctx context.Context, found *findings) error {
 	if err := s.res.Earlier().CheckIDs(ctx, found.sql); err != nil {
 		return err
@@ -191,8 +213,9 @@ func (s *Starter) checkSameSource(ctx context.Context, found *findings) error {
 	return s.checkOutboxesKept(found.checkpoint)
 }
 
-// checkSlotIsOurs refuses an existing slot that was used without a checkpoint of this source. A renamed source and a lost checkpoint
-// are looked for first, because the last check would report both as an unknown reader.
+// checkSlotIsOurs refuses an existing slot that something has read, although no checkpoint shows that the slot belongs
+// to this source. It looks for a renamed source and for a lost checkpoint first, because each has its own advice. The
+// last check, checkUnread, would only report that an unknown program has read the slot.
 func (s *Starter) checkSlotIsOurs(ctx context.Context, found *findings) error {
 	srv := found.server
 	if srv.Slot == nil {
@@ -225,7 +248,9 @@ func (s *Starter) decideMode(ctx context.Context, found *findings) (pipeline.Sta
 	}
 
 	mode, refusal := state.decide()
-	if refusal != nil { // the rows that were counted may be newer than the slot of another instance
+	// The refusal may rest on rows that were counted in the outboxes. If another instance has created the slot
+	// meanwhile, that slot may deliver those rows, so start again instead of refusing.
+	if refusal != nil {
 		if err := s.checkSameSlot(ctx, found.sql, found.server.Slot); errors.Is(err, errorpolicy.ErrConcurrentStart) {
 			return 0, err
 		}
@@ -233,7 +258,8 @@ func (s *Starter) decideMode(ctx context.Context, found *findings) (pipeline.Sta
 	return mode, refusal
 }
 
-// yieldToReplay leaves the source to an unfinished replay: a command fails, and a bridge stands by.
+// yieldToReplay is called if the checkpoint shows an unfinished replay, which this start may not continue. A bridge
+// that a command has started returns an error. A regular bridge stands by.
 func (s *Starter) yieldToReplay(ctx context.Context, replaying *replayingError) error {
 	if s.isOneShot() {
 		return &exitcode.Error{Code: exitcode.SlotLost, Err: replaying, Hint: "finish the replay first"}
@@ -244,7 +270,9 @@ func (s *Starter) yieldToReplay(ctx context.Context, replaying *replayingError) 
 // checkMode returns an error if a start in this mode is no longer needed, or would fail after it has created a slot.
 func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found *findings) error {
 	switch {
-	case s.replayOnly() && mode == pipeline.ModeResume && s.usedOwnSlot: // an earlier attempt has lost the answer to its last write
+	case s.replayOnly() && mode == pipeline.ModeResume && s.usedOwnSlot:
+		// This process has finished the replay in an earlier attempt, but got no answer when it saved the last
+		// checkpoint.
 		return pipeline.ErrReplayed
 	case s.replayOnly() && !mode.ReadsTables():
 		return overtaken()
@@ -256,7 +284,8 @@ func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found 
 	return nil
 }
 
-// readState gathers the facts on which a start is decided. Both run and doctor call it, so they cannot disagree. It changes nothing.
+// readState gathers the facts from which the mode of a start is decided. It changes nothing. Both tidegate run and
+// tidegate doctor call it, so they cannot disagree.
 func (s *Starter) readState(ctx context.Context, found *findings) (startState, error) {
 	sql, srv := found.sql, found.server
 	cp := found.stored
@@ -282,7 +311,9 @@ func (s *Starter) readState(ctx context.Context, found *findings) (startState, e
 	}, err
 }
 
-// hasEarlierEvents reports whether an initial copy could repeat events that the streams hold. It warns if that copy is configured.
+// hasEarlierEvents reports whether the streams hold events of this source, although slot and checkpoint are both
+// missing. An initial copy could then store those events twice, so it logs a warning if slot.snapshot is publish. With
+// slot.snapshot: skip there is no copy, and the result is false.
 func (s *Starter) hasEarlierEvents(ctx context.Context, srv *slot.Server, cp *publish.Checkpoint) (bool, error) {
 	r := s.res
 	if cp != nil || srv.Slot != nil || r.Config.Slot.Snapshot == "skip" {
@@ -298,7 +329,8 @@ func (s *Starter) hasEarlierEvents(ctx context.Context, srv *slot.Server, cp *pu
 	return true, nil
 }
 
-// inspect calls Inspect, and records that postgres.url has led to a primary.
+// inspect connects to PostgreSQL, and reads the state of server and slot. If the server is a primary, it notes that for
+// AwaitsPromotion.
 func (s *Starter) inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
 	sql, srv, err := s.source.Inspect(ctx)
 	if srv != nil && !srv.Standby {
@@ -307,8 +339,9 @@ func (s *Starter) inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) 
 	return sql, srv, err
 }
 
-// loadCheckpoint returns the checkpoint, unless this server is a copy of the source's owner. It creates no bucket. The checkpoint is nil if
-// there is none. It sets s.ownsSlot if the checkpoint names the slot.
+// loadCheckpoint returns the checkpoint, or nil if there is none. It creates no bucket in NATS. It returns an error if
+// this server is known to be a copy of the server that owns the source. It sets s.ownsSlot if the checkpoint names this
+// slot.
 func (s *Starter) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publish.Checkpoint, err error) {
 	if s.res.Checkpoints != nil {
 		cp, err = s.res.Checkpoints.Load(ctx, s.sourceName())

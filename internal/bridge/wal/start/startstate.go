@@ -13,7 +13,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// ErrPublishedBefore is the cause of a refused first start whose existing rows may have their events in a stream already.
+// ErrPublishedBefore is the reason for refusing a start without slot and checkpoint, if a stream already holds events
+// of the source. Publishing the rows in the outboxes could then store those events twice.
 var ErrPublishedBefore = errors.New("it has published before")
 
 // startState is what a start has found, and the settings that decide how to start.
@@ -21,7 +22,9 @@ type startState struct {
 	slotName   string
 	slot       *slot.State
 	checkpoint *publish.Checkpoint
-	// mayCopy is set if an earlier attempt at the first start has decided to copy the outboxes. Rows that came since need no new decision.
+	// mayCopy is set if an earlier attempt at the first start has already decided to copy the outboxes, for example
+	// because they were empty. Rows that were inserted since then are copied too, without asking the operator to set
+	// slot.snapshot.
 	mayCopy bool
 	// here identifies the slot, whether it exists or not. SystemID is empty if the role cannot read it.
 	here publish.Identity
@@ -29,20 +32,24 @@ type startState struct {
 	create bool
 	// snapshot is the value of slot.snapshot.
 	snapshot string
-	// isReplay is set if an operator has asked for a replay, which replaces a slot that was lost or dropped.
+	// isReplay is set if an operator has asked for a replay. A replay creates a new slot in place of a lost or dropped
+	// slot, and publishes the missing rows from the tables.
 	isReplay bool
-	// onLost is set if slot.on_lost is replay, which replaces a lost slot and continues an unfinished replay.
+	// onLost is set if slot.on_lost is replay. The bridge then replaces a lost slot, and continues an unfinished
+	// replay, without an operator. It does not replace a dropped slot.
 	onLost bool
-	// deletes is set if the application deletes the rows of an outbox, so that only the slot still has their events.
+	// deletes is set if the application deletes the rows of some outbox. The events of those rows then exist only in
+	// the slot's WAL, and would be lost if the slot were created again.
 	deletes bool
-	// lost says why the slot is lost. It is nil if it is not.
+	// lost says why PostgreSQL has invalidated the slot. It is nil if the slot is usable or does not exist.
 	lost error
-	// gap describes the rows that may be missing since the checkpoint. It is called only if there is a gap.
+	// gap describes, for an error message, the rows that may be missing since the checkpoint. It is called only if the
+	// slot was lost or dropped.
 	gap func() string
 	// rows counts the rows in the outboxes. It is called only if no checkpoint shows whether they were published.
 	rows func() (total int64, perTable string, err error)
-	// ordered returns an error if the tables cannot be read in order. It is called before a slot is created for a mode that reads
-	// them: a slot that cannot be used afterwards would retain WAL.
+	// ordered returns an error if the rows of the outboxes cannot be read in order. It is called for the modes that
+	// read those rows, before the slot is created: a slot that turns out to be unusable would only retain WAL.
 	ordered func(pipeline.StartMode) error
 	// tables returns an error if the published tables do not allow a first start. It may be nil.
 	tables func() error
@@ -56,14 +63,19 @@ func (s startState) decide() (pipeline.StartMode, error) {
 	if err == nil && isFirst(next) && s.tables != nil {
 		err = s.tables() // the published tables of tables[]
 	}
-	if err == nil && next.ReadsTables() { // it reads the outboxes
+	if err == nil && next.ReadsTables() { // this mode reads rows from the outbox tables
 		err = s.ordered(next)
 	}
 	return next, err
 }
 
-// choose returns how to start. It replaces a lost or dropped slot only on request, because events may be missing. A first start
-// publishes existing rows only if slot.snapshot is publish.
+// choose returns how to start. The usual cases are:
+//
+//   - Checkpoint and slot exist: resume.
+//   - There is no checkpoint: this is a first start, and first decides about the existing rows.
+//   - The checkpoint shows an interrupted initial copy: copy again, with a new slot.
+//   - The checkpoint exists, but the slot is lost or dropped: return an error, because events may be missing. The slot
+//     is replaced only if a replay was asked for.
 func (s startState) choose() (pipeline.StartMode, error) {
 	cp := s.checkpoint
 	if cp == nil {
@@ -100,7 +112,8 @@ func (s startState) choose() (pipeline.StartMode, error) {
 	return s.beginAnew()
 }
 
-// beginAnew returns how to start a source that has no progress to continue from.
+// beginAnew returns how to start a source that has no progress to continue from. It returns an error if the slot is
+// missing and slot.create forbids creating it.
 func (s startState) beginAnew() (pipeline.StartMode, error) {
 	if s.slot == nil && !s.create {
 		return 0, &exitcode.Error{Code: exitcode.SlotLost, Err: &slot.MissingSlotError{Slot: s.slotName}, Hint: fmt.Sprintf(
@@ -109,15 +122,20 @@ func (s startState) beginAnew() (pipeline.StartMode, error) {
 	return s.first()
 }
 
-// isForeign reports whether the checkpoint belongs to another database or slot. It is checked before a missing slot counts as
-// dropped, because the hint for a dropped slot would make a copy of the database publish as its original.
+// isForeign reports whether the checkpoint belongs to another database or slot. choose asks this before it treats a
+// missing slot as dropped. A copy of the database has no slot either, and an operator who followed the hint for a
+// dropped slot would make the copy publish as if it were the original.
 func (s startState) isForeign() bool {
 	return history.Relate(s.checkpoint, &history.Server{Identity: s.here, NoSlot: s.slot == nil}).Foreign()
 }
 
-// first decides about rows that are older than the slot. If the slot is yet to be created, empty outboxes prove
-// nothing: its creation waits for open transactions, and the rows that these commit are older than the slot too. So
-// its snapshot is read, unless slot.snapshot is skip.
+// first returns the mode of a first start, and so decides about the rows that are older than the slot. With
+// slot.snapshot: skip, those rows are not published. With publish, they are copied, which needs a new slot. If the key
+// is not set and the outboxes have rows, the start is refused, so that the operator chooses.
+//
+// If the slot is yet to be created, even empty outboxes are copied. For example, a transaction has inserted a row, but
+// is still open, so the count is 0. The creation of the slot waits for that transaction. Its row is then older than the
+// slot, and only the copy of the slot's snapshot publishes it.
 func (s startState) first() (pipeline.StartMode, error) {
 	begin := pipeline.ModeCreate
 	if s.slot != nil {
@@ -127,13 +145,17 @@ func (s startState) first() (pipeline.StartMode, error) {
 		return begin, nil
 	}
 
-	if s.mayCopy && !s.hasEvents { // with events, the source may have been polled since
+	// Keep the decision of an earlier attempt, unless the streams hold events. The source may then have been published
+	// by polling since that attempt, and a copy would repeat those events.
+	if s.mayCopy && !s.hasEvents {
 		return pipeline.ModeCopy, nil
 	}
 
 	total, perTable, err := s.rows()
 	wiped := ""
-	if s.slot != nil && s.checkpoint == nil { // PostgreSQL does not always show that a slot was used
+	// A slot without a checkpoint may also mean that NATS has lost its data. PostgreSQL does not always show whether
+	// the slot was read before, so the hints mention that possibility.
+	if s.slot != nil && s.checkpoint == nil {
 		wiped = ". " + wipedHint
 	}
 	switch {
@@ -166,8 +188,10 @@ func (s startState) first() (pipeline.StartMode, error) {
 	return pipeline.ModeCopy, nil
 }
 
-// keepSlot continues an interrupted copy with the slot that it has created, because a new slot would lack the events of rows that
-// were deleted since. The slot's snapshot no longer exists, so rows in the tables may be older than the slot and unpublished.
+// keepSlot decides about an interrupted initial copy whose slot must be kept, because the application deletes outbox
+// rows and a new slot would lack their events. The copy cannot go on, since the slot's snapshot no longer exists. If
+// the outboxes are empty, nothing is left to copy, and the slot is adopted. Otherwise the start is refused: the rows
+// may be older than the slot and unpublished.
 func (s startState) keepSlot() (pipeline.StartMode, error) {
 	if s.slot.ActivePID != 0 { // another instance is copying
 		return 0, &slot.ActiveError{Slot: s.slotName, PID: s.slot.ActivePID}
@@ -185,7 +209,7 @@ func (s startState) keepSlot() (pipeline.StartMode, error) {
 	}
 }
 
-// dropped returns the error for a slot that was dropped, with the gap that it leaves.
+// dropped returns the error for a slot that was dropped. The error says which events may be missing.
 func (s startState) dropped() error {
 	cp := s.checkpoint
 	return &exitcode.Error{
@@ -197,7 +221,8 @@ func (s startState) dropped() error {
 
 func (s startState) isLost() bool { return s.lost != nil }
 
-// replaces reports whether a replay is to create the slot again.
+// replaces reports whether this start is a replay that creates the slot again. A lost slot or an unfinished replay
+// needs an operator's request or slot.on_lost: replay. A dropped slot needs an operator's request.
 func (s startState) replaces() bool {
 	switch phase := s.checkpoint.Phase; {
 	case phase == pipeline.PhaseReplay, phase == "" && s.isLost():
@@ -208,11 +233,13 @@ func (s startState) replaces() bool {
 	return false
 }
 
-// slotLost returns the error for a slot that was lost, with the gap that it leaves.
+// slotLost returns the error for a slot that PostgreSQL has invalidated. The error says which events may be missing, if
+// the checkpoint shows that.
 func (s startState) slotLost() error {
 	lost := &slot.LostError{}
 	errors.As(s.lost, &lost)
-	if s.checkpoint == nil || s.checkpoint.Phase != "" { // nothing shows where the gap begins
+	// Without the checkpoint of a finished start, it is unknown from when on events may be missing.
+	if s.checkpoint == nil || s.checkpoint.Phase != "" {
 		return &exitcode.Error{Code: exitcode.SlotLost, Err: s.lost, Hint: lost.Hint()}
 	}
 	return &exitcode.Error{
@@ -231,7 +258,8 @@ func (s startState) missingSince(cp *publish.Checkpoint) string {
 	return text
 }
 
-// replayingError reports an unfinished replay, which only another replay may continue. since is when it last wrote its checkpoint.
+// replayingError reports an unfinished replay, which only another replay may continue. since is when it last wrote its
+// checkpoint.
 type replayingError struct{ since time.Time }
 
 func (e *replayingError) Error() string {
