@@ -73,7 +73,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 		}
 		defer r.Close(cmd.Context())
 
-		acts := *yes && (*force || len(r.Risks) == 0)
+		acts := r.IsApproved(*yes, *force)
 		if acts && scope.reset && !s.json {
 			s.out.Verdict(screen.Plain, "", "Resetting source "+r.Source+".")
 			printServers(s.out, r.SetUp)

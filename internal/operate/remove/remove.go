@@ -52,6 +52,11 @@ type Plan struct {
 	neededAt map[string][]Moment
 }
 
+// IsApproved reports whether the plan may be applied. That takes --yes, and also --force if the plan has a risk.
+func (p *Plan) IsApproved(yes, force bool) bool {
+	return yes && (force || len(p.Risks) == 0)
+}
+
 // Moment is the point of a removal at which its plan is printed.
 type Moment int
 
