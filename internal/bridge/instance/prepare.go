@@ -239,7 +239,8 @@ func (p *Preparer) SkipStored(r *inflight.Row) bool {
 	return false
 }
 
-// knowsNoMessage reports whether there is no stored message with which a row could be compared.
+// knowsNoMessage reports whether the start has found no message that the stream stored after the checkpoint, neither
+// in the tail nor in p.Renumbered. No row can then be published already, so SkipStored has nothing to search.
 func (p *Preparer) knowsNoMessage(tail *publish.Tail) bool {
 	return tail.Count == 0 && p.Renumbered == nil
 }
@@ -269,9 +270,13 @@ func (p *Preparer) findRenumbered(commit decoder.LSN, msgID []byte) (seq uint64,
 	return seq, ok
 }
 
-// keepsItsTurn reports whether the later rows of an aggregate are sent only after this row. That is true for an
-// ordinary row. It is false for a row that is published out of order, with one exception: later rows do wait behind a
-// parked row, unless the parked row is a repair.
+// keepsItsTurn reports whether the later rows of an aggregate are sent only after this row. Only then does the message
+// of a later row prove that this row was stored too. For example, a message of row 8 proves ordinary row 7.
+//
+// A row that is published out of order proves nothing in that way, because later rows have not waited for it. The
+// exception is a parked row, which was set aside because it could not be published: later rows wait until it is
+// released. But they do not wait for a repair, which is a missing old row that is sent again. late is the row's
+// Event.Late, which marks a repair.
 func keepsItsTurn(outOfOrder, parked bool, late string) bool {
 	if !outOfOrder {
 		return true

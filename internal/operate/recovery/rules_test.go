@@ -127,7 +127,7 @@ func TestWhenRowsOfAReplayMayLackTheirMessages(t *testing.T) {
 		first  uint64
 		want   bool
 	}{{0, 11, false}, {0, 12, true}, {1, 1, true}} {
-		r := &Recovery{lastReplay: &oldrows.ReplayOptions{Parked: c.parked, Streams: []publish.State{{Last: 10}}}}
+		r := &Recovery{lastReplay: &oldrows.ReplayResult{Parked: c.parked, Streams: []publish.State{{Last: 10}}}}
 		if got := r.replayLeftRows(&missing.Found{Streams: []publish.State{{First: c.first}}}); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}

@@ -32,8 +32,9 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	cp := found.checkpoint
 	o := s.sessionOptions(next, found, streams)
 
-	// 1. Read the definitions of the published tables. If rows may have been missed, as after a restore or when an
-	// earlier slot has vanished, record that now: a new slot and its checkpoint would hide the signs.
+	// 1. Read the definitions of the published tables. Then look whether rows may have been missed: the database was
+	// restored, or an earlier slot has vanished. If so, record that in NATS, so that a recovery looks for those rows.
+	// Once a new slot and its checkpoint exist, nothing would show it any more.
 	reading, err := s.tableWatcher.Read(ctx, found.sql, isFirst(next))
 	if err != nil {
 		return err

@@ -267,7 +267,9 @@ func (s *Starter) yieldToReplay(ctx context.Context, replaying *replayingError) 
 	return s.standbyForReplay(ctx, replaying)
 }
 
-// checkMode returns an error if a start in this mode is no longer needed, or would fail after it has created a slot.
+// checkMode checks the chosen way to start, such as a first copy, a replay or a resume, before anything is changed.
+// It returns an error if this process is only to replay, and the replay has been finished meanwhile. It also returns
+// an error if the start would fail after it has created a slot, because that slot would only retain WAL.
 func (s *Starter) checkMode(ctx context.Context, mode pipeline.StartMode, found *findings) error {
 	switch {
 	case s.replayOnly() && mode == pipeline.ModeResume && s.usedOwnSlot:

@@ -17,7 +17,7 @@ import (
 // of the source. Publishing the rows in the outboxes could then store those events twice.
 var ErrPublishedBefore = errors.New("it has published before")
 
-// startState is what a start has found, and the settings that decide how to start.
+// startState is the input of choose: the slot and the checkpoint as a start has found them, and the slot.* settings.
 type startState struct {
 	slotName   string
 	slot       *slot.State
