@@ -85,6 +85,3 @@ func TestGeoJSONIsTheSameInABufferOfAnySize(t *testing.T) {
 		}
 	}
 }
-
-// numberSurplus is how many bytes AppendNumber may need beyond its text.
-const numberSurplus = 8

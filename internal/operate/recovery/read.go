@@ -59,9 +59,9 @@ type Recovery struct {
 	o          Options
 	verifier   *verify.Verifier
 	accepted   *accept.Acceptance
-	lock       *slotlock.Lock         // the start lock while a step needs it, and otherwise nil
-	memory     missing.Memory         // so that each stream is read once
-	overtaken  int                    // see isOvertaken
+	lock       *slotlock.Lock        // the start lock while a step needs it, and otherwise nil
+	memory     missing.Memory        // so that each stream is read once
+	overtaken  int                   // see isOvertaken
 	lastReplay *oldrows.ReplayResult // nil before the first
 }
 
