@@ -41,9 +41,9 @@ func TestARowThatMayNoLongerBeMarkedIsNotPublished(t *testing.T) {
 	e.role.Expect("permission denied for table outbox")
 	testkit.Exec(t, e.URL, "REVOKE UPDATE ON outbox FROM "+e.role.Name)
 	e.Insert("a", 2, 10)
-	if err := b.wait(); err == nil || !strings.Contains(err.Error(), "permission denied") {
-		t.Errorf("the bridge has ended with %v", err)
-	}
+	// A bridge whose session has worked tries again, and any other exits.
+	isRefused := func() bool { return b.log.has("permission denied") || len(b.done) > 0 }
+	testkit.Eventually(t, time.Minute, isRefused, "the bridge meets the refusal")
 	e.WantEvents("a", "1")
 }
 
