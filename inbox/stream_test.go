@@ -87,6 +87,29 @@ func TestFirstStartBeginsAtTheConfiguredMessage(t *testing.T) {
 	}
 }
 
+func TestFirstStartDeletesOnlyTheNotesOfItsOwnName(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t, jetstream.StreamConfig{})
+	const write = "INSERT INTO tidegate_inbox.version (consumer, aggregate, version) VALUES "
+	startAndWant := func(want ...string) {
+		t.Helper()
+		c := e.consumer(t, inbox.Config{}, record)
+		stop := start(t, c)
+		defer stop()
+		testkit.Eventually(t, time.Minute, func() bool { return c.Stats().Active }, "the consumer is active")
+		got := testkit.Column[string](t, e.url, "SELECT consumer || ': ' || aggregate FROM tidegate_inbox.version WHERE version = 7 ORDER BY 1")
+		if !slices.Equal(got, want) {
+			t.Fatalf("the table has %q, want %q", got, want)
+		}
+	}
+
+	testkit.Exec(t, e.url, write+"('billing', 'note lost', 7), ('billing', 'note pad/1', 7), ('shipping', 'note lost', 7)")
+	startAndWant("billing: note pad/1", "shipping: note lost")
+
+	testkit.Exec(t, e.url, write+"('billing', 'note lost', 7)")
+	startAndWant("billing: note lost", "billing: note pad/1", "shipping: note lost")
+}
+
 func TestEventFieldsAreReadFromTheMessage(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})

@@ -120,6 +120,41 @@ func TestRecoverPublishesWhatTheSlotHasMissedAndNoMore(t *testing.T) {
 	}
 }
 
+// Before PostgreSQL 18, the slot cannot decode what was written without the publication. That shows only once the publication is back.
+func TestRecoverPublishesWhatWasWrittenWithoutAPublication(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.exec("DROP PUBLICATION tidegate")
+	s.exec(insertSQL("new", young))
+	s.recover(flags{})
+	s.wantStored("new")
+	s.wantGap(false)
+}
+
+func TestRecoverRepeatsNoRowThatAWorkQueueHasDelivered(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("delivered", young))
+	s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
+	s.nats.Stream(t, jetstream.StreamConfig{
+		Name: "OUTBOX", Subjects: []string{"outbox.>"}, Retention: jetstream.WorkQueuePolicy, Duplicates: 100 * time.Millisecond,
+	})
+	s.runBridge()
+	s.wantStored("delivered")
+	worker, err := s.stream().CreateConsumer(t.Context(), jetstream.ConsumerConfig{})
+	s.must(err)
+	m, err := worker.Next(jetstream.FetchMaxWait(testkit.Patience(timeout)))
+	s.must(err)
+	s.must(m.DoubleAck(t.Context()))
+
+	s.exec(insertSQL("new", young))
+	testkit.DropSlots(t, s.url)
+	done, err := s.plan(flags{}).Apply(t.Context())
+	if err != nil || !done.Done || len(done.Verified) > 0 {
+		t.Errorf("want a recovery that claims no comparison: %+v, %v", done, err)
+	}
+	s.wantStored("new")
+}
+
 func TestAGapBeginsWithTheTransactionAtItsFloor(t *testing.T) {
 	t.Parallel()
 	s := expiredScene(t)

@@ -138,3 +138,29 @@ func TestADelayedDeletionSparesWhatWasWrittenMeanwhile(t *testing.T) {
 		t.Errorf("the later checkpoint: %v", err)
 	}
 }
+
+func TestAResetDeletesNothingUnlessTheBridgeCanStartAgain(t *testing.T) {
+	s := newScene(t).withSlot()
+	wantAllLeft := func(when string, err error) {
+		t.Helper()
+		if left := s.list(inPostgres); err == nil || left != "publication slot" || !s.hasCheckpoint("app") {
+			t.Fatalf("%s: PostgreSQL has %q; error %v", when, left, err)
+		}
+	}
+
+	s.exec(`CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'not here'; END$$;
+		CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('GRANT') EXECUTE FUNCTION refuse()`)
+	_, err := ReadReset(t.Context(), s.config(), quiet, s.adminURL)
+	wantAllLeft("the grants would fail", err)
+
+	s.exec("DROP EVENT TRIGGER refuse; REVOKE SELECT ON app FROM {bridge}; REVOKE CONNECT ON DATABASE {db} FROM PUBLIC")
+	r, err := ReadReset(t.Context(), s.config(), quiet, s.adminURL)
+	s.must(err)
+	defer r.Close(t.Context())
+	if s.list("SELECT has_table_privilege('{bridge}', 'app', 'SELECT')::text") != "false" {
+		t.Error("the plan has kept the grants that it has tried")
+	}
+
+	s.exec("ALTER ROLE {bridge} CONNECTION LIMIT 0")
+	wantAllLeft("the role cannot log in after the grants", r.Apply(t.Context(), ignoreStep))
+}

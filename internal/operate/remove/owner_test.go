@@ -1,8 +1,10 @@
 package remove
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -100,6 +102,25 @@ func TestEachSignOfARunningBridgeStopsARemoval(t *testing.T) {
 		fmt.Fprint(w, s.names.Replace(`{"bridge": {"source": "app", "slot": "{db}"}}`))
 	})
 	wantRefused("a bridge answers")
+}
+
+// A poller that has lost NATS renews no claim, and it has no slot. Only its answer in PostgreSQL shows it.
+func TestAPollerOfTheSourceStopsARemoval(t *testing.T) {
+	s := newScene(t)
+	r := s.blank("kind: wal", "kind: poll")
+	poller, err := records.Of(r.source, r.conn).AsPoller(t.Context())
+	s.must(err)
+
+	session := testkit.Connect(t, s.adminURL)
+	ctx, stop := context.WithCancel(t.Context())
+	var asking sync.WaitGroup
+	asking.Go(func() { _, _ = poller.Ask(ctx, session, time.Hour) }) // it ends with stop
+	defer asking.Wait()
+	defer stop()
+	const shown = "SELECT 'shown' FROM pg_locks JOIN pg_database d ON d.oid = database WHERE locktype = 'advisory' AND datname = '{db}'"
+	testkit.Eventually(t, time.Minute, func() bool { return s.list(shown) != "" }, "the poller shows itself")
+
+	s.want("a poller answers", refused, r, r.refuseRunning)
 }
 
 // putRow writes the source's only parked row.
