@@ -23,6 +23,7 @@ type exampleTB struct {
 }
 
 func (*exampleTB) Helper()                        {}
+func (*exampleTB) Name() string                   { return "Example" }
 func (*exampleTB) Failed() bool                   { return false }
 func (*exampleTB) Context() context.Context       { return context.Background() }
 func (*exampleTB) Fatal(args ...any)              { log.Panic(args...) }
