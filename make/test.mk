@@ -19,9 +19,9 @@ test test-all: export GLIBC_TUNABLES ?= glibc.malloc.top_pad=16777216
 PROCESSORS := 1
 
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in the folder of -o.
-# With -o, it would add debugging information, which slows each link.
+# With -o, it would add debugging information, which slows each link. These tests wait much, so more of them run at once.
 test: programs ## run the short tests of the packages that decide about rows or alerts (FLAGS='-run Name -v')
-	$(GOTEST) -short -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
+	$(GOTEST) -short -p 5 -parallel 5 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
 		$(FLAGS) $(LONGEST) $(call unless,race,$(filter-out $(EMBEDDED),$(CONCURRENT))) $(filter-out $(LONGEST),$(QUICK))
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
@@ -64,7 +64,8 @@ unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
 QUICK = $(LONGEST) $(filter-out $(LONGEST) $(SLOW) $(CONCURRENT),$(PACKAGES))
 PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
-LONGEST := ./internal/bridge/poller ./internal/bridge/relay ./test/proof ./internal/accounting/unsent ./publish/ordered
+LONGEST := ./internal/bridge/poller ./internal/bridge/relay ./test/proof ./internal/accounting/unsent ./internal/accounting/selfcheck \
+	./test/together ./internal/bridge/wal/parker ./publish/ordered
 
 # `make test` leaves these out. They test the built program as a whole, how it is installed and upgraded, commands that only
 # explain, or the repository and its tools.
