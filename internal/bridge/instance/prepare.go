@@ -252,7 +252,8 @@ func (p *Preparer) findMessage(tail *publish.Tail, r *inflight.Row) (seq uint64,
 	if seq, ok := tail.Has(p.key, r.Pub.Aggregate, r.Pub.Position); ok {
 		return seq, true
 	}
-	// The message has another id if the mapping of created_at, which is a part of the id, has changed since.
+	// A message id such as "…/42@1796079219123456" contains the row's created_at. If created_at was mapped to another
+	// column after the message was stored, the ids differ. So look for the row's own id at the same place in the WAL.
 	if seq, ok := tail.HasInsert(&r.Event); ok {
 		return seq, true
 	}
@@ -290,7 +291,7 @@ type absence int
 const (
 	// notSentYet means that the row has not been stored yet, so it is published as usual.
 	notSentYet absence = iota
-	// removedSince means that the stream has stored the message and removed it since, so the row is skipped.
+	// removedSince means that the stream holds a later event, and its limits may have removed this one. The row is skipped.
 	removedSince
 	// passedOver means that the stream holds later events of the aggregate, but has no reason to lack this message. The
 	// row is published late, as a repair.

@@ -113,8 +113,9 @@ func (s *Session) startCheckpoint(now time.Time) {
 	})
 }
 
-// hasNews reports whether c records progress that the saved checkpoint lacks. A higher LSN alone is not enough: it
-// counts only if the slot has sent a commit since the saved checkpoint.
+// hasNews reports whether c records progress that the saved checkpoint lacks: more rows, a change of the tables or the
+// catalog, a later horizon, or a transaction that the slot has sent. An LSN that has risen only because of other WAL is no
+// news. It is saved with the next renewal of the claim, which even an idle bridge writes.
 func (s *Session) hasNews(c *pendingCheckpoint) bool {
 	if c.rows != s.savedRows || !s.TablesSaved() {
 		return true

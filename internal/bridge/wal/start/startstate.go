@@ -51,7 +51,8 @@ type startState struct {
 	// ordered returns an error if the rows of the outboxes cannot be read in order. It is called for the modes that
 	// read those rows, before the slot is created: a slot that turns out to be unusable would only retain WAL.
 	ordered func(pipeline.StartMode) error
-	// tables returns an error if the published tables do not allow a first start. It may be nil.
+	// tables checks the published tables before a first start. For example, it returns an error if one has rows, and
+	// slot.snapshot does not say what to do with them. If the field is nil, nothing is checked.
 	tables func() error
 	// hasEvents is set if slot and checkpoint are missing, but a stream holds events of the source.
 	hasEvents bool
