@@ -88,10 +88,14 @@ func TestArchiverIsReportedAlthoughPostgresCountsNoFailure(t *testing.T) {
 
 	set(t, url, "archive_command", "true")
 	writeSegments()
-	const isRecorded = "SELECT coalesce(last_archived_wal = pg_walfile_name(pg_current_wal_lsn() - %d), false) FROM pg_stat_archiver"
-	testkit.Eventually(t, 2*time.Minute, func() bool {
-		return waiting() == 0 && testkit.Value[bool](t, url, fmt.Sprintf(isRecorded, segment-1))
-	}, "all is archived")
+	isRecorded := func() bool {
+		// PostgreSQL 13 cannot subtract a number from an LSN.
+		end := testkit.Value[int](t, url, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
+		inLastSegment := decoder.LSN(end - (segment - 1))
+		const query = "SELECT coalesce(last_archived_wal = pg_walfile_name('%s'), false) FROM pg_stat_archiver"
+		return testkit.Value[bool](t, url, fmt.Sprintf(query, inLastSegment))
+	}
+	testkit.Eventually(t, 2*time.Minute, func() bool { return waiting() == 0 && isRecorded() }, "all is archived")
 	want("the archiver works", 0, 0, false)
 
 	set(t, url, "archive_command", "exit 255")
