@@ -96,10 +96,7 @@ func TestAnOlderLossFollowsTheGap(t *testing.T) {
 
 	loseWithoutTrace("older2")
 	s.loseSlotWith("gap2")
-	r := s.plan(flags{})
-	if done, err := r.Apply(t.Context()); err != nil || !done.Done {
-		t.Fatalf("recover: %+v, %v", done, err)
-	}
+	r := s.recover(flags{})
 	if planned := r.State.Outboxes[0].Missing; planned != 2 {
 		t.Errorf("the completed plan has %d missing rows, want that of the gap and the older one", planned)
 	}

@@ -46,14 +46,16 @@ func (s *scene) plan(f flags) *recovery.Recovery {
 	return r
 }
 
-// recover makes a plan, and carries it out.
-func (s *scene) recover(f flags) {
+// recover makes a plan, carries it out, and returns it.
+func (s *scene) recover(f flags) *recovery.Recovery {
 	s.Helper()
-	done, err := s.plan(f).Apply(s.Context())
+	r := s.plan(f)
+	done, err := r.Apply(s.Context())
 	if err != nil || !done.Done {
 		s.Fatalf("recover: %+v, %v", done, err)
 	}
 	s.awaitFreeSlot()
+	return r
 }
 
 // wantPlan checks the incidents of a plan, and its numbers of rows.
