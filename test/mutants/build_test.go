@@ -83,7 +83,7 @@ func (b *build) compile(t *testing.T, pkg string) {
 	}
 }
 
-// run runs a test of a compiled package as `make test` does, with one bug or, for "", with none.
+// run runs the short form of a test of a compiled package, with one bug or, for "", with none.
 func (b *build) run(c test, bugName string, flags ...string) (passed bool, output string) {
 	flags = append([]string{"-test.short", "-test.failfast", "-test.timeout=5m", "-test.parallel=3", "-test.run=^" + c.name + "$"}, flags...)
 	cmd := exec.Command(b.pathOf(c.pkg+".test"), flags...)
