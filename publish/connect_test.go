@@ -23,6 +23,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func write(t *testing.T, name string, data []byte) string {
@@ -313,7 +315,7 @@ func TestLimitOfConnectionsIsRetried(t *testing.T) {
 }
 
 func TestMissingLoginIsNotCalledRefused(t *testing.T) {
-	s := startServer(t, func(o *server.Options) { o.Username, o.Password = "gate", "right" })
-	_, err := Connect(testContext(t), Config{URL: s.URL()}, quiet(), Hooks{})
+	s := testkit.NATS(t, testkit.NATSUser("gate", "right"))
+	_, err := Connect(testContext(t), Config{URL: "nats://" + s.Address()}, quiet(), Hooks{})
 	wantConnectError(t, err, "none is configured", Fatal)
 }
