@@ -54,20 +54,25 @@ func (s *State) Lost() bool { return s.WALStatus == "lost" || s.Invalidation != 
 // "tidegate_<slot>_<purpose>". It works through poolers: behind one, it uses no prepared statements.
 func ConnectSQL(ctx context.Context, c Config, purpose string) (conn *pgx.Conn, err error) {
 	err = c.login(ctx, c.URL, func(url string) error {
-		c.URL = url
-		conn, err = dialSQL(ctx, c, purpose)
+		conn, err = dialSQL(ctx, c, url, purpose)
 		return err
 	})
 	return conn, err
 }
 
-func dialSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
+// dialSQL connects to url, which is c.URL with the current credentials.
+func dialSQL(ctx context.Context, c Config, url, purpose string) (*pgx.Conn, error) {
+	configured := c.URL
+	c.URL = url
 	pc, err := c.sqlConfig(cutName("tidegate_" + c.Slot + "_" + purpose))
 	if err != nil {
 		return nil, err
 	}
 	pc.DefaultQueryExecMode = pgx.QueryExecModeExec
-	conn, err := rowlimit.Connect(ctx, pc)
+	rowlimit.Prepare(&pc.Config)
+	c.watchSilence(ctx, &pc.Config, configured)
+
+	conn, err := pgx.ConnectConfig(ctx, pc)
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenSQL+"%w", classify(pgsession.Decisive(err), c))
 	}

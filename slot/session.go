@@ -112,19 +112,23 @@ func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err e
 	if *used == "" {
 		used = &c.URL
 	}
-	err = c.login(pgsession.ForReplication(ctx), *used, func(url string) error {
+	configured := *used
+	err = c.login(pgsession.ForReplication(ctx), configured, func(url string) error {
 		*used = url
-		pg, err = dialReplication(ctx, c)
+		pg, err = dialReplication(ctx, c, configured)
 		return err
 	})
 	return pg, err
 }
 
-func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
+// dialReplication connects as c says. configured is that URL without the credentials from Config.Login.
+func dialReplication(ctx context.Context, c Config, configured string) (*pgconn.PgConn, error) {
 	pc, err := c.replicationConfig()
 	if err != nil {
 		return nil, err
 	}
+	c.watchSilence(ctx, pc, configured)
+
 	pg, err := pgconn.ConnectConfig(ctx, pc)
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenReplication+"%w", classify(pgsession.Decisive(err), c))

@@ -128,7 +128,7 @@ func Reason(err error) (side, reason string) {
 	switch {
 	case errors.Is(err, ErrShutdown):
 		return SidePostgres, "shutdown"
-	case errors.Is(err, slot.ErrSilent):
+	case errors.Is(err, slot.ErrSilent), errors.Is(err, pgsession.ErrUnanswered):
 		return SidePostgres, "silent"
 	case errors.Is(err, ErrStalled):
 		return SidePostgres, "frozen"

@@ -23,7 +23,8 @@ func TestOfALargeRowOnlyWhatFitsIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := rowlimit.Connect(t.Context(), config)
+	rowlimit.Prepare(&config.Config)
+	conn, err := pgx.ConnectConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,5 +81,9 @@ func (h *history) anyActor(is func(*actor) bool) bool { return slices.ContainsFu
 // await waits for a condition, and notes the actors that end meanwhile.
 func (h *history) await(what string, condition func() bool) {
 	h.Helper()
-	testkit.Eventually(h, timeout, func() bool { h.noteEnds(); return condition() }, "%s", what)
+	limit := timeout
+	if h.endless {
+		limit = endlessTimeout
+	}
+	testkit.Eventually(h, limit, func() bool { h.noteEnds(); return condition() }, "%s", what)
 }

@@ -36,8 +36,8 @@ type unlogged struct{ testing.TB }
 
 func (unlogged) Logf(string, ...any) {}
 
-func newHistory(t *testing.T, seed uint64) *history {
-	h := &history{TB: t, plan: draw(seed)}
+func newHistory(t *testing.T, seed uint64, p plan) *history {
+	h := &history{TB: t, plan: p}
 	t.Log(h.plan)
 	o := env.Options{Mode: h.mode, Config: h.config()}
 	if path := os.Getenv("PROGRAM"); path != "" {
@@ -113,6 +113,9 @@ func (h *history) startHeld(r role) (goOn func()) {
 
 	a.held = true
 	h.tell("%s is held", a)
+	if h.endless {
+		return func() {}
+	}
 	if h.frozen {
 		a.signal(syscall.SIGSTOP)
 	}
@@ -188,12 +191,16 @@ func (h *history) keepStory(seed uint64) {
 	}
 	text := strings.Join(h.story, "\n")
 	h.Logf("repeat it with: make together SEED=%d SEEDS=1\n%s", seed, text)
+	name := fmt.Sprintf("seed-%d.log", seed)
+	if h.endless {
+		name = "endless-" + name
+	}
 	if dir := os.Getenv("LOGS"); dir != "" {
 		for _, a := range h.actors {
 			text += fmt.Sprintf("\n\n%s:\n%s", a, a.output)
 		}
 		h.must(os.MkdirAll(dir, 0o755)) // it may create bin, which the user postgres has to enter
-		h.must(os.WriteFile(filepath.Join(dir, fmt.Sprintf("seed-%d.log", seed)), fmt.Appendln(nil, h.plan.String()+"\n"+text), 0o600))
+		h.must(os.WriteFile(filepath.Join(dir, name), fmt.Appendln(nil, h.plan.String()+"\n"+text), 0o600))
 	}
 }
 

@@ -37,6 +37,9 @@ func (h *history) awaitCommands() {
 
 // needsRecovery reports whether the operator has to run recover --yes. Otherwise it is not run, because it would hide a loss.
 func (h *history) needsRecovery() bool {
+	if h.state == restart {
+		return false
+	}
 	if h.state == firstStart { // recover takes a source that was never started for one that has lost everything
 		return h.anyActor(func(a *actor) bool { return a.role == recoverer && a.found == unstarted && a.wasInterrupted() })
 	}

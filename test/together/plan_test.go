@@ -18,6 +18,7 @@ const (
 	lostSlot     state = "lost slot"
 	droppedSlot  state = "dropped slot"
 	purgedStream state = "purged stream"
+	restart      state = "restart" // no incident: only drawEndless has it
 )
 
 // outbox says what happens to rows, apart from what polling does.
@@ -74,6 +75,10 @@ var (
 	firstKey   = request{toNATS: true, pattern: keyWrite, most: 1}
 	anyKey     = request{toNATS: true, pattern: keyWrite, most: 5}
 	publishRow = request{toNATS: true, pattern: `PUB outbox\.`, most: 1}
+
+	// These reach to the end of a start, and include its logins.
+	allSQL  = request{pattern: `(?s).`, most: 130}
+	allNATS = request{toNATS: true, pattern: `(?s).`, most: 80}
 )
 
 func (r request) String() string {
@@ -99,6 +104,7 @@ type plan struct {
 	applied bool // the request is delivered, and its answer is held
 	frozen  bool // the whole process stands still, not only one connection
 	killed  bool // in the end, instead of going on
+	endless bool // the request stays held until the history is over
 }
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
@@ -125,6 +131,28 @@ func draw(seed uint64) plan {
 	return p
 }
 
+// drawEndless returns the plan of a seed in which one request is never answered, while the process lives and its other connections work.
+// A healthy replica comes second.
+func drawEndless(seed uint64) plan {
+	p, r := draw(seed), rand.New(rand.NewPCG(seed, 1))
+	p.endless, p.frozen, p.killed, p.largeGap = true, false, false, false
+	if r.IntN(3) == 0 {
+		p.state = restart
+	}
+
+	workers := slices.DeleteFunc([]role{replica, recoverer}, func(a role) bool { return !p.works(a) })
+	if p.works(replayer) && p.keepsRows() {
+		workers = append(workers, replayer)
+	}
+	p.roles, p.held = []role{pick(r, workers...), replica}, 0
+	p.at = pick(r, allSQL, allSQL, allSQL, allNATS, pick(r, p.requests()...), pick(r, p.requests()...))
+	p.nth = 1 + r.IntN(p.at.most)
+	return p
+}
+
+// hasIncident reports whether the source needs a recovery or a replay.
+func (p plan) hasIncident() bool { return p.state != firstStart && p.state != restart }
+
 // drawRoles prefers actors that compete for the same work. One that runs before the held one is mostly a first try that fails.
 func (p *plan) drawRoles(r *rand.Rand) {
 	all := []role{replica, replica, recoverer, accepter, remover, maintainer}
@@ -146,7 +174,7 @@ func (p *plan) drawRoles(r *rand.Rand) {
 
 // works reports whether a role is the one to start or recover the source.
 func (p plan) works(r role) bool {
-	if p.state == firstStart {
+	if !p.hasIncident() {
 		return r == replica
 	}
 	return r == recoverer || r == replayer && p.lacksSlot() || r == replica && p.replacesSlot()
@@ -167,11 +195,14 @@ func (p plan) requests() []request {
 	if p.keepsRows() || p.state == firstStart {
 		kinds = append(kinds, publishRow)
 	}
-	if p.keepsRows() && p.state != firstStart {
+	if p.keepsRows() && p.hasIncident() {
 		kinds = append(kinds, snapshot)
 	}
 	if p.state == lostSlot {
 		kinds = append(kinds, dropSlot)
+	}
+	if p.state == restart && !p.mode.Polls() {
+		return append(kinds, takeSlot)
 	}
 	if !p.mode.Polls() && p.state != purgedStream {
 		kinds = append(kinds, createSlot, newSlotSQL, newSlotSQL, takeSlot, takeSlot, takeSlot, takeSlot)
@@ -232,6 +263,6 @@ func (p plan) args(r role) []string {
 }
 
 func (p plan) String() string {
-	return fmt.Sprintf("%s, %s, %s outbox, snapshot %q, on_lost %q, large gap %v; %q; actor %d is held at request %d like %s: applied %v, frozen %v, killed %v",
-		p.state, p.mode, p.outbox, p.snapshot, p.onLost, p.largeGap, p.roles, p.held+1, p.nth, p.at, p.applied, p.frozen, p.killed)
+	return fmt.Sprintf("%s, %s, %s outbox, snapshot %q, on_lost %q, large gap %v; %q; actor %d is held at request %d like %s: applied %v, frozen %v, killed %v, endless %v",
+		p.state, p.mode, p.outbox, p.snapshot, p.onLost, p.largeGap, p.roles, p.held+1, p.nth, p.at, p.applied, p.frozen, p.killed, p.endless)
 }

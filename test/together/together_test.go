@@ -15,7 +15,11 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-const timeout = 30 * time.Second
+const (
+	timeout = 30 * time.Second
+	// endlessTimeout is how long a request without an answer may keep a source from publishing.
+	endlessTimeout = 90 * time.Second
+)
 
 // shortSeeds are the seeds of the short form. Release 0.10.0 fails each. Choose them again after a change of draw.
 var shortSeeds = []uint64{
@@ -26,8 +30,19 @@ var shortSeeds = []uint64{
 }
 
 // In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test.
-func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) {
-	seeds := shortSeeds
+func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) { runSeeds(t, shortSeeds, draw) }
+
+// endlessSeeds are the seeds of the short form. Release 0.11.0 fails each.
+var endlessSeeds = []uint64{
+	1,
+}
+
+func TestARequestWithoutAnswerStopsNoReplica(t *testing.T) {
+	testkit.RealClock(t, "the silence after which a process gives a request up")
+	runSeeds(t, endlessSeeds, drawEndless)
+}
+
+func runSeeds(t *testing.T, seeds []uint64, planOf func(seed uint64) plan) {
 	if testkit.IsLong() {
 		seeds = nil
 		for n := range setting(t, "SEEDS", "20") {
@@ -38,7 +53,7 @@ func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) {
 	for _, seed := range seeds {
 		part.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			t.Parallel()
-			h := newHistory(t, seed)
+			h := newHistory(t, seed, planOf(seed))
 			h.prepare()
 			h.interleave()
 			h.finish()

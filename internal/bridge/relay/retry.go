@@ -81,6 +81,9 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		if time.Since(attemptedAt) > retryReset {
 			delay = backoff.First
 		}
+		if errors.Is(err, pgsession.ErrUnanswered) { // let a replica with a better way to PostgreSQL take the start lock first
+			delay = backoff.Max
+		}
 		r.reportRetry(err, delay)
 		if retry.Sleep(ctx, retry.Jitter(delay, 50, 100)) != nil {
 			return nil

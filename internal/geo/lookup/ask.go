@@ -9,6 +9,8 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 var (
@@ -25,8 +27,6 @@ const keptKeys = 1 << 20
 func (s *session) ask(ctx context.Context, rows []*Row, room int, exec func(context.Context, [][]byte) *pgconn.ResultReader) (filled int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	ctx, stop := s.watch.during(ctx, s.log)
-	defer stop()
 
 	s.keys = appendKeys(s.keys[:0], rows)
 	result := exec(ctx, [][]byte{s.keys, binary.BigEndian.AppendUint64(nil, uint64(room))})
@@ -36,14 +36,12 @@ func (s *session) ask(ctx context.Context, rows []*Row, room int, exec func(cont
 
 	var bad error
 	for result.NextRow() && bad == nil {
-		s.watch.pause()
 		filled, bad = s.read(rows, filled, result.Values())
-		s.watch.resume()
 	}
 
 	doing := "look up " + rows[0].Table.Table
 	if _, err := result.Close(); err != nil {
-		if errors.Is(context.Cause(ctx), errSilent) {
+		if errors.Is(err, pgsession.ErrUnanswered) {
 			err = errSilent
 		}
 		return filled, classifyResult(doing, result, err)

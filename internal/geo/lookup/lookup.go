@@ -155,6 +155,11 @@ func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn 
 	return conn, err
 }
 
+// connectProbe opens the connection that pgsession.Silence needs.
+func (s server) connectProbe(ctx context.Context) (*pgconn.PgConn, error) {
+	return s.connect(ctx, func(config *pgconn.Config) { config.AfterConnect = nil })
+}
+
 func parseURL(connString string) (*pgconn.Config, error) {
 	config, err := pgconn.ParseConfig(connString)
 	if err != nil {

@@ -32,8 +32,6 @@ func (s *session) recheckAtMapEdge(ctx context.Context, rows []*Row) error {
 func (s *session) checkGeoJSON(ctx context.Context, postgisSchema string, f *geometry.Feature) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	ctx, stop := s.watch.during(ctx, s.log)
-	defer stop()
 	sql := "SELECT " + postgisSchema + ".ST_IsValid(" + postgisSchema + ".ST_GeomFromGeoJSON($1::text))"
 	result := s.conn.ExecParams(ctx, sql, [][]byte{f.JSON}, nil, nil, binaryFormat).Read()
 	if result.Err == nil {

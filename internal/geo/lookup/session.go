@@ -14,6 +14,9 @@ import (
 const (
 	connectTimeout = 10 * time.Second // also for a catalog query
 	closeTimeout   = time.Second
+	// After silence, the server is asked whether it is still working on a statement. That question may take probeTimeout.
+	silence      = 10 * time.Second
+	probeTimeout = 3 * time.Second
 	// validityTimeout limits a statement that also checks whether geometries are valid. PostGIS takes 60 ms for a circle of a
 	// million vertices, but minutes for some polygons of a megabyte. Other rows must not wait for those.
 	validityTimeout = time.Second
@@ -32,7 +35,6 @@ var settings = []pgsession.Setting{{Name: "jit", Value: "off"}, {Name: "client_m
 type session struct {
 	conn      *pgconn.PgConn
 	log       *slog.Logger
-	watch     watch
 	standby   bool
 	catalogs  map[statementKey]catalog
 	access    map[*Table]access
@@ -58,12 +60,13 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	s := &session{
-		log: l.log, watch: watch{server: l.server, silence: l.silence}, planLifetime: l.planLifetime,
+		log: l.log, planLifetime: l.planLifetime,
 		catalogs: make(map[statementKey]catalog), access: make(map[*Table]access),
 		prepared: make(map[form]string), readTime: make(map[statementKey]time.Duration),
 	}
+	silence := pgsession.Silence{After: l.silence, ProbeTimeout: probeTimeout, Connect: l.server.connectProbe, Log: l.log}
 	var err error
-	if s.conn, err = l.server.connect(ctx, s.watch.listen); err != nil {
+	if s.conn, err = l.server.connect(ctx, silence.Watch); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)
@@ -89,9 +92,6 @@ func (s *session) prepare(ctx context.Context) error {
 		return err
 	}
 	s.standby = standby == "true"
-	if !pgsession.Pooled(s.conn) {
-		s.watch.pid = strconv.FormatUint(uint64(s.conn.PID()), 10)
-	}
 	return s.takeSnapshot(ctx)
 }
 

@@ -79,7 +79,7 @@ func TestSlowStatementKeepsItsConnection(t *testing.T) {
 	before := testkit.Value[int](t, f.url, process)
 	comb := f.row("1", "1")
 	f.batch(comb)
-	if asked := log.count("still executing the look-up"); asked == 0 || comb.Feature.Status != geometry.StatusOK {
+	if asked := log.count("still executing the statement"); asked == 0 || comb.Feature.Status != geometry.StatusOK {
 		t.Errorf("the server was checked %d times, status %q", asked, comb.Feature.Status)
 	}
 	if after := testkit.Value[int](t, f.url, process); after != before {

@@ -10,7 +10,6 @@ import (
 	"io"
 	"math"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 )
@@ -31,24 +30,26 @@ var errMalformed = errors.New("read a large row: its values do not match its len
 // each value of a large row that is not NULL, in order, after the previous row was returned and before this one is.
 type Filter func(column, size int, value io.Reader) []byte
 
-// Connect is pgx.ConnectConfig for a connection on which Set has an effect.
-func Connect(ctx context.Context, config *pgx.ConnConfig) (*pgx.Conn, error) {
-	config = config.Copy()
+// Prepare lets Set have an effect on the one connection that will be opened with config.
+func Prepare(config *pgconn.Config) {
 	var last *reader // hosts are tried in turn
 	config.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
 		last = &reader{in: bufio.NewReaderSize(r, 32<<10)}
 		return pgproto3.NewFrontend(last, w)
 	}
-	conn, err := pgx.ConnectConfig(ctx, config)
-	if err != nil {
-		return nil, err
+
+	setUp := config.AfterConnect
+	config.AfterConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
+		pg.CustomData()[dataKey] = last
+		if setUp == nil {
+			return nil
+		}
+		return setUp(ctx, pg)
 	}
-	conn.PgConn().CustomData()[dataKey] = last
-	return conn, nil
 }
 
 // Set passes the rows of more than limit bytes through a filter, until undo is called.
-// It does nothing on a connection that Connect has not opened. Calls do not nest: undo removes whichever filter is set.
+// It does nothing on a connection without Prepare. Calls do not nest: undo removes whichever filter is set.
 func Set(pg *pgconn.PgConn, limit int, filter Filter) (undo func()) {
 	r, ok := pg.CustomData()[dataKey].(*reader)
 	if !ok {

@@ -127,17 +127,24 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 		Unreadable:   found.schemaErr,
 		FeaturesFrom: s.featuresFrom,
 		Parker:       parker.New,
-		OldRows:      oldrows.CopyAll,
+		OldRows:      s.watched(oldrows.CopyAll),
 		ReplayOnly:   s.replayOnly(),
 		Postgres:     pipeline.Postgres{Connect: connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher},
 	}
 	if next == pipeline.ModeReplay {
-		o.OldRows = s.replayOptions().CopyMissing
+		o.OldRows = s.watched(s.replayOptions().CopyMissing)
 	}
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
 	}
 	return o
+}
+
+// watched lets a lost answer end publishOld. It runs in a goroutine of the session, but belongs to the start: no new row flows until it is done.
+func (s *Starter) watched(publishOld pipeline.OldRows) pipeline.OldRows {
+	return func(ctx context.Context, session *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
+		return publishOld(s.res.WatchSilence(ctx), session, from, left)
+	}
 }
 
 // prepareExistingSlot checks the publications of an existing slot. If the slot is resumed, they are also compared with
