@@ -69,7 +69,7 @@ V0_3 := 70b98081
 V0_4 := 2b9f8d18
 V0_7 := 9bf97ec7
 V0_8 := a3de8b98
-RELEASES := 1e0e163 dedcfe5 8e3129e8 $(V0_3) $(V0_4) 5b5eae35 0c85c664 $(V0_7) $(V0_8) 43481b42 ca2df8c3
+RELEASES := 1e0e163 dedcfe5 8e3129e8 $(V0_3) $(V0_4) 5b5eae35 0c85c664 $(V0_7) $(V0_8) 43481b42 ca2df8c3 0fa3493b
 releases_from = $(wordlist $(1),$(words $(RELEASES)),$(RELEASES))
 RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2)) bin/released/$(V0_7)/http
 LAST_RELEASE := $(lastword $(RELEASES))

@@ -238,7 +238,7 @@ func (s *system) watchRecords() (check func()) {
 	s.Helper()
 	takeover := record{"tidegate_parked", "answer." + source + ".takeover.*"}
 	before := s.entry(takeover)
-	wantSameMapping := s.watchMapping(record{"tidegate_parked", "poll." + source + ".mapping.*"})
+	wantSameMapping := s.watchMapping(pollMappingRecord)
 
 	return func() {
 		s.Helper()

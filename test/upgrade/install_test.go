@@ -103,8 +103,14 @@ var release0100 = release{
 	subjects: []string{partitioned},
 }
 
+// release0110 adds a field each to a boundary, a request and a mapping record: see release0110_test.go.
+var release0110 = release{
+	commit: "0fa3493b", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040, release050, release060, release070, release080, release090, release0100}
+var ofFormat3 = []release{format3, release030, release040, release050, release060, release070, release080, release090, release0100, release0110}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {

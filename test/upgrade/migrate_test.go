@@ -16,7 +16,9 @@ func TestReleasesTakeTurnsInMigrating(t *testing.T) {
 	for _, from := range append([]release{format2}, ofFormat3...) {
 		t.Run(from.commit, func(t *testing.T) {
 			s := install(t, from, "poll")
-			samePlace := slices.Contains([]string{release050.commit, release060.commit, release070.commit, release080.commit, release090.commit, release0100.commit}, from.commit) // they have today's tidegate.place
+			samePlace := slices.Contains([]string{ // they have today's tidegate.place
+				release050.commit, release060.commit, release070.commit, release080.commit, release090.commit, release0100.commit, release0110.commit,
+			}, from.commit)
 			for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
 				s.migrate(p, "up")
 				s.migrate(p, "status")

@@ -43,7 +43,7 @@ func TestRecordRelease040(t *testing.T) {
 			s.awaitEventTypes(table, "sent")
 		}
 		testkit.Eventually(t, timeout, func() bool {
-			return strings.Contains(string(s.entry(record{"tidegate_parked", "answer." + source + ".boundary.*"}).Data), `"unsent":true`)
+			return strings.Contains(string(s.entry(boundaryRecord).Data), `"unsent":true`)
 		}, "the partition is examined")
 		env.Stop(t, bridge)
 		s.save("boundaries", state{Streams: s.savedStreams()}, "listed", "bounded", "widened", "early", "late", "added", "catalog_ids")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
@@ -15,11 +16,7 @@ import (
 func TestRecordRelease090(t *testing.T) {
 	released := release090.program(t, "tidegate")
 	t.Run("skipped", func(t *testing.T) {
-		s := withSmallStream(t, "wal", skipConfig)
-		s.insertSerialRow("skipped", "1 minute")
-		bridge := s.run(released)
-		s.command(released, "verify") // waits for the checkpoint
-		env.Stop(t, bridge)
+		s := skipRow(t, released)
 		s.save("skipped", state{Streams: s.savedStreams()}, "serial_outbox")
 	})
 
@@ -43,4 +40,15 @@ func TestRecordRelease090(t *testing.T) {
 		streams := slices.DeleteFunc(s.savedStreams(), func(saved savedStream) bool { return saved.Config.Name != stream })
 		s.save("notes", state{Streams: streams}, "tidegate_inbox.reader", "tidegate_inbox.version")
 	})
+}
+
+// skipRow lets the first start of a program skip one row.
+func skipRow(t *testing.T, p *testkit.Program) *installation {
+	t.Helper()
+	s := withSmallStream(t, "wal", skipConfig)
+	s.insertSerialRow("skipped", "1 minute")
+	bridge := s.run(p)
+	s.command(p, "verify") // waits for the checkpoint
+	env.Stop(t, bridge)
+	return s
 }

@@ -18,10 +18,10 @@ import (
 )
 
 // since060 are the releases that know the records of these tests.
-var since060 = []release{release060, release070, release080, release090, release0100}
+var since060 = []release{release060, release070, release080, release090, release0100, release0110}
 
 // since070 also know of deleted rows, and of outboxes that have returned.
-var since070 = []release{release070, release080, release090, release0100}
+var since070 = []release{release070, release080, release090, release0100, release0110}
 
 func TestVerificationContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
@@ -70,7 +70,7 @@ func TestReturnedOutboxContinuesBetweenReleases(t *testing.T) {
 
 func TestDeliveryContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, from := range []release{release080, release090, release0100} {
+	for _, from := range []release{release080, release090, release0100, release0110} {
 		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
 			interruptDelivery(t, first).checkDeliveryContinues(second)
 		})

@@ -295,8 +295,7 @@ func TestDueRowsOfRelease030Continue(t *testing.T) {
 	s.exec("SELECT setval('serial_outbox_id_seq', max(id)) FROM serial_outbox")
 	s.setOwnerSeen("poll", longAgo)
 	s.checkShown(today, f)
-	mappingRecord := record{"tidegate_parked", "poll." + source + ".mapping.*"}
-	wantSameMapping := s.watchMapping(mappingRecord)
+	wantSameMapping := s.watchMapping(pollMappingRecord)
 
 	// Only the notes show that the unmarked rows are stored. A new row goes before one of them, and that one has another time.
 	s.exec("UPDATE serial_outbox SET due_at = due_at + '1 day' WHERE event_type = 'unmarked_dated'")

@@ -12,18 +12,25 @@ import (
 
 const skipConfig = "slot: {snapshot: skip}\n" + fixtureConfig
 
-// Both rows have one created_at, and no message. Only the boundary shows that the first start has skipped just one of them.
+var boundaryRecord = record{"tidegate_parked", "answer." + source + ".boundary.*"}
+
 func TestRowThatRelease090HasSkippedIsNotMissing(t *testing.T) {
 	t.Parallel()
+	checkSkippedRowIsNotMissing(t, "skipped")
+}
+
+// checkSkippedRowIsNotMissing opens a fixture of skipRow, and adds a row. Both rows have one created_at, and no message.
+// Only the boundary shows that the first start has skipped just one of them.
+func checkSkippedRowIsNotMissing(t *testing.T, name string) {
 	s := newSystem(t, "wal", skipConfig)
 	s.exec(serialTable)
-	f := s.restoreStreams("skipped")
+	f := s.restoreStreams(name)
 	s.restoreRows(f)
 	s.advanceTo(laterXID)
 	s.exec("INSERT INTO serial_outbox SELECT 2, 'order', '1', 'backdated', '{}', created_at FROM serial_outbox")
 	s.replaceSlot(f, serialPublication)
 	s.setOwnerSeen("wal", longAgo)
-	s.setField(record{"tidegate_parked", "answer." + source + ".boundary.*"}, "of", testkit.Value[map[string]any](t, s.url, `SELECT
+	s.setField(boundaryRecord, "of", testkit.Value[map[string]any](t, s.url, `SELECT
 		json_build_object('database', oid::bigint, 'table', 'serial_outbox'::regclass::oid::bigint, 'id', 'id') FROM pg_database WHERE datname = current_database()`))
 
 	today := testkit.Binary(t)
