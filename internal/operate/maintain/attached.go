@@ -44,7 +44,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	}
 
 	comment := fmt.Sprintf("COMMENT ON TABLE %s IS %s", name, pgquote.Literal(a.Token))
-	hint := publish + " publishes them. If they are not wanted, run: " + comment
+	hint := publish + " publishes them. If they are not wanted, or were only moved here from another partition, run: " + comment
 	if publish != rowstate.Publish {
 		hint = "publish them with " + publish + ", if they are wanted; then run: " + comment
 	}
