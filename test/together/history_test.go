@@ -29,6 +29,7 @@ type history struct {
 	actors []*actor
 	rows   []*row
 	story  []string
+	proxy  *testkit.Proxy // that of the held actor
 }
 
 // unlogged keeps the ends of the servers' and actors' logs out of the output of a failure.
@@ -98,13 +99,13 @@ func (h *history) startHeld(r role) (goOn func()) {
 	if h.at.toNATS {
 		server = h.NATS.Address()
 	}
-	proxy := testkit.NewProxy(h, server)
-	holdAt := proxy.HoldRequest
+	h.proxy = testkit.NewProxy(h, server)
+	holdAt := h.proxy.HoldRequest
 	if h.applied {
-		holdAt = proxy.HoldAnswer
+		holdAt = h.proxy.HoldAnswer
 	}
 	hold := holdAt(h.chooser())
-	a := h.start(r, strings.Replace(h.configOf(r), server, proxy.Address(), 1))
+	a := h.start(r, strings.Replace(h.configOf(r), server, h.proxy.Address(), 1))
 	if h.awaitTurn(a, hold.Reached); !hold.Reached() {
 		hold.Release()
 		h.Log("the request was not reached")
@@ -125,7 +126,7 @@ func (h *history) startHeld(r role) (goOn func()) {
 			a.killed = true
 			a.signal(syscall.SIGKILL)
 			a.Wait(h, timeout)
-			proxy.Cut()
+			h.proxy.Cut()
 		} else if _, exists := h.Stored(); exists {
 			testkit.AwaitForgottenIDs(h, h.JS, env.Stream)
 			h.tell("%s goes on", a)

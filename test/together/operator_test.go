@@ -96,6 +96,9 @@ func (h *history) stopReplicas() {
 		a.signal(syscall.SIGTERM)
 	}
 	h.await("the replicas stop", func() bool { return len(h.running()) == 0 })
+	if h.endless { // the proxy has kept the held session open
+		h.proxy.Cut()
+	}
 	h.AwaitSessionsEnded(h)
 }
 
