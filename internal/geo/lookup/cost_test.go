@@ -73,15 +73,27 @@ func (f *fixture) drawLayer(r *rand.Rand, shape string) int {
 	f.exec(layerSetup)
 	f.exec(index + ";" + fmt.Sprintf(addFeatures, 1, size) + ";" + analyze)
 
-	f.table.Properties = []string{"census"}
+	f.setRandomPageCost([]float64{1.1, 4, 400}[r.IntN(3)])
+	f.useShape(shape)
 	if strings.Contains(index, "tenant") {
 		f.table.ID = []string{"tenant", "id"}
 	}
+	return size
+}
+
+// setRandomPageCost configures the sessions that begin later.
+func (f *fixture) setRandomPageCost(cost float64) {
+	f.t.Log("random_page_cost", cost)
+	f.exec(fmt.Sprintf("DO $$BEGIN EXECUTE format('ALTER DATABASE %%I SET random_page_cost = %v', current_database()); END$$", cost))
+}
+
+// useShape makes the look-ups read one of layerShapes.
+func (f *fixture) useShape(shape string) {
+	f.table.Properties = []string{"census"}
 	if shape != "" {
 		f.exec("CREATE VIEW layer AS " + shape)
 		f.table.Table = "public.layer"
 	}
-	return size
 }
 
 // lookUpDrawn looks up n features of the first size in one batch, and returns n.

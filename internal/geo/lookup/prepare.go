@@ -12,6 +12,8 @@ type form struct {
 	statementKey
 	// together means that the layer is read once for all rows.
 	together bool
+	// withoutIndex means that such a read does not search an index for the ids.
+	withoutIndex bool
 }
 
 // chooseForm returns the statement for rows of one statementKey, and tells the planner what suits it. A single row is always searched by
@@ -30,11 +32,12 @@ func (s *session) chooseForm(ctx context.Context, rows []*Row) (form, error) {
 		return f, nil
 	}
 
-	a, err := s.accessTo(ctx, c.layer)
+	a, err := s.accessTo(ctx, c.layer, rows)
 	if err != nil {
 		return f, err
 	}
 	f.together = len(rows) > 1 && a.isCheaperTogether(len(rows))
+	f.withoutIndex = f.together && a.lossy
 	return f, s.avoidScans(ctx, a.byIndex && !f.together)
 }
 
@@ -42,8 +45,11 @@ func (s *session) chooseForm(ctx context.Context, rows []*Row) (form, error) {
 func (s *session) text(f form) string {
 	c := s.catalogs[f.statementKey]
 	source := c.oneByOne
-	if f.together {
-		source = c.layer.together("$1")
+	switch {
+	case f.withoutIndex:
+		source = c.layer.together("$1", c.layer.matchWithoutIndex())
+	case f.together:
+		source = c.layer.together("$1", c.layer.match())
 	}
 	return f.table.sql(c.postgis, source, true)
 }

@@ -36,11 +36,12 @@ func (l layer) oneByOne(ids, room string) string {
 
 // together returns the FROM item that reads the table once for all ids. The table is in an inner join, because PostgreSQL would compute the
 // columns below an outer join for every feature. A FULL JOIN adds the missing features, because PostgreSQL never runs it as a nested loop.
-func (l layer) together(ids string) string {
+// match is the condition of the join.
+func (l layer) together(ids, match string) string {
 	return fmt.Sprintf(`(SELECT ord, found, version, vals, geom FROM pg_catalog.generate_series(1, (SELECT pg_catalog.cardinality(%s::text[]))::int8) AS ord
           FULL JOIN (SELECT %s.ord, %s FROM %s JOIN %s AS layer ON %s OFFSET 0) AS t USING (ord)
           WHERE %s ORDER BY ord OFFSET 0) AS t`,
-		ids, idsAlias, l.columns(), l.keys(ids), pgquote.Table(l.Table.Table), l.match(), l.hasKeyTypes())
+		ids, idsAlias, l.columns(), l.keys(ids), pgquote.Table(l.Table.Table), match, l.hasKeyTypes())
 }
 
 // castSQL returns a statement that only casts the ids. It reads no feature, and has no rows if the types of the id columns have changed.
@@ -65,10 +66,16 @@ func (l layer) keys(ids string) string {
 }
 
 // match returns the condition under which a feature has the id of a row of keys.
-func (l layer) match() string {
+func (l layer) match() string { return l.matchAs("%s") }
+
+// matchWithoutIndex is match in a form that no index serves. The planner expects few ids, and would search a lossy index for each of them.
+func (l layer) matchWithoutIndex() string { return l.matchAs("CASE WHEN (SELECT true) THEN %s END") }
+
+// matchAs returns match with each column of the layer inside a format.
+func (l layer) matchAs(format string) string {
 	conditions := make([]string, len(l.ID))
 	for i, name := range l.ID {
-		conditions[i] = layerColumn(name) + " = " + idsAlias + ".key" + strconv.Itoa(i+1)
+		conditions[i] = fmt.Sprintf(format, layerColumn(name)) + " = " + idsAlias + ".key" + strconv.Itoa(i+1)
 	}
 	return strings.Join(conditions, " AND ")
 }
