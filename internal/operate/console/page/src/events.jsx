@@ -3,12 +3,10 @@ import { useMemo, useRef, useState } from "preact/hooks";
 import { aggregate, EventDetail, Explain } from "./detail.jsx";
 import { bytes, count, millis, rate } from "./format.js";
 import { History, isAggregate } from "./history.jsx";
-import { keyOf, outage, useLive } from "./live.js";
+import { follow, keyOf, shownRows } from "./lists.js";
+import { outage, useLive } from "./live.js";
 import { Panel, Time } from "./parts.jsx";
 import { link, setParams } from "./route.js";
-
-const shownRows = 200;
-const newRows = 12; // at once: more cannot be read, and would keep the browser busy
 
 const noMatch =
   "No recent event matches the filters. New ones appear here. Older events are searched only for an aggregate, such as order/1001.";
@@ -39,15 +37,8 @@ function matcher({ q, subject, type, aggregate: of }) {
 function useTail(matches, still) {
   const live = useLive();
   const tail = useRef({}).current;
-  if (tail.matches !== matches) Object.assign(tail, { matches, seen: null, list: [], frozen: null, cutAt: 0 });
-  if (tail.seen !== live.events) {
-    const known = new Set(tail.list.map(keyOf));
-    const fresh = live.events.filter((e) => matches(e) && !known.has(keyOf(e)));
-    const most = known.size ? newRows : shownRows;
-    if (fresh.length > most) tail.cutAt = Date.now();
-    tail.list = [...fresh.slice(0, most), ...tail.list].slice(0, shownRows);
-    tail.seen = live.events;
-  }
+  if (tail.matches !== matches) Object.assign(tail, { matches, seen: [], list: [], frozen: null, cutAt: 0 });
+  if (tail.seen !== live.events && follow(tail, live.events, matches)) tail.cutAt = Date.now();
   if (!still) tail.frozen = null;
   else tail.frozen ??= { list: tail.list, arrived: live.arrived };
   return {

@@ -1,7 +1,7 @@
 // The live connection: one EventSource for all views, what it has sent lately, and the hook that renders it.
 import { useEffect, useState } from "preact/hooks";
+import { remember } from "./lists.js";
 
-const maxEvents = 500;
 const historySpan = 3600_000; // ms, as in history.go
 const silence = 15_000; // ms; the server sends a status every 2 s, or up to 8 s apart while PostgreSQL or NATS do not answer
 
@@ -11,11 +11,11 @@ export const live = {
   link: "connecting", // open, lost, or refused: the cookie is missing or of another run
   lostSince: null,
   levelSince: null, // when the verdict's level changed; null if this page has not seen it change
-  events: [], // the newest first
+  events: [], // the newest first; here is the time when each arrived in this page
   rate: null, // events per second
   arrived: 0, // events since the page was opened, with those that were not sent to it
   sampledAt: 0, // when the server last left events out
-  features: [], // events that have a place, the newest first, each with the time when it arrived here
+  features: [], // events that have a place, the newest first
   history: [], // the samples of the last hour, the oldest first: {at_ms, retained, rate, backlog}
 };
 
@@ -55,23 +55,12 @@ export function outage() {
   return level === "bad" ? `Needs attention: ${title}` : null;
 }
 
-export const keyOf = (e) => `${e.stream}/${e.seq}`;
-
 function addEvents(batch) {
-  const known = new Set(live.events.map(keyOf)); // after a reconnect the last events come again
-  const fresh = (batch.events ?? []).filter((e) => !known.has(keyOf(e)));
-  fresh.sort((a, b) => (a.stored_at < b.stored_at ? 1 : a.stored_at > b.stored_at ? -1 : b.seq - a.seq));
-  live.events = [...fresh, ...live.events].slice(0, maxEvents);
-  live.arrived += fresh.length + (batch.skipped ?? 0);
+  const here = performance.now();
+  const events = (batch.events ?? []).map((e) => ({ ...e, here }));
+  live.arrived += remember(live, events) + (batch.skipped ?? 0);
   live.rate = batch.rate ?? live.rate;
   if (batch.skipped > 0) live.sampledAt = Date.now();
-
-  const here = performance.now();
-  const placed = fresh.filter((e) => e.point || e.previous).map((event) => ({ event, here }));
-  if (placed.length) live.features = [...placed, ...live.features].slice(0, maxEvents);
-  for (const { marker, table, seq } of fresh) {
-    if (marker === "truncated") live.features = live.features.filter(({ event }) => event.table !== table || event.seq > seq);
-  }
 }
 
 // takeRateOfStreams is for a polling bridge, which reports no rate. The console measures that of the streams while a page is open.

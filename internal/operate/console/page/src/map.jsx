@@ -54,7 +54,7 @@ export function MapView({ params }) {
     const fit = () => {
       if (placed || !live.features.length) return;
       placed = true;
-      m.fitBounds(L.latLngBounds(live.features.map(({ event }) => latLng(event.point ?? event.previous))).pad(0.15), {
+      m.fitBounds(L.latLngBounds(live.features.map((event) => latLng(event.point ?? event.previous))).pad(0.15), {
         maxZoom: 13,
         animate: false,
       });

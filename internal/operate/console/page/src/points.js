@@ -1,6 +1,7 @@
 // What is drawn over the map: events, degrees, and names.
 import L from "leaflet";
-import { keyOf, live, onNews } from "./live.js";
+import { keyOf } from "./lists.js";
+import { live, onNews } from "./live.js";
 import { setParams } from "./route.js";
 import { cities, countries } from "./world.js";
 
@@ -56,13 +57,13 @@ export function showPoints(map, selected) {
     spots = [];
     const { features } = live;
     for (let i = features.length - 1; i >= 0; i--) {
-      const { event, here } = features[i];
+      const event = features[i];
       const to = event.point && place(event.point);
       const from = event.previous && place(event.previous);
       const at = to ?? from;
       if (at.x < -50 || at.y < -50 || at.x > width + 50 || at.y > height + 50) continue;
       spots.push({ x: at.x, y: at.y, event });
-      const fresh = still.matches ? 0 : Math.max(0, 1 - (now - here) / flash);
+      const fresh = still.matches ? 0 : Math.max(0, 1 - (now - event.here) / flash);
       moving ||= fresh > 0;
       const chosen = keyOf(event) === selected.current;
       context.globalAlpha = chosen ? 1 : 0.25 + 0.65 * (1 - i / features.length);
