@@ -27,21 +27,30 @@ func (o *outboxEvents) add(e *Event) {
 	o.byID[e.ID] = append(o.byID[e.ID], e)
 }
 
+// runOf returns the run as far as it tells events apart. Each snapshot of a published table is a new event of a row, under the same key.
+// The run of an outbox is a redelivery, which repeats an event.
+func (o *outboxEvents) runOf(run string) string {
+	if o.outbox.Changes == nil {
+		return ""
+	}
+	return run
+}
+
 // addWithoutRow adds an event whose row was not found.
-func (o *outboxEvents) addWithoutRow(source, key, eventType string) *Event {
+func (o *outboxEvents) addWithoutRow(source, key, run, eventType string) *Event {
 	table := o.outbox.Table.Name
-	x := &Explanation{Table: table, ID: event.KeyID(key), Stream: o.outbox.StreamName, MsgID: string(event.AppendMsgID(nil, source, table, []byte(key), ""))}
+	x := &Explanation{Table: table, ID: event.KeyID(key), Stream: o.outbox.StreamName, MsgID: string(event.AppendMsgID(nil, source, table, []byte(key), o.runOf(run)))}
 	e := &Event{Explanation: x, Type: eventType, RowUnknown: !o.allRows}
 	o.add(e)
 	return e
 }
 
-// find returns the event that has a key or, failing that, the row that has had it. Ids can be reused, so the id alone does not tell.
+// find returns the event that has a key and a run or, failing that, the row that has had the key. Ids can be reused, so the id alone does not tell.
 // had reports whether a row had that key earlier. The result is nil if no event fits.
-func (o *outboxEvents) find(key string, had func(*event.Event) bool) *Event {
+func (o *outboxEvents) find(key, run string, had func(*event.Event) bool) *Event {
 	same := o.byID[event.KeyID(key)]
 	for _, e := range same {
-		if id, _ := event.ParseMsgID(e.MsgID); id.Key == key {
+		if id, _ := event.ParseMsgID(e.MsgID); id.Key == key && id.Run == o.runOf(run) {
 			return e
 		}
 	}
@@ -63,11 +72,11 @@ func (o *outboxEvents) addMessages(source string, messages []*publish.Message) {
 			others[event.OwnMsgID(m.MsgID())] = m
 			continue
 		}
-		e := o.find(id.Key, func(row *event.Event) bool { return o.as.IsOf(m, id.Key, row) })
+		e := o.find(id.Key, id.Run, func(row *event.Event) bool { return o.as.IsOf(m, id.Key, row) })
 		another := e != nil && id.Reused && len(e.Copies) > 0
 		if e == nil || another {
 			eventType, _ := event.DecodeHeaderValue(m.Header.Get(event.HeaderEventType))
-			e = o.addWithoutRow(source, id.Key, eventType)
+			e = o.addWithoutRow(source, id.Key, id.Run, eventType)
 		}
 		if len(e.Copies) == 0 {
 			e.StoredLeft = others[leftID(m)]
@@ -87,13 +96,13 @@ func (o *outboxEvents) addParked(rows []*parking.Row, typ, id string) {
 			continue
 		}
 		undated := r.State.Unresolved() && r.Key == string(event.AppendKey(nil, []byte(event.KeyID(r.Key)), event.Undated))
-		e := o.find(r.Key, func(row *event.Event) bool { return undated || o.as.MayHaveHad(string(row.Key), r.Key) })
+		e := o.find(r.Key, r.Run, func(row *event.Event) bool { return undated || o.as.MayHaveHad(string(row.Key), r.Key) })
 		named := r.AggregateType == typ && r.AggregateID == id
 		if e == nil && !named && r.Aggregate != aggregate {
 			continue
 		}
 		if e == nil || r.Key == "" {
-			e = o.addWithoutRow(r.Source, r.Key, r.EventType)
+			e = o.addWithoutRow(r.Source, r.Key, r.Run, r.EventType)
 		}
 		if e.Parked == nil || r.State.Unresolved() {
 			e.Parked = r

@@ -10,20 +10,16 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
-
-// shownChanges is how many of a key's messages are listed.
-const shownChanges = 10
 
 // explainKey explains a row of a published table. Unlike an outbox row it has many messages, so a parked change takes precedence.
 func (e *explaining) explainKey(ctx context.Context) error {
@@ -33,7 +29,8 @@ func (e *explaining) explainKey(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := e.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
+	searched, err := e.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry)
+	if err != nil {
 		return err
 	}
 
@@ -56,8 +53,7 @@ func (e *explaining) explainKey(ctx context.Context) error {
 		out.State, out.Detail = string(out.Parked.State), strings.TrimSuffix("a change of this key is "+string(out.Parked.State)+": "+parking.Readable(out.Parked.Reason), ": ")
 	case newest != nil:
 		out.State, out.MsgID = StatePublished, newest.MsgID()
-		out.Detail = fmt.Sprintf("the newest message about this key is %q, at sequence %d of stream %s; later changes may still be on their way",
-			newest.Header.Get(event.HeaderEventType), newest.Seq, out.Stream)
+		out.Detail = e.describeNewest(newest, searched && !out.InTable)
 	case out.InTable:
 		out.State = StateUnknown
 		out.Detail = "stream " + out.Stream + " has no message about this key: it is not published yet, was never copied (slot.snapshot: skip), " +
@@ -68,17 +64,35 @@ func (e *explaining) explainKey(ctx context.Context) error {
 	return nil
 }
 
+// describeNewest says what the newest message about the key means, and whether another is to come. absent means that the table lacks the row.
+func (e *explaining) describeNewest(m *publish.Message, absent bool) string {
+	where := fmt.Sprintf("at sequence %d of stream %s", m.Seq, e.out.Stream)
+	text := fmt.Sprintf("the newest message about this key is %q, %s", actionOf(m), where)
+	if actionOf(m) == changes.SnapshotEnd {
+		text = fmt.Sprintf("a complete snapshot lacks this row, so consumers delete it at the marker %q, %s", changes.SnapshotEnd, where)
+	}
+
+	switch {
+	case absent && actionOf(m) == changes.SnapshotEnd:
+		return text
+	case absent && leavesRow(m):
+		return text + ", but the row was not found in the table: its removal is still on its way, or the stream does not have it; " +
+			"if none arrives, tidegate snapshot " + shquote.Word(e.out.Table) + " lets consumers delete the row"
+	}
+	return text + "; later changes may still be on their way"
+}
+
 // readKey looks for the row in its table, and spells its key as messages do. geometry is the column that the checkpoint records, or "".
-// A table that cannot be published gets a note, and a malformed key is a usage error. A missing row leaves InTable false.
-func (e *explaining) readKey(ctx context.Context, geometry string) error {
+// A table that cannot be published is not searched, and gets a note. A malformed key is a usage error. A missing row leaves InTable false.
+func (e *explaining) readKey(ctx context.Context, geometry string) (searched bool, _ error) {
 	t := *e.outbox.Changes // a copy, because the console explains several rows at once
 	t.Geometry = cmp.Or(t.Geometry, geometry)
 	shape, err := e.Source.ReadShape(ctx, e.sql, &t)
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
 		e.out.Notes = append(e.out.Notes, "the table was not searched: "+err.Error())
-		return nil
+		return false, nil
 	} else if err != nil {
-		return err
+		return false, err
 	}
 	invalid := &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid key for %s", e.out.ID, e.out.Table),
@@ -86,49 +100,18 @@ func (e *explaining) readKey(ctx context.Context, geometry string) error {
 	}
 	key := []string{e.out.ID}
 	if len(shape.Key) > 1 && (e.sql.QueryRow(ctx, "SELECT $1::text::text[]", e.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
-		return invalid
+		return false, invalid
 	}
 	chunk, err := catalog.ReadChunk(ctx, e.sql, catalog.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && strings.HasPrefix(pg.Code, "22") {
-		return invalid
+		return false, invalid
 	}
 	if err == nil && len(chunk.Rows) > 0 {
 		e.out.InTable, e.out.ID = true, string(shape.AppendKey(nil, chunk.Rows[0]))
 	} else if err == nil && len(shape.Only) > 0 {
 		e.out.Notes = append(e.out.Notes, "only the rows that tables[].only selects were searched")
 	}
-	return err
-}
-
-// findChanges lists the last messages about the key, and returns the newest. The TRUNCATE that has removed the row is one of them.
-// The list is e.out.Copies, the oldest first. newest is nil if there is none. A missing stream is a *publish.LostError.
-func (e *explaining) findChanges(ctx context.Context) (newest *publish.Message, err error) {
-	stream, err := e.conn.OpenStream(ctx, e.out.Stream, e.outbox.Filters())
-	if err != nil {
-		return nil, err
-	}
-	state, err := stream.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	exists := false
-	for m, err := range stream.Read(ctx, e.searchAfter(state), state.Last) {
-		if err != nil {
-			return nil, err
-		}
-		if _, ok := missing.RowMessageID(m, e.Source.Config.Source.Name, e.out.Table); !ok {
-			continue
-		}
-		action := changes.Action(m.Header.Get(event.HeaderEventType))
-		_, key, _ := m.Aggregate()
-		changesRow := key == e.out.ID && !action.IsMarker()
-		truncatesRow := exists && action == changes.Truncated
-		if changesRow || truncatesRow {
-			newest, exists = m, action != changes.Removed && action != changes.Truncated
-			e.out.Copies = append(e.out.Copies[max(0, len(e.out.Copies)+1-shownChanges):], m)
-		}
-	}
-	return newest, nil
+	return err == nil, err
 }
 
 // findParkedChange sets Parked to the earliest unresolved change of the key, if there is one. Each discarded change gets a note.
