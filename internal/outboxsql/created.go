@@ -1,45 +1,11 @@
 package outboxsql
 
 import (
-	"cmp"
-	"context"
-	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/tidegate-cdc/tidegate/event"
 )
-
-// ServerZone is SQL for the name of the default time zone of the session's role, database or server.
-const ServerZone = "(SELECT reset_val FROM pg_settings WHERE name = 'TimeZone')"
-
-// inZone converts between timestamp and timestamptz in the table's zone. Messages always use ServerZone, so that their bytes stay the same
-// when a zone is configured.
-func (s Spec) inZone() string {
-	if s.TimeZone == "" {
-		return " AT TIME ZONE " + ServerZone
-	}
-	return " AT TIME ZONE " + Literal(s.TimeZone)
-}
-
-// checkZone refuses a configured zone that the server does not know.
-func (t *Table) checkZone(ctx context.Context, q Querier) error {
-	if t.TimeZone == "" {
-		return nil
-	}
-	var at time.Time
-	err := q.QueryRow(ctx, "SELECT now()"+t.inZone()).Scan(&at)
-	if NotOfType(err) {
-		reason := "PostgreSQL does not know the time_zone " + t.TimeZone + ": write a name from pg_timezone_names"
-		return &event.SchemaError{Table: t.Name, Column: cmp.Or(t.Due, t.CreatedName()), Reason: reason}
-	}
-	if err != nil {
-		return fmt.Errorf("check time_zone of %s: %w", t.Name, err)
-	}
-	return nil
-}
 
 // markTime returns the time with which a row is marked. The function now() would not do: a batch can read rows that were created after
 // its transaction began. Nor does the time precede a created_at that is a little ahead, because of rounding or the application's clock.

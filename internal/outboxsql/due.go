@@ -60,7 +60,7 @@ func (t *Table) DueAt() string {
 
 // notBefore returns the time for which a row waits, as text in the form of RFC 3339, or NULL.
 func (t *Table) notBefore() string {
-	return "CASE WHEN NOT " + t.IsDue() + " THEN coalesce(to_char(" + t.DueAt() + ` AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'infinity') END`
+	return "CASE WHEN NOT " + t.IsDue() + " THEN coalesce(to_char(" + t.DueAt() + AtZone("UTC") + `, 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'infinity') END`
 }
 
 // ReadyAt returns since when a row could be published: the later of CreatedAt and DueAt.

@@ -35,13 +35,11 @@ func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n 
 // ReadTimeZone reads the server's time zone and applies it to created_at columns without a time zone. Values are wrong if the
 // application's sessions set another one. It writes Table.Zone of every outbox, without a lock.
 func (s *Source) ReadTimeZone(ctx context.Context, sql *pgx.Conn) error {
-	var name string
-	const query = "SELECT reset_val FROM pg_settings WHERE name = 'TimeZone'" // the default, not what this session has set
-	if err := sql.QueryRow(ctx, query).Scan(&name); err != nil {
+	name, zone, err := outboxsql.ReadServerZone(ctx, sql)
+	if err != nil {
 		return fmt.Errorf("read time zone: %w", err)
 	}
-	zone, err := time.LoadLocation(name)
-	if err != nil {
+	if zone == nil {
 		s.Log.Warn("unknown time zone; times without a zone are read as UTC", "zone", name)
 		zone = time.UTC
 	}

@@ -127,3 +127,26 @@ func TestParkedRowsThatArePostponed(t *testing.T) {
 		e.WantEvents("b", "4")
 	})
 }
+
+// The first bridge reads the times six hours off, so only the old rows are due for it. The record of its batch must hide no row from the next.
+func TestInterruptedBatchSkipsNoRowWhenTheZoneIsCorrected(t *testing.T) {
+	testkit.RealClock(t, "a stop with locked rows, and a duplicate window")
+	t.Parallel()
+	e, config := newParkingEnv(t), mappedConfig("due: due, columns: {aggregate_id: key, created_at: at}, "+byState, "")
+	testkit.Exec(t, e.URL, mappedTable+`; ALTER TABLE outbox ADD seq bigserial, ADD due timestamp;
+		DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET TIME ZONE 3', current_database()); END $$`)
+	e.grant(config)
+	testkit.Exec(t, e.URL, "SET LOCAL TIME ZONE 3;"+mappedRows("a", 1, 7, 1)+
+		dueIn("-7 hours", "1, 2, 3")+dueIn("-1 min", "4, 5, 6")+dueIn("1 hour", "7"))
+
+	b, unlock := e.storeUnmarked(strings.Replace(config, "due: due", "due: due, time_zone: Etc/GMT+3", 1), 3)
+	if err := b.stop(); err != nil {
+		t.Error(err)
+	}
+	unlock("SELECT")
+	e.waitForDuplicateWindow()
+
+	e.start(config)
+	e.wantPending(1)
+	e.wantSeries("a", 6)
+}

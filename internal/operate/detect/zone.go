@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -38,7 +37,7 @@ var zoneOfDefault = regexp.MustCompile(`(?:timezone\(|AT TIME ZONE )'((?i:utc)|\
 
 // timeColumns is what the catalog shows about Times.
 type timeColumns struct {
-	zone                 string // in which tidegate reads them
+	zone                 string // the name of the one in which tidegate reads them, for people
 	dueType, createdType string
 	defaults             string // of those without a zone
 	// newest is an index that ends with the newest rows. Its Column is "" if there is none.
@@ -81,7 +80,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		if strings.EqualFold(zone, "UTC") {
 			zone = "UTC"
 		}
-		if sameZone(zone, f.zone) {
+		if t.isReadIn(ctx, conn, zone) {
 			return nil, nil
 		}
 		return &ZoneDoubt{Seen: read + "a column's default writes them in " + zone, Zone: zone}, nil
@@ -90,7 +89,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		d.Seen = read + d.Seen
 		return d, nil
 	}
-	if t.Zone != "" || sameZone(f.zone, "UTC") {
+	if t.Zone != "" || t.isReadIn(ctx, conn, "UTC") {
 		return nil, nil
 	}
 
@@ -115,9 +114,9 @@ func (t Times) isFreshInUTC(ctx context.Context, conn *pgx.Conn, f timeColumns) 
 	created := outboxsql.Column(t.Created)
 	fresh := func(zone string) string {
 		newest := "max(" + created + ") FILTER (WHERE isfinite(" + created + "))"
-		return "(" + newest + " AT TIME ZONE " + outboxsql.Literal(zone) + " BETWEEN now() - interval '10 minutes' AND now() + interval '1 minute')"
+		return "(" + newest + outboxsql.AtZone(zone) + " BETWEEN now() - interval '10 minutes' AND now() + interval '1 minute')"
 	}
-	condition := fresh("UTC") + " AND NOT " + fresh(f.zone)
+	condition := fresh("UTC") + " AND NOT " + fresh(t.Zone)
 	if f.newest.Column == "" { // a part of the table may lack the newest row
 		condition += fmt.Sprintf(" AND count(*) < %d", labelRows)
 	}
@@ -142,7 +141,7 @@ func (t Times) fromSample(f timeColumns) string {
 // doubtFromRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
 func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns) (d *ZoneDoubt) {
 	in := func(column, zone string) string {
-		return "(" + outboxsql.Column(column) + " AT TIME ZONE " + outboxsql.Literal(zone) + ")"
+		return "(" + outboxsql.Column(column) + outboxsql.AtZone(zone) + ")"
 	}
 
 	var contradicts, fitsUTC string // SQL conditions: the rows cannot be in f.zone, and they can be in UTC
@@ -152,7 +151,7 @@ func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns)
 		ahead := func(zone string) string {
 			return "bool_or(" + in(t.Created, zone) + " BETWEEN now() + interval '10 minutes' AND now() + interval '27 hours')"
 		}
-		contradicts = ahead(f.zone)
+		contradicts = ahead(t.Zone)
 		fitsUTC = "NOT " + ahead("UTC")
 		seen = t.Created + " is then in the future"
 	case f.createdType == "timestamptz" && f.dueType == "timestamp": // most rows are due when they are written
@@ -160,7 +159,7 @@ func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns)
 			return "count(*) FILTER (WHERE " + in(t.Due, zone) + " BETWEEN " + outboxsql.Column(t.Created) + " - interval '1 minute' AND " +
 				outboxsql.Column(t.Created) + " + interval '1 minute')"
 		}
-		contradicts = near("UTC") + " > " + near(f.zone)
+		contradicts = near("UTC") + " > " + near(t.Zone)
 		fitsUTC = "true"
 		seen = t.Due + " agrees with " + t.Created + " in UTC"
 	default:
@@ -180,21 +179,12 @@ func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns)
 	return d
 }
 
-// sameZone reports whether two zones have the same offset in each month of the coming year.
-// If Go does not know one of them, the names must be equal.
-func sameZone(a, b string) bool {
-	x, errA := time.LoadLocation(a)
-	y, errB := time.LoadLocation(b)
-	if errA != nil || errB != nil {
-		return a == b
-	}
-	for months := range 12 {
-		at := time.Now().AddDate(0, months, 0)
-		if at.In(x).Format("-0700") != at.In(y).Format("-0700") {
-			return false
-		}
-	}
-	return true
+// isReadIn reports whether a zone has the same offset as the one in which the times are read, in each month of the coming year.
+// It is false if the server does not know one of them.
+func (t Times) isReadIn(ctx context.Context, conn *pgx.Conn, zone string) (same bool) {
+	const months = " FROM generate_series(now(), now() + interval '11 months', interval '1 month') AS moment"
+	query := "SELECT bool_and((moment" + outboxsql.AtZone(t.Zone) + ") = (moment" + outboxsql.AtZone(zone) + "))" + months
+	return conn.QueryRow(ctx, query).Scan(&same) == nil && same
 }
 
 // findZone sets time_zone if the table shows another zone than the server's, and otherwise notes a doubt.

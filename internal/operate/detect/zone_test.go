@@ -25,6 +25,9 @@ func TestAnotherZoneThanTheServersIsSetOrNoted(t *testing.T) {
 		{"UTC", west, "timestamp DEFAULT timezone('" + west + "', now())", west, true},
 		{"Etc/UTC", "UTC", "timestamp DEFAULT timezone('utc', now())", nil, false},
 		{"UTC", "UTC", "timestamp", nil, false},
+		{"utc", "UTC", "timestamp", nil, false},
+		{"cet", "CET", "timestamp DEFAULT timezone('Europe/Berlin', now())", nil, false},
+		{"-5", "UTC", "timestamp", "UTC", true},
 	} {
 		testkit.Exec(t, url, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = %L', current_database(), '`+c.server+`'); END $$`)
 		finds, _ := search(t, testkit.Connect(t, url), "DROP TABLE IF EXISTS outbox; SET timezone = '"+c.application+"';"+

@@ -85,7 +85,7 @@ func whereRecent(t *outboxsql.Table, from time.Time) string {
 	switch {
 	case !t.CreatedWithoutZone():
 	case t.TimeZone != "":
-		value += "::timestamptz AT TIME ZONE " + pgquote.Literal(t.TimeZone)
+		value += "::timestamptz" + outboxsql.AtZone(t.TimeZone)
 	default: // the application may write any zone, and none is further behind UTC
 		value += "::timestamp - interval '12 hours'"
 	}
