@@ -118,8 +118,10 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o s
 		}
 		return &bridge.Bridge
 	}
-	var archiver *slotmonitor.Archiver
-	o.SeenServer = func(server *slotmonitor.Server) { archiver = server.Archiver }
+	server := &slotmonitor.Server{} // without the other slots, which have their own lines
+	o.SeenServer = func(seen *slotmonitor.Server) {
+		server.Archiver, server.ArchiverUnknown = seen.Archiver, seen.ArchiverUnknown
+	}
 
 	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenReads)
 	if err != nil {
@@ -129,20 +131,26 @@ func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o s
 		return usage("monitor: this source polls its tables and has no slot", "tidegate status shows unpublished rows; without --once, the monitor alerts on them")
 	}
 
+	if bridge != nil {
+		server.TakeArchiver(bridge.Server)
+	}
 	onStandbys := standbySlots(cmd.Context(), o)
 	if asJSON {
 		answer := map[string]any{"slots": reports}
 		if len(onStandbys) > 0 {
 			answer["standby_slots"] = onStandbys
 		}
-		if archiver != nil {
-			answer["failing_archiver"] = archiver
+		if server.Archiver != nil {
+			answer["failing_archiver"] = server.Archiver
+		}
+		if server.ArchiverUnknown != "" {
+			answer["archiver_unknown"] = server.ArchiverUnknown
 		}
 		err = printJSON(cmd.OutOrStdout(), answer)
 	}
 
 	takeForecasts(reports, bridge)
-	printSlots(out, reports, onStandbys, archiver, o)
+	printSlots(out, reports, onStandbys, server, o)
 	if err == nil && slices.ContainsFunc(reports, func(r slotmonitor.Report) bool { return r.Level.Bad() }) {
 		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
@@ -173,8 +181,7 @@ func notSeen(err error) error {
 }
 
 // printSlots prints a table of all slots.
-func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, archiver *slotmonitor.Archiver, o slotmonitor.Options) {
-	server := &slotmonitor.Server{Archiver: archiver} // other slots have their own lines
+func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, server *slotmonitor.Server, o slotmonitor.Options) {
 	var table [][]string
 	var troubled []string
 	worst, next := screen.Good, ""
@@ -202,7 +209,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	}
 	if out.IsTerminal() && len(troubled) > 0 { // in a pipe, the header is the first line
 		out.Verdict(worst, "", units.Count(len(troubled), "slot needs", "slots need")+" attention: "+strings.Join(troubled, ", ")+".")
-	} else if out.IsTerminal() && archiver == nil {
+	} else if out.IsTerminal() && server.Archiver == nil {
 		out.Verdict(worst, "", "No slot retains too much WAL.")
 	}
 	out.Table([]string{"LEVEL", "SLOT", "TYPE", "READ BY", "WAL HELD", "UNCONFIRMED", "LEFT", "FULL IN", "STATUS"}, table)
@@ -218,6 +225,9 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	for _, found := range condition.OtherWAL(server, o.Limits) {
 		out.Say("%s.", found.Title)
 		next = cmp.Or(next, found.Hint)
+	}
+	if server.ArchiverUnknown != "" {
+		out.Say("Archiving was not checked: %s.", server.ArchiverUnknown)
 	}
 	out.Next(next)
 }

@@ -242,7 +242,7 @@ func TestWALOfOthersHidesOnlyAReassuringLimit(t *testing.T) {
 
 		var table strings.Builder
 		out, _, _ := screen.New(&table, &table)
-		printSlots(out, []slotmonitor.Report{*f.Slot}, nil, f.Server.Archiver, slotmonitor.Options{Limits: f.Limits})
+		printSlots(out, []slotmonitor.Report{*f.Slot}, nil, f.Server, slotmonitor.Options{Limits: f.Limits})
 		if showsRoom := strings.Contains(table.String(), "100 B"); showsRoom != (retained > 50) {
 			t.Errorf("with %v of 100 bytes, monitor --once says:\n%s", retained, &table)
 		}

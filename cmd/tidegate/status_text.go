@@ -66,6 +66,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	} else if f.Server != nil {
 		addOtherSlots(&facts, f.Server)
 	}
+	if f.Server != nil && f.Server.ArchiverUnknown != "" {
+		facts.Add("archiving", "not checked: %s", f.Server.ArchiverUnknown)
+	}
 	addBridge(&facts, f, listen)
 	addConsumers(&facts, readers)
 

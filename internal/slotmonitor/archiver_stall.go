@@ -24,8 +24,12 @@ type Archiving struct {
 	Archived, Reset time.Time
 	// Segment is the size of a segment in bytes.
 	Segment uint64
-	// From is the LSN at which the first segment begins that is not archived, or 0 if that is unknown.
+	// From is the LSN at which the first segment begins that is not archived, or 0 if that is unknown. One look knows it only
+	// with pg_monitor.
 	From decoder.LSN
+	// Recorded is the LSN at which the segment ends that was last archived in this run of the server, or 0. No WAL before it waits. The WAL
+	// after it need not wait either: WAL-G and WAL-E can archive later segments in the same call, which PostgreSQL does not record.
+	Recorded decoder.LSN
 	// Since is the time from which the archiver has had work and has finished none, as far as is known.
 	Since time.Time
 }
@@ -67,7 +71,7 @@ func readArchiving(ctx context.Context, conn *pgx.Conn, v *View) (*Archiving, er
 
 	// Archiving may have been off since an earlier run of the server, so a segment of that run proves nothing.
 	if segmentName.MatchString(file) && a.Archived.After(v.Started) {
-		a.From = decoder.LSN(Number(v.WAL)-bytesSince(file, a.Segment, v.WAL)) + decoder.LSN(a.Segment)
+		a.Recorded = decoder.LSN(Number(v.WAL)-bytesSince(file, a.Segment, v.WAL)) + decoder.LSN(a.Segment)
 	}
 
 	if mayList {
@@ -76,7 +80,7 @@ func readArchiving(ctx context.Context, conn *pgx.Conn, v *View) (*Archiving, er
 	return &a, err
 }
 
-// listWaiting corrects From and Since by the segments that PostgreSQL has marked for the archiver.
+// listWaiting sets From, and corrects Since, by the segments that PostgreSQL has marked for the archiver.
 func (a *Archiving) listWaiting(ctx context.Context, conn *pgx.Conn, wal decoder.LSN) error {
 	var (
 		segments uint64
@@ -110,7 +114,7 @@ func (a *Archiving) hasSameStatistics(other *Archiving) bool {
 }
 
 // followArchiving returns the view's Archiving, completed by the result for the look before. Either may be nil.
-// If the server does not show which segments wait, those count that were completed since the first look.
+// If the server does not show which segments wait, only those count that were completed between looks with the same statistics.
 func followArchiving(before *Archiving, v *View) *Archiving {
 	if v.Archiving == nil {
 		return nil
@@ -149,15 +153,18 @@ func (a *Archiving) stalled(v *View, walLimit int64) *Archiver {
 	return nil
 }
 
-// HidesArchiverStall reports whether one look cannot tell if the archiver has stalled: the server has archived nothing since its start, and the
-// role may not list the waiting segments.
-func (v *View) HidesArchiverStall() bool {
-	a := v.Archiving
-	if a == nil || a.From != 0 || v.Archiver != nil {
+// mayHideStall reports whether the archiver may have stalled, although the role cannot list the waiting segments to see that. a is the
+// view's own Archiving, and may be nil.
+func (a *Archiving) mayHideStall(v *View, walLimit int64) bool {
+	switch {
+	case a == nil || a.From != 0:
 		return false
+	case a.Recorded == 0:
+		return v.At.Sub(a.Since) >= archiverStallTime
 	}
-	quietSinceStart := a.Archived.Before(v.Started) && a.Reset.Before(v.Started.Add(time.Second)) // a start can reset the statistics
-	return quietSinceStart && v.At.Sub(v.Started) >= archiverStallTime
+	worst := *a
+	worst.From = a.Recorded
+	return worst.stalled(v, walLimit) != nil
 }
 
 func latest(a, b time.Time) time.Time {

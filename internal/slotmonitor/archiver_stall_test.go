@@ -3,6 +3,7 @@ package slotmonitor_test
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -49,6 +50,49 @@ func TestArchiverHasStalledIfMuchWALWaitsForLong(t *testing.T) {
 	}
 }
 
+// A seeded archiver works off whole bursts, of which PostgreSQL records the first segment, and stops at some time. The role lacks pg_monitor.
+func TestOnlyWALThatReallyWaitsForTheArchiverIsReported(t *testing.T) {
+	const segment = 16 << 20
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		watchedFrom, stopsAt := random.IntN(40), random.IntN(40)
+		series := slotmonitor.NewSeries(slotmonitor.Options{})
+		recorded := slotmonitor.Archiving{Segment: segment}
+		wal, archived, watchedWait := decoder.LSN(segment), decoder.LSN(segment), 0
+
+		for minute := range 60 {
+			at := time.Unix(int64(60*minute), 0)
+			burst := max(0, random.IntN(40)-20) * segment
+			wal += decoder.LSN(burst)
+			if burst > 0 && minute < stopsAt {
+				recorded.Recorded, recorded.Archived, recorded.Since = archived+segment, at, at
+				archived = wal
+			}
+			if minute < watchedFrom {
+				continue
+			}
+
+			view := &slotmonitor.View{At: at.Add(45 * time.Second), WAL: wal, Archiving: new(recorded)}
+			_, watched := series.Add(view, nil)
+			_, once := slotmonitor.NewSeries(slotmonitor.Options{}).Add(view, nil)
+			if minute > watchedFrom && minute >= stopsAt {
+				watchedWait += burst
+			}
+			switch waits := slotmonitor.Number(wal - archived); {
+			case once.Archiver != nil, watched.Archiver != nil && watched.Archiver.Retained > waits:
+				t.Fatalf("seed %d, minute %d: %v bytes wait, but one look reports %v, and a watcher %v", seed, minute, waits, once.Archiver, watched.Archiver)
+			case watchedWait > 128<<20 && watched.Archiver == nil:
+				t.Fatalf("seed %d, minute %d: a watcher has missed %d bytes", seed, minute, watchedWait)
+			case waits > 128<<20 && once.ArchiverUnknown == "":
+				t.Fatalf("seed %d, minute %d: one look is silent about %v bytes", seed, minute, waits)
+			}
+			if once.TakeArchiver(watched); once.Archiver != watched.Archiver {
+				t.Fatalf("seed %d, minute %d: a command reports %v beside a bridge with %v", seed, minute, once.Archiver, watched.Archiver)
+			}
+		}
+	}
+}
+
 func TestArchiverIsReportedAlthoughPostgresCountsNoFailure(t *testing.T) {
 	t.Parallel()
 	url := testkit.Postgres(t, testkit.Conf("archive_mode", "on")).PlainDatabase(t) // archive_command is empty
@@ -77,8 +121,8 @@ func TestArchiverIsReportedAlthoughPostgresCountsNoFailure(t *testing.T) {
 			v.At = v.At.Add(time.Minute)
 			_, server := slotmonitor.NewSeries(slotmonitor.Options{Limits: slotmonitor.Limits{WALLimit: 1}}).Add(v, nil)
 			got := int(cmp.Or(server.Archiver, &slotmonitor.Archiver{}).Retained) / segment
-			if got != segments || v.HidesArchiverStall() != (hidden && conn == plain) {
-				t.Errorf("%s, admin %t: %d segments are reported, want %d; hidden: %t", when, conn == admin, got, segments, v.HidesArchiverStall())
+			if got != segments || (server.ArchiverUnknown != "") != (hidden && conn == plain) {
+				t.Errorf("%s, admin %t: %d segments are reported, want %d; unknown: %q", when, conn == admin, got, segments, server.ArchiverUnknown)
 			}
 		}
 	}
@@ -101,5 +145,9 @@ func TestArchiverIsReportedAlthoughPostgresCountsNoFailure(t *testing.T) {
 	set(t, url, "archive_command", "exit 255")
 	writeSegments()
 	writeSegments()
-	want("the command exits with 255", waiting(), waiting(), false)
+	want("the command exits with 255", waiting(), 0, true)
+
+	// Marks that another program sets leave the statistics as they are.
+	testkit.Exec(t, url, `COPY (SELECT WHERE false) TO PROGRAM 'for f in pg_wal/archive_status/*.ready; do mv "$f" "${f%.ready}.done"; done'`)
+	want("another program has archived the segments", 0, 0, true)
 }

@@ -113,11 +113,18 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	all := f.retainedBySlot(v)
 	o := bridgestatus.MonitorOptions(f.config, nil)
 	_, server := slotmonitor.NewSeries(o).Add(v, nil)
+	if server.ArchiverUnknown != "" {
+		bridge, err := bridgestatus.Ask(ctx, f.config.HTTP.Listen)
+		if err == nil && bridge.Bridge.Source == f.config.Source.Name {
+			server.TakeArchiver(bridge.Server)
+		}
+	}
+
 	for _, other := range condition.OtherWAL(server, o.Limits) {
 		all = append(all, found(Warn, other.Reasons[0], step(Do, "%s", other.Hint)))
 	}
-	if v.HidesArchiverStall() {
-		const unseen = "whether WAL waits for the archiver: it has archived nothing since the server's start, and only pg_monitor may list the waiting segments"
+	if server.ArchiverUnknown != "" {
+		unseen := "whether archiving keeps up: " + server.ArchiverUnknown
 		all = append(all, couldNotCheck(unseen, nil, step(Do, "let an administrator grant pg_monitor to this role, or watch the server's disk")))
 	}
 	return all

@@ -52,6 +52,7 @@ func (j *Judge) Facts(c Check) condition.Facts {
 
 	if answer := j.preferActive(c.Answer); answer != nil {
 		f.Bridge, f.Uptime = &answer.Bridge, c.Answer.Uptime.Duration()
+		f.Server.TakeArchiver(answer.Server)
 		f.Tables = answer.Tables
 		f.Unsent = answer.Unsent
 		f.Consumers = answer.Consumers
