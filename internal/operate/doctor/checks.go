@@ -41,7 +41,7 @@ func serverChecks() []check {
 			checkWALLevel,
 		},
 		{
-			"postgres-capacity", "whether a replication slot and a walsender are free", "the bridge needs one of each; a second bridge that takes over needs another walsender",
+			"postgres-capacity", "whether a replication slot and enough walsenders are free", "the bridge needs one of each, and a second walsender to begin a first copy or a replay",
 			[]need{withSlot(), sql, server},
 			checkCapacity,
 		},

@@ -29,6 +29,7 @@ type database struct {
 	settings                      map[string]string
 	slots                         []pgcatalog.SlotRow
 	walsenders                    int
+	ownWalsenders                 int      // those of them that serve this source
 	standbys                      []string // application names of physical walsenders
 	slotsync                      bool     // a standby synchronizes slots
 	patroni                       bool     // it manages the server
@@ -147,11 +148,12 @@ func (f *Facts) readSlots(ctx context.Context) error {
 	}
 
 	// Only roles that may monitor see the state of other sessions' walsenders.
-	const senders = `SELECT count(*)::int, coalesce(array_agg(DISTINCT coalesce(application_name, '')::text) FILTER (WHERE pid NOT IN
+	const senders = `SELECT count(*)::int, count(*) FILTER (WHERE application_name = $1)::int,
+		coalesce(array_agg(DISTINCT coalesce(application_name, '')::text) FILTER (WHERE pid NOT IN
 		(SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active_pid IS NOT NULL)
 		AND coalesce(state, 'streaming') = 'streaming'), '{}'),
 		EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE '%slotsync worker') FROM pg_stat_replication`
-	return f.sql.QueryRow(ctx, senders).Scan(&d.walsenders, &d.standbys, &d.slotsync)
+	return f.sql.QueryRow(ctx, senders, slot.AppName(f.slot.Slot)).Scan(&d.walsenders, &d.ownWalsenders, &d.standbys, &d.slotsync)
 }
 
 func (f *Facts) readClock(ctx context.Context) {

@@ -206,37 +206,6 @@ func checkIdleTimeout(_ context.Context, f *Facts) []Finding {
 	return one(found(Warn, fmt.Sprintf("a slot is lost when it is inactive for %s seconds", value), f.setting("idle_replication_slot_timeout", "0", false)...))
 }
 
-func checkCapacity(_ context.Context, f *Facts) []Finding {
-	return []Finding{
-		f.room("max_replication_slots", len(f.database.slots), f.server.Slot != nil).of("slots"),
-		f.room("max_wal_senders", f.database.walsenders, f.server.Slot != nil && f.server.Slot.ActivePID != 0).of("walsenders"),
-	}
-}
-
-// room checks that one more slot or walsender fits. If the bridge already has its own, no other is needed.
-// setting is the name of the limit, and have says that the bridge has its own.
-func (f *Facts) room(setting string, used int, have bool) Finding {
-	limit, err := strconv.Atoi(f.database.settings[setting])
-	if err != nil {
-		return couldNotCheck(setting, err)
-	}
-
-	seen := fmt.Sprintf("%d of %d in use (%s)", used, limit, setting)
-	if used < limit || have {
-		return ok("%s", seen)
-	}
-
-	if setting == "max_replication_slots" {
-		for _, s := range f.database.slots {
-			if !s.Active {
-				seen += fmt.Sprintf("; slot %s is inactive", s.Name)
-			}
-		}
-	}
-	raise := f.setting(setting, strconv.Itoa(max(limit, 5)*2), true)
-	return found(Fail, seen, f.orPoll(raise...)...)
-}
-
 // checkStandbys looks for a slot of the same name on the standbys in postgres.url. Such a slot makes the settings on the primary look
 // wrong, so they are checked only if there is none.
 func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {

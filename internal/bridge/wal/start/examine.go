@@ -52,6 +52,19 @@ func Refusal(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publi
 	return err
 }
 
+// WillCopy reports whether the next start publishes rows from a snapshot, for which it needs a second walsender. If the slot is lost or
+// dropped, the next start is the replay of a recovery. It returns an error if the start would be refused.
+func WillCopy(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, srv *slot.Server, cp *publish.Checkpoint) (bool, error) {
+	lost := source.LostSlot(errors.Join(srv.Problems(src.Slot)...))
+	state, err := examiner(src, conn).readState(ctx, &findings{sql: sql, server: srv, stored: cp, lost: lost})
+	if err != nil {
+		return false, err
+	}
+	state.isReplay = true
+	mode, err := state.choose()
+	return mode.ReadsTables(), err
+}
+
 // HistoryError returns the error with which Run would end if checkpoint and server do not belong to one history, otherwise nil.
 func HistoryError(cp *publish.Checkpoint, srv *history.Server) error {
 	err := history.Compare(cp, srv)
