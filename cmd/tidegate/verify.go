@@ -131,6 +131,7 @@ func (f *verifyFlags) describe(v *verify.Verifier) {
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	f.polls = v.Source.Polls()
 	f.describe(v)
+	window.Unordered = f.unordered
 
 	r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 		if f.repair {

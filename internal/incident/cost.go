@@ -49,10 +49,11 @@ func (p *Plan) Losses(s *State) (losses, checks []Cost) {
 // isCheck reports whether a cost is only a precaution, with no sign of a loss.
 func (p *Plan) isCheck(s *State, c Cost) bool {
 	switch c.Kind {
-	case "mirrors", "done_before", "not_compared":
+	case "mirrors", "done_before", "excluded", "not_compared":
 		return true
 	case "not_examined":
-		return !s.lostRecords()
+		streamLost := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Table == c.Table && s.mayHaveLost(o.Stream) })
+		return !s.lostRecords() && !streamLost
 	case "foreign_events":
 		return c.Rows == 0
 	case "deleted":
@@ -87,7 +88,7 @@ func (p *Plan) count(s *State) {
 			p.loseOf("not_kept", o.Table, 0, "no published rows are kept in ", ", so the events that the incident has cost cannot be found or published")
 		case incident:
 			p.loseOf("deleted", o.Table, 0, "missing events whose rows were already deleted from ", ", if there are any; they cannot be counted")
-		case o.DoneBefore > 0 && !s.stream(o.Stream).Trimmed:
+		case o.DoneBefore > 0 && s.Counted && !s.stream(o.Stream).Trimmed:
 			p.loseOf("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from ", " are lost, and cannot be counted")
 		}
 		p.countLost(s, o)
@@ -124,19 +125,10 @@ func (p *Plan) count(s *State) {
 
 // countLost adds what a recovery cannot restore of an outbox, or does not examine.
 func (p *Plan) countLost(s *State, o *Outbox) {
-	st := s.stream(o.Stream)
 	if s.OnlyGap && o.Kept {
 		p.loseOf("not_compared", o.Table, 0, "not compared yet: the rows of ", " from before the gap. The last step compares them")
 	}
-	if n := o.Older; n > 0 {
-		p.loseOf("not_examined", o.Table, n, "not examined: ", fmt.Sprintf(", whose %s the stream may have removed. %s; --all publishes %s",
-			units.Agree(n, "message", "messages"), riskOfOlder(s, o), them(n)))
-	}
-	if n := o.DoneBefore; n > 0 && !st.Trimmed {
-		p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done before the first start, at %s. If that was no takeover, "+
-			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %s:ID publishes %s, from the row with that id on",
-			units.Rows(n), o.Table, units.Agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), o.Table, them(n))
-	}
+	p.countNotExamined(s, o)
 
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists %s",
@@ -147,7 +139,7 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 	}
 
 	if s.Dismiss && o.Doubtful > 0 {
-		p.loseOf("dismissed", o.Table, o.Doubtful, "dismissed: ", " that may never have been published")
+		p.loseOf("dismissed", o.Table, o.Doubtful, "dismissed: ", " that may never have been published; --all can still publish "+them(o.Doubtful))
 	}
 	if s.Dismiss && o.Unproven > 0 {
 		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete %s",
@@ -158,10 +150,45 @@ func (p *Plan) countLost(s *State, o *Outbox) {
 	}
 }
 
+// countNotExamined adds the rows of an outbox that the comparison has not judged. If their stream has lost messages, any of them may have had
+// one, so each kind is counted, with the way to publish it.
+func (p *Plan) countNotExamined(s *State, o *Outbox) {
+	streamLost := s.mayHaveLost(o.Stream)
+	if n := o.Older; n > 0 && s.Phase == FirstStart {
+		p.loseOf("not_examined", o.Table, n, "not examined: ", fmt.Sprintf(", which slot.snapshot: skip may leave out. If the unfinished first start has "+
+			"copied %[1]s, the stream may have lost %[1]s; after tidegate run, tidegate recover --yes --all publishes %[1]s", them(n)))
+	} else if n > 0 {
+		p.loseOf("not_examined", o.Table, n, "not examined: ", fmt.Sprintf(", whose %s the stream may have removed. %s; --all publishes %s",
+			units.Agree(n, "message", "messages"), riskOfOlder(s, o), them(n)))
+	}
+
+	if n := o.DoneBefore; n > 0 && s.Counted && (streamLost || !s.stream(o.Stream).Trimmed) {
+		ifOurs := "If that was no takeover, but a restart after NATS had lost its data"
+		if streamLost {
+			ifOurs = "If tidegate has published " + them(n) + ", and the stream has lost " + units.Agree(n, "its message", "their messages")
+		}
+		command := "tidegate verify --repair --from-id " + o.Table + ":ID"
+		if o.Unordered {
+			command += " --unordered"
+		}
+		p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done before the first start, at %s. "+
+			"%s, %s publishes %s, from the row with that id on",
+			units.Rows(n), o.Table, units.Agree(n, "was", "were"), o.TakenOver.UTC().Format(time.RFC3339), ifOurs, command, them(n))
+	}
+
+	if n := o.Excluded; n > 0 && streamLost {
+		p.loseOf("excluded", o.Table, n, "not examined: ", fmt.Sprintf(" that outboxes[].only or outboxes[].published leaves out. "+
+			"If tidegate published %[1]s before a change of a key or a value, undo that change; --all then publishes %[1]s", them(n)))
+	}
+}
+
 // riskOfOlder says how likely it is that the rows which were not examined are lost.
 func riskOfOlder(s *State, o *Outbox) string {
 	n := o.Older
 	risk := "No known incident concerns " + them(n)
+	if s.mayHaveLost(o.Stream) {
+		risk = "The incident may have cost " + units.Agree(n, "that message", "those messages") + " too"
+	}
 	if s.lostRecords() {
 		risk = units.Agree(n, "It", "Some") + " may never have been published, because the records of that are lost"
 	}

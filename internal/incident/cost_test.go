@@ -20,6 +20,37 @@ func TestChangesOfTablesMayArriveTwiceAfterNATSWasRestored(t *testing.T) {
 	}
 }
 
+// A purge leaves a stream that looks trimmed. Every row that is not judged may have had one of its messages.
+func TestAfterALossEveryRowThatIsLeftOutIsCounted(t *testing.T) {
+	for name, test := range map[string]struct {
+		stream         Stream
+		losses, checks string
+	}{
+		"purged":       {Stream{Trimmed: true, Emptied: true}, "not_examined 1", "done_before 2 excluded 3"},
+		"in a gap":     {Stream{Trimmed: true, InDoubt: true}, "not_examined 1", "done_before 2 excluded 3"},
+		"deleted":      {Stream{Missing: true}, "not_examined 1", "done_before 2 excluded 3"},
+		"only trimmed": {Stream{Trimmed: true}, "", "not_examined 1"},
+	} {
+		test.stream.Name = "S"
+		s := &State{
+			Slot: Held, Counted: true, Streams: []Stream{test.stream},
+			Outboxes: []Outbox{{Table: "t", Stream: "S", Kept: true, Older: 1, DoneBefore: 2, Excluded: 3}},
+		}
+		counted := func(costs []Cost) string {
+			var words []string
+			for _, c := range costs {
+				if c.Rows > 0 {
+					words = append(words, fmt.Sprint(c.Kind, " ", c.Rows))
+				}
+			}
+			return strings.Join(words, " ")
+		}
+		if losses, checks := Make(s).Losses(s); counted(losses) != test.losses || counted(checks) != test.checks {
+			t.Errorf("%s: the losses are %q, and the checks %q", name, counted(losses), counted(checks))
+		}
+	}
+}
+
 // The cases reach each sentence that follows a count.
 func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
 	pluralWord := regexp.MustCompile(`(?i)\b(they|them|their|these|those|some|were|stay|rows|messages|events|ids)\b`)
@@ -29,11 +60,13 @@ func TestOneRowIsSpokenOfInTheSingular(t *testing.T) {
 		stream Stream
 		outbox Outbox
 	}{
-		"skipped by the first start": {state: State{Unused: true}, outbox: Outbox{Older: 1}},
+		"skipped by the first start": {state: State{Unused: true}, outbox: Outbox{Older: 1, DoneBefore: 1}},
 		"older":                      {outbox: Outbox{Older: 1, UnknownAge: true}, stream: Stream{FirstAt: time.Unix(1, 0)}},
 		"older, without records":     {state: State{Divergences: lostRecords}, outbox: Outbox{Older: 1}},
 		"older, and suspect":         {outbox: Outbox{Older: 1, LossEvidence: "of evidence"}},
 		"done before":                {outbox: Outbox{DoneBefore: 1}},
+		"left out after a loss":      {outbox: Outbox{Older: 1, DoneBefore: 1, Excluded: 1}, stream: Stream{Emptied: true}},
+		"half copied":                {state: State{Phase: FirstStart}, outbox: Outbox{Older: 1}},
 		"without a row":              {outbox: Outbox{Extra: 1}},
 		"undone":                     {state: State{ForeignEvents: 1}},
 		"dismissed":                  {state: State{Dismiss: true}, outbox: Outbox{Doubtful: 1, Unproven: 1}},

@@ -61,6 +61,10 @@ func Make(s *State) *Plan {
 				p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, which slot.snapshot: skip leaves out. "+
 					"If this source has run before, and has lost both its slot and its NATS, --all publishes %s", units.Rows(o.Older), o.Table, them(o.Older))
 			}
+			if n := o.DoneBefore; n > 0 {
+				p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done. If tidegate has published %[4]s, "+
+					"and has lost both its slot and its NATS, --all publishes %[4]s", units.Rows(n), o.Table, units.Agree(n, "is", "are"), them(n))
+			}
 		}
 		return p
 	}

@@ -150,9 +150,12 @@ type Outbox struct {
 	DeletedText string
 	// Extra counts the messages without a row.
 	Extra int64
-	// DoneBefore counts the rows that were marked as done before the first start, which was at TakenOver.
+	// DoneBefore counts the rows that were marked as done before the first start, which was at TakenOver. Unless State.Counted is set, that
+	// start is still to come.
 	DoneBefore int64
 	TakenOver  time.Time
+	// Excluded counts the rows that outboxes[].only or outboxes[].published leaves out now.
+	Excluded int64
 	// Settles means that rows which count as unsent or unproven were found in the stream. A repair records that.
 	Settles bool
 }
@@ -219,13 +222,17 @@ func (s *State) stream(name string) Stream {
 
 // isIntact reports whether the checkpoint and the comparison both show that a stream has kept its messages. Polling has no checkpoint.
 func (s *State) isIntact(name string) bool {
-	st := s.stream(name)
-	examined := s.Slot != Polled && s.Counted && st.Name != ""
+	examined := s.Slot != Polled && s.Counted && s.stream(name).Name != ""
+	lacksRows := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Stream == name && o.Missing+o.Doubtful > 0 })
+	return examined && !s.mayHaveLost(name) && !lacksRows
+}
+
+// mayHaveLost reports whether an incident or the open gap says that a stream has lost messages, or may have.
+func (s *State) mayHaveLost(name string) bool {
 	// Emptied is not set for a loss whose time is unknown, but each such divergence names its stream.
 	named := slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Stream == name })
-	mayHaveLost := named || st.lostMessages() || st.InDoubt
-	lacksRows := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Stream == name && o.Missing+o.Doubtful > 0 })
-	return examined && !mayHaveLost && !lacksRows
+	st := s.stream(name)
+	return named || st.lostMessages() || st.InDoubt
 }
 
 func (s *State) needsAccept() bool {

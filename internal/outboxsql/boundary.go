@@ -23,9 +23,6 @@ type Boundary struct {
 	Skipped Skipped             `json:"skipped,omitzero"`
 	// BeforeStart holds the rows that Skipped counts, and its Until is always set. It stays when they are dismissed.
 	BeforeStart RowSet `json:"before_start,omitzero"`
-	// NeverSentBelow is a transaction id below which the rows of BeforeStart have never had a message, or 0 if nothing proves that. That set
-	// is read after the slot was created, so it may also have rows that the slot sends.
-	NeverSentBelow uint64 `json:"never_sent_below,omitempty"`
 	// Left is how far the slot had come when the outbox was taken out of the configuration.
 	Left Moment `json:"left,omitzero"`
 
@@ -179,24 +176,6 @@ func (t *Table) BeforeStart(b Boundary) string {
 		started = started.Add(24 * time.Hour)
 	}
 	return And(t.In(rows), "("+t.Created(">", started)+") IS NOT TRUE")
-}
-
-// NeverSent returns the condition for the skipped rows that are proven to have never had a message.
-func (t *Table) NeverSent(b Boundary) string {
-	if b.NeverSentBelow == 0 {
-		return "false"
-	}
-	return And(t.BeforeStart(b), fmt.Sprint(RowXID, " < ", b.NeverSentBelow))
-}
-
-// SlotFloor returns a transaction id below which a slot sends no transaction, or 0 if there is no such slot.
-func SlotFloor(ctx context.Context, q Querier, slot string) (xid uint64, err error) {
-	const extended = NextXID + " - ((" + NextXID + " - catalog_xmin::text::bigint) & 4294967295)"
-	const query = "SELECT coalesce((SELECT greatest(" + extended + ", 0) FROM pg_replication_slots WHERE slot_name = $1), 0)"
-	if err := q.QueryRow(ctx, query, slot).Scan(&xid); err != nil {
-		return 0, fmt.Errorf("read catalog_xmin of slot %s: %w", slot, err)
-	}
-	return xid, nil
 }
 
 // PendingIn returns the condition for the pending rows of a set.

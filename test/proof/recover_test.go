@@ -25,16 +25,21 @@ import (
 
 // flags are those of tidegate recover.
 type flags struct {
-	dismiss, onlyPlan bool
+	dismiss, all, onlyPlan bool
+	// progress may be nil.
+	progress func(missing.Progress)
 	// afterReplay is SQL that the application runs between the replay and the last comparison.
 	afterReplay string
 }
 
 func (s *scene) plan(f flags) *recovery.Recovery {
 	s.Helper()
+	if f.progress == nil {
+		f.progress = func(missing.Progress) {}
+	}
 	r, err := recovery.Read(s.Context(), s.config(), s.log(), recovery.Options{
-		Dismiss: f.dismiss, OnlyPlan: f.onlyPlan, Timeout: testkit.Patience(timeout),
-		Progress: func(missing.Progress) {}, OnPlan: func() {},
+		Dismiss: f.dismiss, All: f.all, OnlyPlan: f.onlyPlan, Timeout: testkit.Patience(timeout),
+		Progress: f.progress, OnPlan: func() {},
 		OnDone: func(step incident.Step, _ *recovery.Result) {
 			if step.Action == incident.Replay && f.afterReplay != "" {
 				s.exec(f.afterReplay)

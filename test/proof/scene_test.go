@@ -55,7 +55,7 @@ type scene struct {
 	js   jetstream.JetStream
 	conn *publish.Conn
 	// These are parts of the configuration.
-	outboxes, tables string
+	outboxes, tables, snapshot string
 	// stored holds the ids of the rows that the stream has stored up to the sequence readUpTo, and that no check has taken yet.
 	stored   []string
 	readUpTo uint64
@@ -64,7 +64,7 @@ type scene struct {
 // newScene starts the servers, and runs SQL that creates the outbox.
 func newScene(t *testing.T, kind, setup string) *scene {
 	t.Helper()
-	s := &scene{T: t, kind: kind, pg: testkit.Postgres(t), nats: testkit.NATS(t), outboxes: fmt.Sprintf(outboxOf, "outbox")}
+	s := &scene{T: t, kind: kind, pg: testkit.Postgres(t), nats: testkit.NATS(t), outboxes: fmt.Sprintf(outboxOf, "outbox"), snapshot: "publish"}
 	s.url = s.pg.URL("postgres")
 	s.exec(setup)
 	s.js = s.nats.JetStream(t)
@@ -112,7 +112,7 @@ tables: [%s]
 retention: {keep: 1h, batch: 2}
 `, s.kind, s.url, s.nats.URL(), s.outboxes, s.tables)
 	if s.kind == withSlot {
-		text += "slot: {snapshot: publish, verify_interval: 1h}"
+		text += "slot: {snapshot: " + s.snapshot + ", verify_interval: 1h}"
 	}
 	return inprocess.Load(s.T, text, nil)
 }

@@ -3,7 +3,6 @@ package records
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -21,6 +20,8 @@ func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 	return kvrecord.Record[outboxsql.Boundary]{
 		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
 		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
+		// Release 0.11.0 takes this field for proof that skipped rows have never had a message, and then does not restore them.
+		Retired: "never_sent_below",
 	}
 }
 
@@ -74,22 +75,15 @@ func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 	return errorpolicy.FromNATS(err)
 }
 
-// ForgetNeverSent withdraws the proof that the rows which the first start has skipped have never had a message, if a comparison of a
-// window has found rows to publish that may be among them. It is called before they are published.
-func (s Store) ForgetNeverSent(ctx context.Context, w missing.Window, found *missing.Found) error {
-	if !w.Bounded() { // only a window with a start of its own selects skipped rows
+// DropRetiredFields rewrites the boundaries that still have a retired field. A start does that too. A repair calls it before it publishes,
+// because the running bridge may be of a release that believes the field.
+func (s Store) DropRetiredFields(ctx context.Context) error {
+	if s.source.Polls() {
 		return nil
 	}
-	for i := range found.Tables {
-		if found.Tables[i].Missing == 0 || !found.HasNeverSent(i) {
-			continue
-		}
-		err := s.boundary(found.Tables[i].Table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
-			b.NeverSentBelow = 0
-			return b
-		})
-		if err != nil {
-			return errorpolicy.FromNATS(err)
+	for _, o := range s.source.Kept() {
+		if err := s.ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary { return b }); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -61,7 +61,7 @@ func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
 			b.Unproven = sets[0]
-			b.Skipped, b.NeverSentBelow = outboxsql.Skipped{}, 0
+			b.Skipped = outboxsql.Skipped{}
 			// After a restore, transaction ids are used again.
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
 			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)

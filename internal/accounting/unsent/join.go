@@ -116,11 +116,6 @@ func (r *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outbo
 	}
 	b.BeforeStart = sets[0]
 	b.BeforeStart.Until = now.Until
-	if !sets[0].IsZero() {
-		if b.NeverSentBelow, err = outboxsql.SlotFloor(ctx, r.SQL, r.Source.Slot.Slot); err != nil {
-			return err
-		}
-	}
 
 	b.Skipped, err = r.countSkipped(ctx, t)
 	return err

@@ -60,7 +60,7 @@ func TestARestoreLeavesNoRecordOfTheUndoneTransactions(t *testing.T) {
 	undone := outboxsql.RowSet{XID: 1 << 30}
 	s.editBoundary(func(b *outboxsql.Boundary) {
 		b.Withheld, b.AddedOutbox = undone, undone
-		b.BeforeStart, b.NeverSentBelow = undone, undone.XID
+		b.BeforeStart = undone
 	})
 	s.must(s.records().Watch(t.Context(), "public.outbox", records.Watched{IDs: []string{"undone"}}))
 
@@ -70,9 +70,6 @@ func TestARestoreLeavesNoRecordOfTheUndoneTransactions(t *testing.T) {
 		if set.XID == 0 || set.XID >= undone.XID {
 			t.Errorf("the boundary is %+v, want the present transaction ids", b)
 		}
-	}
-	if b.NeverSentBelow != 0 {
-		t.Error("skipped rows still count as never sent")
 	}
 	s.wantCount("")
 }

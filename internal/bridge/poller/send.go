@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
@@ -234,7 +235,8 @@ func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 		p.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 		p.publisher.Again(d.Row, now)
 	default:
-		p.res.Log.Warn("row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
+		// A command shows this wait as its progress, and not once for each row.
+		p.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
 		p.remove(d.Row)
 	}

@@ -70,7 +70,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
 		return nil, err
 	}
-	p, err := v.publisher(ctx, publisherOptions{atOnce: true})
+	p, err := v.publisher(ctx, publisherOptions{atOnce: true, progress: o.Progress})
 	if err != nil {
 		return nil, err
 	}

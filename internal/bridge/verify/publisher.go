@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
@@ -20,6 +21,7 @@ import (
 // requested is published even if the command is killed.
 type publisher struct {
 	verifier *Verifier
+	progress func(missing.Progress) // may be nil
 	conn     *pgx.Conn
 	last     *parking.Asked // the latest request, which may be an earlier command's
 	own      *ownBridge     // nil unless this process runs a bridge
@@ -38,12 +40,14 @@ type publisherOptions struct {
 	atOnce bool
 	// check is called before anything is written. It may be nil.
 	check func(*pgx.Conn) error
+	// progress is told what the command waits for. It may be nil.
+	progress func(missing.Progress)
 }
 
 // publisher returns a publisher, after the requests of an earlier command are done. It may start a bridge in this process. The caller closes
 // the publisher. Errors are *exitcode.Error.
 func (v *Verifier) publisher(ctx context.Context, o publisherOptions) (*publisher, error) {
-	p := &publisher{verifier: v, holder: holderWatch{atOnce: o.atOnce}}
+	p := &publisher{verifier: v, progress: o.progress, holder: holderWatch{atOnce: o.atOnce}}
 	err := p.connect(ctx, o.check)
 	if err == nil {
 		err = p.takeTurn(ctx)
@@ -89,7 +93,7 @@ func (p *publisher) takeTurn(ctx context.Context) (err error) {
 	if err := p.ensureBridge(ctx); err != nil {
 		return err
 	}
-	if err := p.finishLast(ctx, func() {}); err != nil {
+	if err := p.finishLast(ctx, func() { p.show("waiting for the rows of an earlier command") }); err != nil {
 		return err
 	}
 	return p.waitForEarlier(ctx)
@@ -155,16 +159,30 @@ func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error
 	return p.holder.absent(srv.Slot, now), nil
 }
 
-// finishLast returns when a bridge has finished the last request. If no bridge is running, it starts one in this process. It calls onProgress meanwhile.
+// finishLast returns when a bridge has finished the last request. If no bridge is running, it starts one in this process. It calls onProgress
+// meanwhile, except while it shows a wait for the duplicate window.
 func (p *publisher) finishLast(ctx context.Context, onProgress func()) error {
 	p.silentSince = time.Time{}
+	began := time.Now()
+	movedAt, finished := began, p.last.Finished
+	onAnswer := func() {
+		if p.last.Finished != finished { // a poller also answers after an attempt that has stored nothing
+			movedAt, finished = time.Now(), p.last.Finished
+			onProgress()
+		}
+	}
+
 	for !p.last.Done {
 		if err := p.ensureBridge(ctx); err != nil {
 			return err
 		}
 
+		if time.Since(movedAt) < stalledAfter || !p.showDuplicateWindow(ctx, began) {
+			onProgress()
+		}
+
 		turn, cancel := context.WithTimeout(ctx, bridgeCheckEvery)
-		err := p.last.Wait(turn, onProgress)
+		err := p.last.Wait(turn, onAnswer)
 		cancel()
 		turnIsOver := errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil
 		if err != nil && !turnIsOver {
@@ -172,4 +190,10 @@ func (p *publisher) finishLast(ctx context.Context, onProgress func()) error {
 		}
 	}
 	return nil
+}
+
+func (p *publisher) show(doing string) {
+	if p.progress != nil {
+		p.progress(missing.Progress{Doing: doing})
+	}
 }

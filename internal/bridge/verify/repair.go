@@ -56,7 +56,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	}
 
 	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) }
-	p, err := v.publisher(ctx, publisherOptions{check: check})
+	p, err := v.publisher(ctx, publisherOptions{check: check, progress: o.Progress})
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 		return r, nil
 	}
 
-	if err := v.store().ForgetNeverSent(ctx, o.Window, r.Before); err != nil {
+	if err := v.store().DropRetiredFields(ctx); err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Before.Close())
 	}
 

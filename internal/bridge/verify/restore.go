@@ -11,7 +11,7 @@ import (
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
 // again by the time of the second comparison. After a replay, which has published them, it only compares. Errors are *exitcode.Error.
 func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) (r *Repaired, err error) {
-	p, err := v.publisher(ctx, publisherOptions{atOnce: true})
+	p, err := v.publisher(ctx, publisherOptions{atOnce: true, progress: o.Progress})
 	if err != nil {
 		return nil, err
 	}

@@ -24,14 +24,6 @@ func (r rowsAtRisk) with(possible string) rowsAtRisk {
 	return r
 }
 
-// without returns r except some rows.
-func (r rowsAtRisk) without(rows string) rowsAtRisk {
-	if rows != "false" {
-		r.possible, r.certain = all(r.possible, not(rows)), all(r.certain, not(rows))
-	}
-	return r
-}
-
 // Rows returns the condition for the rows of a table that the gap may concern, and for those that it certainly does.
 func (g *Gap) Rows(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, stream string) (doubtful, certain string, err error) {
 	var next uint64

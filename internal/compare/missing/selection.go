@@ -125,21 +125,12 @@ func (f *facts) rowsAtRisk() rowsAtRisk {
 	w := f.request.window
 	rows := rowsAtRisk{possible: "false", certain: "false"}
 	if f.request.gap != nil && w.IsOpenEnded() {
-		rows = f.request.gap.rowsOf(f.sql, f.Stream.Name, f.snapshot.nextXID, f.ahead).without(f.neverLostRows())
+		rows = f.request.gap.rowsOf(f.sql, f.Stream.Name, f.snapshot.nextXID, f.ahead)
 	}
 	if w.Recovery || (!f.Replay && w.IsUnrestricted()) {
 		rows = rows.with(f.boundaryRows(rowstate.NotSent))
 	}
 	return rows
-}
-
-// neverLostRows returns the condition for the rows whose messages the stream cannot have lost, although their dates suggest it: the first
-// start has skipped them. A Whole loss is meant to restore rows of any age.
-func (f *facts) neverLostRows() string {
-	if loss, lost := f.request.gap.Losses[f.Stream.Name]; !lost || loss.Whole {
-		return "false"
-	}
-	return f.sql.NeverSent(f.Boundary)
 }
 
 // boundaryRows returns the condition for the rows that the stored boundary puts into a class. Polling has no boundary.

@@ -111,8 +111,6 @@ func TestSelection(t *testing.T) {
 				f.Boundary.BeforeStart = outboxsql.RowSet{XID: o.xid[4], Column: column, UpTo: upTo, Until: hour(3.5)}
 			}
 		}
-		neverSent    = func(f *facts) { f.Boundary.NeverSentBelow = o.xid[4] }
-		slotSent2    = func(f *facts) { f.Boundary.NeverSentBelow = o.xid[2] }
 		skippedAt    = func(f *facts) { f.Boundary.Skipped.At = hour(3.5) }
 		olderThan2   = func(f *facts) { f.stream.FirstAt = hour(0) }
 		accepted     = func(f *facts) { f.Accepted = hour(3.5) }
@@ -178,9 +176,7 @@ func TestSelection(t *testing.T) {
 		{"- -d ---- d edxe", "a transaction from before the cut is not provably new", given{onlyGap, gap, lateCut}},
 
 		{"t dd ddde e e.xe", "the rows after a stream's loss are expected, and those of the day before doubtful", given{recovery, expired, lossIn("OUT", false)}},
-		{"t .e eeee e e.xe", "a skipped row was not lost, unless an update hides the proof", given{recovery, yes, expired, lossIn("OUT", false), skip, skipped, neverSent}},
-		{"t dd ddde e e.xe", "the slot may have sent a row that counts as skipped", given{recovery, expired, lossIn("OUT", false), skip, skipped, slotSent2}},
-		{"t dd ddde e e.xe", "a release without that proof leaves them in doubt", given{recovery, expired, lossIn("OUT", false), skip, skipped}},
+		{"t dd ddde e e.xe", "also skipped ones, which may have had a message", given{recovery, expired, lossIn("OUT", false), skip, skipped}},
 		{"t dd ddde e edxe", "a whole loss concerns rows of any age", given{recovery, expired, lossIn("OUT", true)}},
 		{"t .. .... . ..x.", "the loss of another stream concerns none", given{recovery, expired, lossIn("OTHER", true)}},
 		{"t .d .... . edx.", "a gap ends before the transaction at its ceiling", given{recovery, gap, ended, expired}},

@@ -34,9 +34,6 @@ func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []out
 	return all, nil
 }
 
-// HasNeverSent reports whether the boundary of the i-th table proves that skipped rows have never had a message.
-func (f *Found) HasNeverSent(i int) bool { return f.sides[i].Boundary.NeverSentBelow != 0 }
-
 // lacking describes the unproven rows that have no message.
 type lacking struct {
 	// ids holds their ids. It ends at mostLacking + 1, which shows that there are too many.

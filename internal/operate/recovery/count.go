@@ -98,7 +98,7 @@ func copyCounts(out *incident.Outbox, c *missing.Counts) {
 	out.Older = c.NotExamined
 	out.Pending = c.Unpublished + c.Parked
 	out.Unsent, out.Unproven = c.Unsent, c.Unproven
-	out.DoneBefore = c.DoneBefore
+	out.DoneBefore, out.Excluded = c.DoneBefore, c.Excluded
 	out.UnknownAge, out.LossEvidence = c.UnknownAge > 0, c.Suspect
 	out.Marked, out.Redated = c.Marked, c.Redated
 	out.OlderDoubtful = c.OlderDoubtful

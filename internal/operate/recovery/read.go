@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -159,8 +160,12 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 }
 
 // staysUnused reports whether a source still counts as unused once its outboxes are read. Without any trace of the source, pending rows are the
-// only sign that it may have lost both its slot and its NATS. slot.snapshot: skip explains such rows, unless the operator asks for all.
+// only sign that it may have lost both its slot and its NATS. slot.snapshot: skip explains such rows, and an old relay the marked ones,
+// unless the operator asks for all.
 func staysUnused(s *incident.State, snapshot string) bool {
+	if s.All && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.DoneBefore > 0 }) {
+		return false
+	}
 	hasPendingRows := slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 })
 	skipsThem := snapshot == "skip" && !s.All
 	return s.Unused && (!hasPendingRows || skipsThem)
@@ -183,7 +188,8 @@ func (r *Recovery) comparison(doubtful bool) verify.Options {
 }
 
 // readOutboxes adds the outboxes, and the grants that the role lacks to read them. A bridge with a slot can run without those. For an unused
-// source, Older gets the number of pending rows, from which readOnce decides whether it is really unused.
+// source, Older gets the number of pending rows, from which readOnce decides whether it is really unused. So it does if an unfinished
+// first start will skip those rows: it may have begun to copy them, and nothing is compared before it ends.
 func (r *Recovery) readOutboxes(ctx context.Context) error {
 	sql, err := r.verifier.Source.ConnectSQL(ctx, "recover")
 	if err != nil {
@@ -204,8 +210,9 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 			}
 		}
 		mayHaveLostAll := r.State.Unused && r.State.Phase != incident.FirstStart
-		if out.Kept && mayHaveLostAll && len(r.State.Grants) == 0 {
-			if out.Older, err = countPending(ctx, sql, o); err != nil {
+		skipsRest := !r.State.Unused && r.State.Phase == incident.FirstStart && r.verifier.Source.Config.Slot.Snapshot == "skip"
+		if out.Kept && (mayHaveLostAll || skipsRest) && len(r.State.Grants) == 0 {
+			if out.Older, out.DoneBefore, err = countPendingAndDone(ctx, sql, o); err != nil {
 				return err
 			}
 		}
@@ -229,13 +236,18 @@ func (r *Recovery) readLost(ctx context.Context) error {
 	return err
 }
 
-// countPending counts the rows that are not marked as published. It returns 0 if the table is missing or does not fit.
-func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, error) {
+// countPendingAndDone counts the rows that are not marked as published, and those that are. Both are 0 if the table is missing or does not fit.
+func countPendingAndDone(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (pending, done int64, err error) {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+t.Unpublished())
+	count := "SELECT count(*)" + t.From() + " WHERE "
+	if pending, err = source.CountAll(ctx, sql, count+t.Unpublished()); err != nil || t.MarkColumn() == "" {
+		return pending, 0, err
+	}
+	done, err = source.CountAll(ctx, sql, count+outboxsql.And(t.Ours(), t.NotPending()))
+	return pending, done, err
 }
 
 // readColumns notes whether an outbox lacks a column for the order of its rows, and whether its message ids can be reused.

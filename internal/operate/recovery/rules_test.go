@@ -38,20 +38,22 @@ func TestOnlyTheServersRefusalToDecodeShowsAStuckSlot(t *testing.T) {
 
 func TestPendingRowsOfASourceWithoutATraceAreRecoveredUnlessTheyAreSkipped(t *testing.T) {
 	for _, c := range []struct {
-		unused, all bool
-		pending     int64
-		snapshot    string
-		want        bool
+		unused, all   bool
+		pending, done int64
+		snapshot      string
+		want          bool
 	}{
 		{unused: true, snapshot: "publish", all: true, want: true},
 		{unused: true, snapshot: "skip", pending: 1, want: true},
 		{unused: true, snapshot: "skip", pending: 1, all: true},
 		{unused: true, snapshot: "publish", pending: 1},
 		{unused: true, pending: 1},
+		{unused: true, done: 1, want: true},
+		{unused: true, done: 1, all: true},
 		{snapshot: "skip", pending: 1},
 		{},
 	} {
-		s := &incident.State{Unused: c.unused, All: c.all, Outboxes: []incident.Outbox{{}, {Older: c.pending}}}
+		s := &incident.State{Unused: c.unused, All: c.all, Outboxes: []incident.Outbox{{}, {Older: c.pending, DoneBefore: c.done}}}
 		if got := staysUnused(s, c.snapshot); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
@@ -62,11 +64,11 @@ func TestEachCountOfAComparisonReachesThePlan(t *testing.T) {
 	var got incident.Outbox
 	copyCounts(&got, &missing.Counts{
 		Missing: 1, Extra: 2, LeftOut: 3, NotExamined: 4, Unsent: 5, Unproven: 6, DoneBefore: 7, Marked: 8, Redated: 9, OlderDoubtful: 10,
-		Older: 11, Unpublished: 20, Parked: 30, UnknownAge: 1, Suspect: "why",
+		Older: 11, Excluded: 12, Unpublished: 20, Parked: 30, UnknownAge: 1, Suspect: "why",
 	})
 	want := incident.Outbox{
 		Missing: 1, Extra: 2, Doubtful: 3, Older: 4, Unsent: 5, Unproven: 6, DoneBefore: 7, Marked: 8, Redated: 9, OlderDoubtful: 10,
-		Pending: 50, UnknownAge: true, LossEvidence: "why",
+		Excluded: 12, Pending: 50, UnknownAge: true, LossEvidence: "why",
 	}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -95,10 +95,6 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			}
 		}
 
-		if err := records.Of(s.Resources.Source, s.Resources.Conn).ForgetNeverSent(ctx, r.Window, found); err != nil {
-			return err
-		}
-
 		s.Log.Info("rows missing from the streams", "rows", result.Missing, "not_examined", result.NotExamined)
 		for i := range found.Tables {
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "events of the gap are lost if their rows were already deleted; they cannot be counted",
