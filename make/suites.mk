@@ -103,8 +103,9 @@ verify-large: servers ## verify two million rows with planted faults, and print 
 incidents: programs ## cause every incident in docs/incidents, and follow its guide
 	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all $(GOTEST) -timeout 45m -parallel 8 -v $(FLAGS) ./test/incidents
 
-recoveries: programs ## cause every pair of incidents beside supervised bridges, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost AT_ONCE=10); logs of failures go to bin/recoveries
-	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
+recoveries: programs ## cause every pair of incidents beside supervised bridges, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost AT_ONCE=10 PROGRAM=path; ONLY=past- SEEDS=20 UPGRADE_FROM=path for the drawn pasts); logs of failures go to bin/recoveries
+	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) SEEDS=$(SEEDS) PROGRAM=$(abspath $(PROGRAM)) UPGRADE_FROM=$(abspath $(UPGRADE_FROM)) \
+		LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel $(or $(AT_ONCE),10) -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
 
 together: programs ## let replicas and commands meet at one source, with one held at a drawn request (SEEDS=200 SEED=1 AT_ONCE=8 PROGRAM=path); logs of failures go to bin/together

@@ -35,6 +35,16 @@ type plan struct {
 	Published   int
 }
 
+// has reports whether the plan has a step of a kind.
+func (p *plan) has(kind string) bool {
+	for _, step := range p.Steps {
+		if step.Kind == kind {
+			return true
+		}
+	}
+	return false
+}
+
 // waitsToCount reports whether the plan says that it can count rows only after another process has ended.
 func (p *plan) waitsToCount() bool {
 	waits := len(p.Steps) > 0 && p.Steps[0].Kind == "wait"

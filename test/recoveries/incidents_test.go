@@ -43,6 +43,8 @@ const (
 	checkpoint  = "checkpoint"
 	messages    = "messages"
 
+	streamPurged       = "stream-purged"
+	streamDeleted      = "stream-deleted"
 	streamRestored     = "stream-restored"
 	streamExpired      = "stream-expired"
 	parkedDeleted      = "parked-deleted"
@@ -62,8 +64,8 @@ var slotLoss = incident{name: "slot-lost", cause: loseSlot, meets: down, concern
 var incidents = []incident{
 	slotLoss,
 	{name: "slot-dropped", cause: dropSlot, meets: stillOrDown, concerns: slot, removes: true},
-	{name: "stream-purged", cause: purgeStream, meets: stillOrDown, concerns: messages},
-	{name: "stream-deleted", cause: deleteStream, meets: stillOrDown, concerns: messages, removes: true},
+	{name: streamPurged, cause: purgeStream, meets: stillOrDown, concerns: messages},
+	{name: streamDeleted, cause: deleteStream, meets: stillOrDown, concerns: messages, removes: true},
 	{name: streamRestored, cause: restoreStream, meets: stillOrDown, concerns: messages},
 	{name: streamExpired, cause: expireStream, meets: []condition{stopped}, concerns: messages}, // a message may repeat if it expires after a kill
 	{name: "checkpoint-deleted", cause: deleteCheckpoint, meets: stillOrDown, concerns: checkpoint},

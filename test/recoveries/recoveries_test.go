@@ -4,12 +4,10 @@
 package recoveries_test
 
 import (
-	"cmp"
 	"hash/fnv"
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -35,10 +33,7 @@ var few = []string{
 func TestEveryHistoryIsRecovered(t *testing.T) {
 	seed, all := uint64(1), os.Getenv(allEnv) != ""
 	if all {
-		var err error
-		if seed, err = strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64); err != nil {
-			t.Fatalf("SEED: %v", err)
-		}
+		seed = setting(t, "SEED", 1)
 	}
 	chosen := histories()
 	if !all {

@@ -125,6 +125,9 @@ nats: {url: "{{.NATS}}"}
 streams: [{name: OUTBOX, duplicate_window: %s}]
 outboxes: [%s]
 %s`, duplicateWindow, outboxes, tables+s.slotKeys())}
+	if path := os.Getenv("PROGRAM"); path != "" {
+		o.Program = testkit.ProgramAt(s, path)
+	}
 	if s.overtaken {
 		o.NATS = []testkit.NATSOption{testkit.NATSMaxRequestBatch(readBatch)}
 		o.Through = s.throughLimit

@@ -16,7 +16,7 @@ import (
 var switches = []string{
 	"MAKEFLAGS", "MAKELEVEL", "MFLAGS",
 	"EXCEPT", "FLAGS", "FORM", "FUZZTIME", "HISTORIES", "LEAST", "ONLY", "PART", "PROGRAM", "RATE",
-	"ROUNDS", "ROWS", "SEED", "SEEDS", "SOAK", "STEPS", "SYNC",
+	"ROUNDS", "ROWS", "SEED", "SEEDS", "SOAK", "STEPS", "SYNC", "UPGRADE_FROM",
 }
 
 // stopTimeout is how long an interrupted piece may take to end.
