@@ -44,7 +44,7 @@ const (
 
 // membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
 // a time, which only its file shows. A partition that was detached for a time has a new row in pg_inherits.
-const membershipSQL = `
+var membershipSQL = `
 WITH RECURSIVE roots AS (
 	SELECT $1::oid AS oid UNION SELECT inhparent FROM roots JOIN pg_class c USING (oid) JOIN pg_inherits ON inhrelid = c.oid AND c.relispartition
 ), parts(oid) AS (%s), covers AS (
@@ -55,11 +55,8 @@ WITH RECURSIVE roots AS (
 	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
 ), own AS (SELECT * FROM covers WHERE pubname = $2
 ), columns AS (SELECT attname, attnum, atttypid, xmin AS version FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)
-), types(oid) AS (
-	SELECT atttypid FROM columns UNION SELECT part FROM types JOIN pg_type t USING (oid), LATERAL (
-		SELECT refobjid FROM pg_depend WHERE classid = 'pg_type'::regclass AND objid = t.oid AND refclassid = classid
-		UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) x(part)
-), labels AS (SELECT min(oid) AS first, xmin::text || '*' || count(*) || ' ' AS version FROM pg_enum WHERE enumtypid IN (TABLE types) GROUP BY xmin::text)
+), ` + nestedTypes("SELECT atttypid FROM columns") + `,
+labels AS (SELECT min(oid) AS first, xmin::text || '*' || count(*) || ' ' AS version FROM pg_enum WHERE enumtypid IN (SELECT oid FROM types) GROUP BY xmin::text)
 SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
        (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind <> 'p')
         AND (to_jsonb(p) ->> 'pubgencols' IS DISTINCT FROM 'n' OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = $1 AND attgenerated = 's'))) IS TRUE,
@@ -71,7 +68,7 @@ SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHER
        CASE WHEN NOT EXISTS (SELECT FROM own WHERE named AND rel = $1) THEN coalesce(c.relfilenode, 0) ELSE 0 END,
        coalesce((SELECT min(o.pubname::text) FROM pg_publication o WHERE o.pubname = ANY ($3) AND %s), ''),
        coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0),
-       coalesce((SELECT string_agg(version, '' ORDER BY first) FROM labels), '')
+       coalesce((SELECT string_agg(version, '' ORDER BY first) FROM labels), ''), coalesce(` + typeLayouts + `, '')
   FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(version::text, ' ' ORDER BY attname) AS versions FROM columns) a
   LEFT JOIN pg_class c ON c.oid = $1 LEFT JOIN pg_publication p ON p.pubname = $2`
 
@@ -87,15 +84,15 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	}
 
 	var (
-		facts                    publicationFacts
-		parts, numbers, versions string
-		file                     uint32
+		facts                           publicationFacts
+		parts, numbers, versions, types string
+		file                            uint32
 	)
 	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), pgcatalog.Excepted("p", "c.oid"), bySchema,
 		pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
 	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
 		Scan(&facts.exists, &facts.hasTable, &facts.partial, &facts.sendsAll, &facts.parent, &m.Signature.Member, &parts, &file, &facts.disagrees,
-			&numbers, &versions, &m.Signature.File, &m.Signature.Labels)
+			&numbers, &versions, &m.Signature.File, &m.Signature.Labels, &types)
 	if err == nil && !facts.hasTable {
 		facts.endException, err = endException(ctx, sql, publication, shape.Name)
 	}
@@ -110,6 +107,9 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	m.Signature.Columns = digest([]byte(versions))
 	content, _ = json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
+	if types != "" {
+		m.Signature.Types = digest([]byte(types))
+	}
 
 	m.findProblem(facts, publication, shape.Name, major)
 	return m, err

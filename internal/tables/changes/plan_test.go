@@ -50,3 +50,9 @@ func TestWhenAPartitionNeedsACopy(t *testing.T) {
 		}
 	}
 }
+
+func TestSignatureFromBeforeTypesWereRecordedIsNoDrift(t *testing.T) {
+	if why := (Signature{Member: "1"}).Drift(Signature{Member: "1", Types: "t"}); why != "" {
+		t.Errorf("drift %q", why)
+	}
+}

@@ -88,6 +88,9 @@ type Signature struct {
 	// Labels holds the versions of the labels of the enums in those columns, the oldest label first. Adding a label appends to it, and
 	// renaming one changes what is there.
 	Labels string `json:"labels,omitempty"`
+	// Types covers what Shape does not show of the types within those columns, such as an attribute that was replaced under its name. It is
+	// empty if they have no such parts, or if an older version has written the checkpoint.
+	Types string `json:"types,omitempty"`
 	// Geometry is the column by which rows are routed, or "none". Routing is the configuration that decides stream, subject and body.
 	// Both are empty if an older version has written the checkpoint.
 	Geometry string `json:"geometry,omitempty"`
@@ -117,6 +120,8 @@ func (s Signature) Drift(now Signature) string {
 		return "its published columns, key or partitions have changed"
 	case s.Routing != "" && s.Routing != now.Routing:
 		return "its stream, subject, format, place or filter is configured differently"
+	case s.Types != "" && s.Types != now.Types:
+		return "the type of a published column was altered"
 	case s.Columns != now.Columns && s.File != now.File:
 		return "a published column was rewritten"
 	case !strings.HasPrefix(now.Labels, s.Labels):
