@@ -111,8 +111,8 @@ func (t *Table) OfAggregate(typ, id string) (condition string, exact bool) {
 	if strings.Contains(typ+id, "/") { // the name may be divided at the wrong slash, and its parts then need not fit their columns
 		cast = "::text"
 	}
-	if ofType := hasValue(typeField, typ, cast); ofType != "false" { // the id of another table's aggregate may not fit this column
-		return And(ofType, hasValue(idField, id, cast)), whole(typeField) && whole(idField)
+	if ofType := t.hasValue(typeField, typ, cast); ofType != "false" { // the id of another table's aggregate may not fit this column
+		return And(ofType, t.hasValue(idField, id, cast)), whole(typeField) && whole(idField)
 	}
 	return "false", true
 }
@@ -132,7 +132,7 @@ func (t *Table) OfAggregateNamed(name string) (condition string, exact bool) {
 // OfAggregateID returns a condition that the rows of all aggregates with an id meet, whatever their type. Others may meet it too.
 func (t *Table) OfAggregateID(id string) string {
 	_, idField := t.aggregateFields()
-	return hasValue(idField, id, "")
+	return t.hasValue(idField, id, "")
 }
 
 // Readings yields each type and id that a name of the form type/id can mean, the shortest type first. Both may contain a slash.
@@ -147,7 +147,7 @@ func Readings(name string) iter.Seq2[string, string] {
 }
 
 // hasValue returns the condition that a field has a value, or "true" if SQL cannot tell. cast follows the column.
-func hasValue(f event.Field, value, cast string) string {
+func (t *Table) hasValue(f event.Field, value, cast string) string {
 	switch {
 	case !whole(f):
 		return "true"
@@ -155,6 +155,8 @@ func hasValue(f event.Field, value, cast string) string {
 		return strconv.FormatBool(f.Value == value)
 	case f.Default != nil && *f.Default == value:
 		return "(" + Column(f.Column) + "::text <> " + Literal(value) + ") IS NOT TRUE"
+	case cast != "":
+		return Column(f.Column) + cast + " = " + Literal(value)
 	}
-	return Column(f.Column) + cast + " = " + Literal(value)
+	return t.equals(f.Column, Literal(value))
 }

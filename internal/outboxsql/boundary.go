@@ -125,7 +125,7 @@ func (t *Table) NotPending() string { return "(" + t.Unpublished() + ") IS NOT T
 func (t *Table) Requeued(b Boundary) (whole string, indexed []string) {
 	changed := t.changedSince(b.Withheld, max(b.Withheld.XID, b.RewrittenBefore))
 	if ids := b.Withheld.IDs; len(ids) > 0 {
-		indexed = append(indexed, t.pendingIf(t.ID()+" IN ("+List(ids, Literal)+")"))
+		indexed = append(indexed, t.pendingIf(t.IDIn(ids)))
 	}
 	return t.pendingIf(Or(t.listed(b.Withheld.IDs), changed)), append(indexed, t.pendingIf(changed))
 }

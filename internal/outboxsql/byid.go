@@ -9,9 +9,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// IDType returns the type of the id as SQL.
-func (t *Table) IDType(ctx context.Context, q Querier) (typ string, err error) {
-	err = q.QueryRow(ctx, "SELECT format_type($1, -1)", t.TypeOf(t.IDName())).Scan(&typ) // with NULL, char(n) would become char(1)
+// idType returns the SQL type in which ids are compared. That is text if the role cannot use the id's own type, or its operators.
+func (t *Table) idType(ctx context.Context, q Querier) (typ string, err error) {
+	if err = t.readHiddenTypes(ctx, q); err != nil || t.isHidden(t.IDName()) {
+		return "text", err
+	}
+	// With NULL in place of -1, char(n) would become char(1).
+	const query = "SELECT CASE WHEN has_schema_privilege(typnamespace, 'USAGE') THEN format_type(oid, -1) ELSE 'text' END FROM pg_type WHERE oid = $1"
+	err = q.QueryRow(ctx, query, t.TypeOf(t.IDName())).Scan(&typ)
 	return typ, err
 }
 
@@ -32,9 +37,9 @@ func NewIDReader(ctx context.Context, tx pgx.Tx, s Spec) (*IDReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	typ, err := t.IDType(ctx, tx)
-	sql := "SELECT wanted.n, " + t.notBefore() + ", " + t.All() + " FROM unnest($1::text[]::" + typ + "[]) WITH ORDINALITY AS wanted (id, n) JOIN " +
-		t.Quoted() + " AS t ON " + t.ID() + " = wanted.id ORDER BY wanted.n"
+	typ, err := t.idType(ctx, tx)
+	sql := "SELECT wanted.n, " + t.notBefore() + ", " + t.All() + " FROM unnest($1::text[]) WITH ORDINALITY AS wanted (id, n) JOIN " +
+		t.Quoted() + " AS t ON " + t.ID() + "::" + typ + " = wanted.id::" + typ + " ORDER BY wanted.n"
 	return &IDReader{tx, t, sql}, err
 }
 

@@ -94,7 +94,7 @@ func (t *Table) Missing(m MissingRows) (whole string, indexed []string) {
 	indexed = slices.Clone(terms)
 	if len(m.IDs) > 0 {
 		terms = append(terms, And(t.Ours(), t.HasID(m.IDs)))
-		indexed = append(indexed, And(t.Ours(), t.ID()+" IN ("+List(m.IDs, Literal)+")"))
+		indexed = append(indexed, And(t.Ours(), t.IDIn(m.IDs)))
 	}
 	return Or(terms...), indexed
 }

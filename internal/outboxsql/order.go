@@ -218,7 +218,15 @@ func (o Order) PublishingKeys() []string {
 
 // Compare returns the condition that compares a row with the values that another row has in the leading PublishingKeys.
 func (o Order) Compare(operator string, values []string) string {
-	return "(" + strings.Join(o.PublishingKeys()[:len(values)], ", ") + ") " + operator + " (" + List(values, Literal) + ")"
+	keys, columns := o.PublishingKeys()[:len(values)], o.Columns
+	if o.ByVersion {
+		columns = []string{o.table.CreatedName()}
+	}
+	bounds := make([]string, len(values))
+	for i, value := range values {
+		keys[i], bounds[i] = o.table.orderedSides(columns[i], keys[i], value)
+	}
+	return "(" + strings.Join(keys, ", ") + ") " + operator + " (" + strings.Join(bounds, ", ") + ")"
 }
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as

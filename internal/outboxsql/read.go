@@ -66,7 +66,7 @@ type Row struct {
 func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Row, error) {
 	return readOne(ctx, conn, s, key, []any{string(id)}, func(t *Table) string {
 		// The column itself is compared, so that its index can be used. PostgreSQL reads the text as a value of the column's type.
-		return " WHERE " + t.ID() + " = $1 ORDER BY 1 DESC NULLS LAST"
+		return " WHERE " + t.IDIs("$1") + " ORDER BY 1 DESC NULLS LAST"
 	})
 }
 
@@ -96,6 +96,9 @@ func readOne(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any
 			return err
 		}
 		t, err := Describe(s, columns)
+		if err == nil {
+			err = t.readHiddenTypes(ctx, tx)
+		}
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string) (ma
 			})
 		})
 	}
-	err := dropPresent(t.ID() + " IN (" + List(ids, Literal) + ")") // this can use an index
+	err := dropPresent(t.IDIn(ids)) // this can use an index
 	if NotOfType(err) {
 		err = dropPresent(t.HasID(ids))
 	}

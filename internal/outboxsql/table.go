@@ -45,6 +45,8 @@ type Table struct {
 	Binding *event.Binding
 	order   Order
 	growth  map[string]Growth
+	// hiddenTypes is set by readHiddenTypes.
+	hiddenTypes []uint32
 }
 
 // Querier is a connection or a transaction.
@@ -76,6 +78,9 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 	}
 	if err == nil {
 		err = ofKey("time_zone", t.checkZone(ctx, q))
+	}
+	if err == nil {
+		err = t.readHiddenTypes(ctx, q)
 	}
 	if err != nil {
 		return nil, err

@@ -70,7 +70,7 @@ func (t *Table) precedes(b Beginning) string {
 	}
 	if !t.order.guessed && !t.order.ByVersion && len(t.leading()) > 0 {
 		column := t.leading()[0]
-		keys = append(keys, "t."+t.sortKey(column))
+		keys = append(keys, t.ordered(column, "t."+t.sortKey(column)))
 		if t.GrowthOf(column).Grows() { // otherwise it only orders rows of the same time
 			slices.Reverse(keys)
 		}
@@ -130,7 +130,8 @@ func (t *Table) upTo(k Takeover) string {
 	var terms []string
 	for _, name := range slices.Sorted(maps.Keys(k.UpTo)) {
 		if t.Has(name) {
-			terms = append(terms, "(t."+t.sortKey(name)+" > "+Literal(k.UpTo[name])+") IS NOT TRUE")
+			column, bound := t.orderedSides(name, "t."+t.sortKey(name), k.UpTo[name])
+			terms = append(terms, "("+column+" > "+bound+") IS NOT TRUE")
 		}
 	}
 	if len(terms) == 0 && len(k.UpTo) > 0 {
@@ -190,7 +191,7 @@ func (t Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (b
 		return false, nil
 	}
 	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(table *Table) string {
-		return " WHERE " + And(table.ID()+" = $1", table.Ours(), "("+table.Before(t)+") IS NOT TRUE")
+		return " WHERE " + And(table.IDIs("$1"), table.Ours(), "("+table.Before(t)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err
 }

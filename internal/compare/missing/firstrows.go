@@ -76,7 +76,7 @@ func (t *table) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMe
 
 	// Values of the column's type can use its index. If an id is none, the savepoint keeps the error from ending the transaction.
 	err = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		return t.sql.Rows(ctx, tx, sql+t.sql.ID()+" IN ("+outboxsql.List(ids, outboxsql.Literal)+")", nil, len(columns), take)
+		return t.sql.Rows(ctx, tx, sql+t.sql.IDIn(ids), nil, len(columns), take)
 	})
 	if outboxsql.NotOfType(err) {
 		err = t.sql.Rows(ctx, tx, sql+t.sql.HasID(ids), nil, len(columns), take)

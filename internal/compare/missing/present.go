@@ -24,9 +24,9 @@ func (t *table) present(ctx context.Context, conn *pgx.Conn, keys []string) (map
 		for i, key := range part {
 			ids[i] = event.KeyID(key)
 		}
-		err := t.askFor(ctx, conn, ids, t.typedIDs, there)
+		err := t.askFor(ctx, conn, t.sql.IDIn(ids), there)
 		if outboxsql.NotOfType(err) { // an id does not fit the column's type, as in a message from another client
-			err = t.askFor(ctx, conn, ids, t.textIDs, there)
+			err = t.askFor(ctx, conn, t.sql.HasID(ids), there)
 		}
 		if err != nil {
 			return nil, err
@@ -35,25 +35,11 @@ func (t *table) present(ctx context.Context, conn *pgx.Conn, keys []string) (map
 	return there, nil
 }
 
-// typedIDs compares values of the column's type, so that its index can be used. textIDs accepts any text as an id.
-func (t *table) typedIDs(ctx context.Context, tx pgx.Tx, column string) (string, error) {
-	typ, err := t.sql.IDType(ctx, tx)
-	return column + " = ANY($1::text[]::" + typ + "[])", err
-}
-
-func (t *table) textIDs(_ context.Context, _ pgx.Tx, column string) (string, error) {
-	return column + "::text = ANY($1::text[])", nil
-}
-
-// askFor adds the keys of the rows that have one of the ids to there.
-func (t *table) askFor(ctx context.Context, conn *pgx.Conn, ids []string, how func(context.Context, pgx.Tx, string) (string, error), there map[string]bool) error {
+// askFor adds the keys of the rows that meet a condition to there.
+func (t *table) askFor(ctx context.Context, conn *pgx.Conn, condition string, there map[string]bool) error {
 	return outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
-		condition, err := how(ctx, tx, t.sql.ID())
-		if err != nil {
-			return err
-		}
 		sql := "SELECT " + t.sql.Key() + t.sql.From() + " WHERE " + condition
-		return outboxsql.Rows(ctx, tx, sql, []any{ids}, func(row decoder.Tuple) error {
+		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			there[string(t.sql.Binding.AppendKey(nil, row[0].Data, row[1].Data))] = true
 			return nil
 		})

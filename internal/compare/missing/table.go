@@ -73,7 +73,7 @@ func (t *table) identify(ev *event.Event, row decoder.Tuple) bool {
 // chooses among them; with "", any of them will do. The error is pgx.ErrNoRows if there is no such row, or if its first value is NULL.
 func (t *table) readOrderValues(ctx context.Context, tx pgx.Tx, id, key string) (orderValues []string, err error) {
 	columns := t.order.PublishingKeys()
-	sql := "SELECT " + strings.Join(columns, ", ") + ", " + t.identity() + t.sql.From() + " WHERE " + t.sql.ID() + " = $1"
+	sql := "SELECT " + strings.Join(columns, ", ") + ", " + t.identity() + t.sql.From() + " WHERE " + t.sql.IDIs("$1")
 
 	var ev event.Event
 	err = t.sql.Rows(ctx, tx, sql, []any{id}, len(columns), func(row decoder.Tuple, _ outboxsql.Omitted) error {

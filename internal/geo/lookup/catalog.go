@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -50,17 +51,28 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 		}
 	}
 
-	var keyTypes []string
+	c.layer = layer{Table: t}
 	for _, column := range t.ID {
 		keyType, err := s.columnType(ctx, t, column)
 		if err != nil {
 			return c, err
 		}
-		keyTypes = append(keyTypes, keyType)
+		equals, err := s.equalsOperator(ctx, keyType)
+		if err != nil {
+			return c, err
+		}
+		c.layer.keyTypes = append(c.layer.keyTypes, keyType)
+		c.layer.equals = append(c.layer.equals, equals)
 	}
-	c.layer = layer{t, keyTypes}
 	c.oneByOne = c.layer.oneByOne("$1", "$2")
 	return c, nil
+}
+
+// equalsOperator returns the operator = of a type, with its schema if that is outside the search path and the role may use it.
+func (s *session) equalsOperator(ctx context.Context, kind string) (string, error) {
+	return s.queryText(ctx, `SELECT CASE WHEN pg_catalog.has_schema_privilege(hidden, 'USAGE')
+		THEN pg_catalog.format('OPERATOR(%s.=)', hidden::pg_catalog.regnamespace) ELSE '=' END
+		FROM (SELECT `+pgcompare.HiddenSchema("$1::text::pg_catalog.regtype::oid")+` AS hidden) AS found`, kind)
 }
 
 func (s *session) columnType(ctx context.Context, t *Table, column string) (string, error) {

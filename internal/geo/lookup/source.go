@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -23,6 +24,8 @@ const idsAlias = "tidegate_ids"
 type layer struct {
 	*Table
 	keyTypes []string
+	// equals has the operator = of each of those types.
+	equals []string
 }
 
 // oneByOne returns the FROM item that searches the table once for each id, until the room is spent. PostgreSQL passes the id down into a view,
@@ -75,7 +78,8 @@ func (l layer) matchWithoutIndex() string { return l.matchAs("CASE WHEN (SELECT 
 func (l layer) matchAs(format string) string {
 	conditions := make([]string, len(l.ID))
 	for i, name := range l.ID {
-		conditions[i] = fmt.Sprintf(format, layerColumn(name)) + " = " + idsAlias + ".key" + strconv.Itoa(i+1)
+		column := pgcompare.Base(fmt.Sprintf(format, layerColumn(name)))
+		conditions[i] = column + " " + l.equals[i] + " " + pgcompare.Base(idsAlias+".key"+strconv.Itoa(i+1))
 	}
 	return strings.Join(conditions, " AND ")
 }

@@ -47,7 +47,7 @@ func (e *explaining) correctFromRecords(ctx context.Context) error {
 			recorded.Boundary.Unproven = outboxsql.RowSet{}
 		}
 		rules := rowstate.Of(t, recorded).Only(rowstate.NotSent, rowstate.Unknown)
-		query := "SELECT min(" + rules.First("NULL") + ")" + t.From() + " WHERE " + outboxsql.And(t.ID()+" = "+outboxsql.Literal(string(e.event.ID)), t.Ours())
+		query := "SELECT min(" + rules.First("NULL") + ")" + t.From() + " WHERE " + outboxsql.And(t.IDIs(outboxsql.Literal(string(e.event.ID))), t.Ours())
 		var index *int
 		if err := tx.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&index); err != nil || index == nil {
 			return err

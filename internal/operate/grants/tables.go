@@ -114,9 +114,10 @@ BEGIN
   END LOOP;
   GRANT USAGE ON SCHEMA %[3]s TO %[4]s;
   GRANT SELECT ON %[2]s TO %[4]s;
-  FOR member IN SELECT DISTINCT b.typnamespace::regnamespace AS name FROM pg_index i, pg_attribute a, pg_type t, pg_type b
+  FOR member IN SELECT DISTINCT used::regnamespace AS name
+    FROM pg_index i, pg_attribute a, pg_type t, pg_type b, pg_opclass o, unnest(ARRAY[b.typnamespace, o.opcnamespace]) used
     WHERE i.indrelid = wanted AND i.indisunique AND a.attrelid = wanted AND a.attnum = ANY (i.indkey) AND t.oid = a.atttypid
-      AND b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND NOT has_schema_privilege(%[9]s, b.typnamespace, 'USAGE')
+      AND b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND o.oid = ANY (i.indclass) AND NOT has_schema_privilege(%[9]s, used, 'USAGE')
   LOOP
     EXECUTE format('GRANT USAGE ON SCHEMA %%s TO %%I', member.name, %[9]s); -- it has the type of a key
   END LOOP;

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 
 	"github.com/jackc/pgx/v5"
@@ -69,9 +70,7 @@ func (c *Chunk) Sees(xid uint32) bool {
 var chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, ARRAY(SELECT pg_snapshot_xip(pg_current_snapshot())::text::int8),
 	bool_or(relfilenode <> pg_relation_filenode(oid)) IS TRUE, COALESCE(sum(reltuples) FILTER (WHERE relkind = 'r' AND reltuples > 0), 0)::int8,
 	bool_or(relkind = 'p') IS TRUE,
-	ARRAY(SELECT format_type(COALESCE(NULLIF(typbasetype, 0), atttypid), -1) FROM pg_attribute JOIN pg_type y ON y.oid = atttypid
-		WHERE attrelid = $1 AND attrelid = to_regclass($2) AND attname = ANY ($3::text[])
-		ORDER BY array_position($3::text[], attname::text)),
+	(SELECT count(*) FROM pg_attribute WHERE attrelid = $1 AND attrelid = to_regclass($2) AND attname = ANY ($3::text[])),
 	COALESCE((SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'postgis'), ''),
 	set_config('search_path', concat_ws(',', NULLIF(current_setting('search_path'), ''), (SELECT string_agg(opcnamespace::regnamespace::text, ',')
 		FROM pg_index, pg_opclass o WHERE indrelid = $1 AND indisunique AND o.oid = ANY (indclass) AND opcnamespace <> 'pg_catalog'::regnamespace)), true)
@@ -104,20 +103,21 @@ func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error
 // read fills a chunk within the open transaction: first its snapshot, then the last key if that is needed, and then its rows.
 func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	var (
-		keyNames, keyTypes []string
-		partitioned        bool
-		postgis            string
+		keyNames    []string
+		keysFound   int
+		partitioned bool
+		postgis     string
 	)
 	s := q.Shape
 	for _, i := range s.Key {
 		keyNames = append(keyNames, s.Columns[i].Name)
 	}
 	err := conn.QueryRow(ctx, chunkCatalog, s.OID, outboxsql.Quote(s.Name), keyNames).
-		Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &keyTypes, &postgis, nil)
+		Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &keysFound, &postgis, nil)
 	if err != nil {
 		return err
 	}
-	if len(keyTypes) != len(keyNames) {
+	if keysFound != len(keyNames) {
 		return errors.New("it was replaced, or has lost a column of its key")
 	}
 	if len(s.Only) > 0 {
@@ -147,38 +147,41 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 		}
 	}
 
-	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, key, keyTypes, postgis) })
+	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, keyNames, postgis) })
 }
 
 // scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.
-// It returns a FROM list. key is the list of the key's columns, types holds their SQL types, and postgis is the schema of that extension.
-func (q *ChunkQuery) scan(from, where, key string, types []string, postgis string) string {
+// It returns a FROM list. keyNames are the key's columns, and postgis is the schema of that extension.
+func (q *ChunkQuery) scan(from, where string, keyNames []string, postgis string) string {
+	key := "(" + outboxsql.List(keyNames, func(name string) string { return pgcompare.Base(outboxsql.Column(name)) }) + ")"
 	literal := func(values []string) string {
 		typed := make([]string, len(values))
 		for i, v := range values {
-			typed[i] = outboxsql.Literal(v) + "::" + types[i]
+			typed[i] = pgcompare.Typed(outboxsql.Literal(v), outboxsql.Column(keyNames[i]))
 		}
 		return "(" + strings.Join(typed, ", ") + ")"
 	}
+
 	if q.After != nil {
-		where += " AND (" + key + ") > " + literal(q.After)
+		where += " AND " + key + " > " + literal(q.After)
 	}
 	if q.Upto != nil {
-		where += " AND (" + key + ") <= " + literal(q.Upto)
+		where += " AND " + key + " <= " + literal(q.Upto)
 	}
 	if q.Keys != nil {
 		keys := make([]string, len(q.Keys))
 		for i, k := range q.Keys {
-			keys[i] = literal(k)
+			keys[i] = key + " = " + literal(k)
 		}
-		where += " AND (" + key + ") IN (" + strings.Join(keys, ", ") + ")"
+		where += " AND (" + strings.Join(keys, " OR ") + ")"
 	}
+
 	columns := make([]string, len(q.Shape.Columns))
 	for i, c := range q.Shape.Columns {
 		columns[i] = outboxsql.Column(c.Name)
 	}
 	return fmt.Sprintf("(SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d) AS t, LATERAL (%s) AS wanted(yes)",
-		strings.Join(columns, ", "), from, where, key, q.Rows, q.inBox(postgis))
+		strings.Join(columns, ", "), from, where, outboxsql.List(keyNames, outboxsql.Column), q.Rows, q.inBox(postgis))
 }
 
 // inBox returns a query for whether the bounding box of the row t touches q.Box. postgis is the schema of that extension. It transforms the row

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
@@ -61,8 +62,6 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 
 // filterType is what the catalog says about the type of a filter's column, unless that is built in.
 type filterType struct {
-	// name is the type's name for a cast. It is empty if the role may not use the type.
-	name string
 	// known holds the filter's values that are literals of an enum or of a type of text. lacking holds those that an enum lacks.
 	known, lacking []string
 }
@@ -72,12 +71,11 @@ func readFilterType(ctx context.Context, q outboxsql.Querier, c changes.Conditio
 	if c.Base < firstUserOID {
 		return t, nil
 	}
-	const query = `SELECT CASE WHEN has_schema_privilege(typnamespace, 'USAGE') THEN format('%s.%I', typnamespace::regnamespace, typname) ELSE '' END,
-		ARRAY(SELECT v FROM unnest($2::text[]) v WHERE typcategory = 'S' OR v = ANY (labels)),
+	const query = `SELECT ARRAY(SELECT v FROM unnest($2::text[]) v WHERE typcategory = 'S' OR v = ANY (labels)),
 		ARRAY(SELECT v FROM unnest($2::text[]) v WHERE typtype = 'e' AND v <> ALL (labels))
 		FROM pg_type, (SELECT ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = $1) AS labels) AS e WHERE oid = $1`
 	values := slices.DeleteFunc(slices.Clone(c.Values), func(v string) bool { return v == event.Null })
-	err = q.QueryRow(ctx, query, c.Base, values).Scan(&t.name, &t.known, &t.lacking)
+	err = q.QueryRow(ctx, query, c.Base, values).Scan(&t.known, &t.lacking)
 	return t, err
 }
 
@@ -91,21 +89,15 @@ func selectedByIndex(ctx context.Context, q outboxsql.Querier, s *changes.Shape)
 			return "", err
 		}
 		column := outboxsql.Column(c.Name)
-		isDomain := c.TypeOID != c.Base
-		hasLiterals := len(t.known)+len(t.lacking) > 0
-		castIsDenied := isDomain && t.name == ""
-		if !hasLiterals || castIsDenied {
+		if len(t.known)+len(t.lacking) == 0 {
 			continue
 		}
 		var either []string
 		if slices.Contains(c.Values, event.Null) {
 			either = append(either, column+" IS NULL")
 		}
-		if isDomain { // A domain over an enum has no operators.
-			column += "::" + t.name
-		}
 		if len(t.known) > 0 {
-			either = append(either, column+" IN ("+outboxsql.List(t.known, outboxsql.Literal)+")")
+			either = append(either, pgcompare.Base(column)+" IN ("+outboxsql.List(t.known, outboxsql.Literal)+")")
 		}
 		terms = append(terms, outboxsql.Or(either...))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 )
 
 // Relation is what the catalog says about a table whose changes are to be published.
@@ -51,7 +52,7 @@ type Attribute struct {
 	Spatial bool
 	// NoSRID means that it is a geometry whose type prescribes no SRID.
 	NoSRID bool
-	// ClosedSchema is the quoted schema of its type, if the role may not use that schema.
+	// ClosedSchema is the quoted schema of its type or of that type's operators, if the role may not use that schema.
 	ClosedSchema string
 }
 
@@ -101,8 +102,8 @@ func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relat
 		(SELECT json_agg(json_build_object('Name', attname, 'Type', atttypid::int8, 'NotNull', attnotnull,
 			'Readable', has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, attnum, 'SELECT'),
 			'Unsent', attgenerated = 'v' OR attgenerated = 's' AND current_setting('server_version_num')::int < 180000,
-			'ClosedSchema', (SELECT b.typnamespace::regnamespace::text FROM pg_type b
-				WHERE b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND NOT has_schema_privilege(b.typnamespace, 'USAGE')),
+			'ClosedSchema', (SELECT min(used::regnamespace::text) FROM pg_type b, unnest(ARRAY[b.typnamespace, ` + pgcompare.HiddenSchema("t.oid") + `]) used
+				WHERE b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND t.oid >= 16384 AND NOT has_schema_privilege(used, 'USAGE')),
 			'Spatial', proname IN ('geometry_out', 'geography_out'),
 			'NoSRID', proname = 'geometry_out' AND greatest(atttypmod, typtypmod, 0) >> 8 = 0) ORDER BY attnum)
 			FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput WHERE attrelid = c.oid AND attnum > 0),

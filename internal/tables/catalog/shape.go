@@ -309,7 +309,7 @@ func (r *Relation) checkAccess(s *changes.Shape) error {
 				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
 		}
 	}
-	for _, i := range s.Key { // a copy names the key's type
+	for _, i := range s.Key { // without the operators of the key's type, a copy could skip rows
 		if c := r.Column(s.Columns[i].Name); c.ClosedSchema != "" {
 			return r.refuseWithSQL("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
 				"GRANT USAGE ON SCHEMA "+c.ClosedSchema+" TO "+r.Role+";")

@@ -1,0 +1,88 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
+)
+
+// The id, the aggregate and the order may have types that are not built in. This file compares such columns with values.
+
+// readHiddenTypes finds the types of those columns whose operators are outside the search path. Built-in types need no query.
+func (t *Table) readHiddenTypes(ctx context.Context, q Querier) (err error) {
+	typ, id := t.aggregateFields()
+	var custom []uint32
+	for _, column := range append([]string{t.IDName(), typ.Column, id.Column}, t.order.Columns...) {
+		if t.isCustom(column) {
+			custom = append(custom, t.TypeOf(column))
+		}
+	}
+	if custom == nil {
+		return nil
+	}
+
+	query := "SELECT type FROM unnest($1::oid[]) AS type WHERE " + pgcompare.HiddenSchema("type") + " IS NOT NULL"
+	rows, _ := q.Query(ctx, query, custom) // CollectRows returns the error
+	if t.hiddenTypes, err = pgx.CollectRows(rows, pgx.RowTo[uint32]); err != nil {
+		return fmt.Errorf("read operators for the columns of %s: %w", t.Name, err)
+	}
+	return nil
+}
+
+func (t *Table) isCustom(column string) bool { return t.TypeOf(column) >= firstUserOID }
+
+func (t *Table) isHidden(column string) bool { return slices.Contains(t.hiddenTypes, t.TypeOf(column)) }
+
+// equatable returns a column as the left side of = or IN. Without its operators, it is compared as text, which no index supports.
+func (t *Table) equatable(column string) string {
+	switch {
+	case t.isHidden(column):
+		return Column(column) + "::text"
+	case t.isCustom(column):
+		return pgcompare.Base(Column(column))
+	}
+	return Column(column)
+}
+
+// equals returns the condition that a column has a value, which is a literal or a parameter.
+func (t *Table) equals(column, value string) string {
+	if t.isCustom(column) {
+		value = pgcompare.Typed(value, t.equatable(column))
+	}
+	return t.equatable(column) + " = " + value
+}
+
+// IDIs returns the condition that a row's id is a literal or a parameter. If that is not of the id's type, the statement may fail: see NotOfType.
+func (t *Table) IDIs(value string) string { return t.equals(t.IDName(), value) }
+
+// IDIn is IDIs for one or more ids. Unlike HasID, it can use an index.
+func (t *Table) IDIn(ids []string) string {
+	if len(ids) == 1 { // only a longer list takes the type of a composite column
+		return t.IDIs(Literal(ids[0]))
+	}
+	return t.equatable(t.IDName()) + " IN (" + List(ids, Literal) + ")"
+}
+
+// ordered returns key, which is a column as it is sorted, as one side of a comparison such as >. The comparison then agrees with ORDER BY.
+func (t *Table) ordered(column, key string) string {
+	switch {
+	case t.isHidden(column): // Arrays compare their elements in the type's own order. They would take NULL for the greatest value.
+		return "CASE WHEN " + key + " IS NOT NULL THEN ARRAY[" + pgcompare.Base(key) + "] END"
+	case t.isCustom(column):
+		return pgcompare.Base(key)
+	}
+	return key
+}
+
+// orderedSides returns the result of ordered, and a value as the other side.
+func (t *Table) orderedSides(column, key, value string) (left, right string) {
+	right = Literal(value)
+	if t.isCustom(column) {
+		right = t.ordered(column, pgcompare.Typed(right, key))
+	}
+	return t.ordered(column, key), right
+}
