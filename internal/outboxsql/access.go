@@ -88,7 +88,7 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	if err != nil {
 		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
-	keys := t.indexKeys(id, List(order, t.sortKey), t.flagged())
+	keys := t.indexKeys(id, List(order, t.sortKey), t.markKind())
 	for _, leaf := range slices.Concat(children, large) { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
 		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
 	}

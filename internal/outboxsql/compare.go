@@ -10,9 +10,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 )
 
-// The id, the aggregate and the order may have types that are not built in. This file compares such columns with values.
+// The columns of an outbox may have types that are not built in. This file compares such columns with values.
 
-// readHiddenTypes finds the types of those columns whose operators are outside the search path. Built-in types need no query.
+// readHiddenTypes finds the types of the id, the aggregate and the order whose operators are outside the search path. Built-in types need no query.
 func (t *Table) readHiddenTypes(ctx context.Context, q Querier) (err error) {
 	typ, id := t.aggregateFields()
 	var custom []uint32
@@ -39,10 +39,15 @@ func (t *Table) isHidden(column string) bool { return slices.Contains(t.hiddenTy
 
 // equatable returns a column as the left side of = or IN. Without its operators, it is compared as text, which no index supports.
 func (t *Table) equatable(column string) string {
-	switch {
-	case t.isHidden(column):
+	if t.isHidden(column) {
 		return Column(column) + "::text"
-	case t.isCustom(column):
+	}
+	return t.base(column)
+}
+
+// base returns a column as a value of its base type, which has operators also if the column is a domain over an enum.
+func (t *Table) base(column string) string {
+	if t.isCustom(column) {
 		return pgcompare.Base(Column(column))
 	}
 	return Column(column)

@@ -70,3 +70,38 @@ func TestIDAggregateAndOrderOfAnyTypeAreCompared(t *testing.T) {
 		})
 	}
 }
+
+func TestMarkAndFilterMayBeDomainsOverAnEnum(t *testing.T) {
+	t.Parallel()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	conn := testkit.Connect(t, url)
+	s := spec(func(s *outboxsql.Spec) {
+		s.Marks = true
+		s.Published = outboxsql.PublishedColumn{Column: "State", Pending: []string{"z"}, Done: "a"}
+		s.Only = map[string][]string{"Queue": {"m"}}
+	})
+	testkit.Exec(t, url, keytypes.SQL+`; CREATE TABLE "Out" ("Id" int PRIMARY KEY, "Body" text, "State" well_known, "Queue" known);
+		INSERT INTO "Out" VALUES (1, '', 'z', 'm'), (2, '', 'a', 'm'), (3, '', 'm', 'm'), (4, '', 'z', 'a')`)
+	testkit.Exec(t, url, "DO $block$"+s.IndexBlock()+"$block$")
+
+	tx, err := conn.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := outboxsql.Open(t.Context(), tx, s)
+	if err == nil {
+		err = table.CheckConstraints(t.Context(), tx)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	sc := scene{table, t, tx}
+	ids := func(where string) string { return sc.column(`SELECT t."Id"` + table.From() + " WHERE " + where) }
+	if pending, done := ids(table.Unpublished()), ids(table.Done()); pending != "1" || done != "2" {
+		t.Errorf("pending %q, done %q", pending, done)
+	}
+	sc.exec("SET LOCAL enable_seqscan = off")
+	if plan := sc.column("EXPLAIN SELECT" + table.From() + " WHERE " + table.Unpublished()); !strings.Contains(plan, "_unpublished_idx") {
+		t.Errorf("the index is not used: %s", plan)
+	}
+}

@@ -80,7 +80,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index Index) (has
 	mark := t.Published
 	values := mark.Pending
 	test := index.Where + " IS TRUE"
-	only := mark.isPending(Column(t.MarkColumn()), t.flagged())
+	only := mark.isPending(t.base(t.MarkColumn()), t.flagged())
 	switch {
 	case len(values) > 0:
 	case t.flagged() && index.markIsNull:

@@ -56,7 +56,7 @@ func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string,
 	}
 	for _, value := range values {
 		// The cast cuts a value that is too long.
-		sql := "SELECT (" + Column(column) + " = " + Literal(value) + " AND " + And(checks...) + ") IS NOT FALSE" +
+		sql := "SELECT (" + t.base(column) + " = " + Literal(value) + " AND " + And(checks...) + ") IS NOT FALSE" +
 			" FROM (SELECT " + Literal(value) + "::" + typ + " AS " + ident(column) + ") AS t"
 		var held bool
 		err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&held)

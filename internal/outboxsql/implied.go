@@ -59,7 +59,7 @@ func (t *Table) unfitConditions(ctx context.Context, q Querier) ([]string, error
 
 // implies reports whether the planner can prove a condition for unpublished rows. It leaves a transaction of conn as it was, also after an error.
 func (t *Table) implies(ctx context.Context, conn *pgx.Conn, condition string) (proven bool, err error) {
-	if condition == "("+t.pendingSQL(t.flagged())+")" {
+	if condition == "("+t.pendingSQL(t.markKind())+")" {
 		return true, nil
 	}
 

@@ -173,7 +173,7 @@ func (t *Table) isOneOf(column string, values []string) string {
 	in := " IN (" + List(values, Literal) + ")"
 	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
 	if oid := t.TypeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
-		return And(Column(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
+		return And(t.base(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
 	}
 	return Column(column) + in
 }
@@ -205,12 +205,12 @@ func (t *Table) Unpublished() string {
 	if t.MarkColumn() == "" {
 		return t.Ours()
 	}
-	return And(t.Published.isPending(Column(t.MarkColumn()), t.flagged()), t.Ours())
+	return And(t.Published.isPending(t.base(t.MarkColumn()), t.flagged()), t.Ours())
 }
 
 // Done returns the condition for our rows that are marked as published. Without a mark, none is.
 func (t *Table) Done() string {
-	column := Column(t.MarkColumn())
+	column := t.base(t.MarkColumn())
 	switch {
 	case t.MarkColumn() == "":
 		return "false"

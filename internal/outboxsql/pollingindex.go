@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 )
 
@@ -18,7 +19,7 @@ const indexComment = "tidegate polls with this index. Caution: " + sqlcaution.In
 // none. id is the column of the aggregate's id, and order the one that orders the rows.
 func PollingIndex(table, id, order string, marks bool) string {
 	s := Spec{Table: &event.Table{Name: table}, Marks: marks}
-	return s.createIndex(s.indexKeys(event.Field{Column: id}, ident(order), false), true, true)
+	return s.createIndex(s.indexKeys(event.Field{Column: id}, ident(order), plainMark), true, true)
 }
 
 func (s Spec) createIndex(keys string, concurrently, named bool) string {
@@ -42,23 +43,27 @@ func (s Spec) indexName() string {
 }
 
 // indexKeys returns what follows the table in CREATE INDEX.
-func (s Spec) indexKeys(id event.Field, order string, flag bool) string {
+func (s Spec) indexKeys(id event.Field, order string, mark markKind) string {
 	if id.Column != "" {
 		order = "(" + partition(hash(ident(id.Column), Literal(ifNull(id)))) + "), " + order
 	}
-	return " (" + order + ")" + s.indexWhere(flag)
+	return " (" + order + ")" + s.indexWhere(mark)
 }
 
-func (s Spec) indexWhere(flag bool) string {
+func (s Spec) indexWhere(mark markKind) string {
 	if s.MarkColumn() == "" {
 		return ""
 	}
-	return " WHERE " + s.pendingSQL(flag)
+	return " WHERE " + s.pendingSQL(mark)
 }
 
 // pendingSQL returns the condition of the index.
-func (s Spec) pendingSQL(flag bool) string {
-	return s.Published.isPending(markName(s.MarkColumn()), flag)
+func (s Spec) pendingSQL(mark markKind) string {
+	column := markName(s.MarkColumn())
+	if mark == enumDomainMark {
+		column = pgcompare.Base(column)
+	}
+	return s.Published.isPending(column, mark == booleanMark)
 }
 
 // hasIndex returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
@@ -101,9 +106,11 @@ func (s Spec) IndexBlock() string {
 		order = among("c", s.OrderBy[0]) + ")"
 		keys = among("string_agg(quote_ident(c) || CASE y.typcategory WHEN 'S' THEN '"+bytewise+"' ELSE '' END, ', ' ORDER BY n)", s.OrderBy...) + ")"
 	}
-	where := Literal(s.indexWhere(false))
+	where := Literal(s.indexWhere(plainMark))
 	if m := s.Published; m.Column != "" && !m.hasValues() {
-		where = "coalesce(" + among(Literal(s.indexWhere(true)), m.Column) + " AND y.typcategory = 'B'), " + where + ")"
+		where = "coalesce(" + among(Literal(s.indexWhere(booleanMark)), m.Column) + " AND y.typcategory = 'B'), " + where + ")"
+	} else if m.hasValues() {
+		where = "coalesce(" + among(Literal(s.indexWhere(enumDomainMark)), m.Column) + " AND " + isEnumDomain + "), " + where + ")"
 	}
 	schema, _, _ := strings.Cut(s.Name, ".")
 	return `DECLARE

@@ -27,7 +27,7 @@ func PreferIndexes(ctx context.Context, tx pgx.Tx) error {
 func (t *Table) candidates(b Boundary) string {
 	where := t.bounded(b.Withheld)
 	if t.MarkColumn() != "" {
-		where = And(where, t.Published.isPending(Column(t.MarkColumn()), t.flagged()))
+		where = And(where, t.Published.isPending(t.base(t.MarkColumn()), t.flagged()))
 	}
 	return "SELECT t.xmin" + t.From() + " WHERE " + where
 }
@@ -62,7 +62,7 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 	rows, _ := tx.Query(ctx, otherScans, plan, key) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, []any{&table, &cost}, func() error {
 		total += math.Mod(cost, disabledCost)
-		create = append(create, "CREATE INDEX CONCURRENTLY ON "+table+" ("+ident(key)+")"+t.indexWhere(t.flagged()))
+		create = append(create, "CREATE INDEX CONCURRENTLY ON "+table+" ("+ident(key)+")"+t.indexWhere(t.markKind()))
 		return nil
 	})
 	if err != nil || total <= cheapPlan {

@@ -47,6 +47,8 @@ type Table struct {
 	growth  map[string]Growth
 	// hiddenTypes is set by readHiddenTypes.
 	hiddenTypes []uint32
+	// markIsEnumDomain is set by readMarkKind.
+	markIsEnumDomain bool
 }
 
 // Querier is a connection or a transaction.
@@ -81,6 +83,9 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 	}
 	if err == nil {
 		err = t.readHiddenTypes(ctx, q)
+	}
+	if err == nil {
+		err = t.readMarkKind(ctx, q)
 	}
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -112,7 +113,7 @@ func isOneOf(c *column, values []string) string {
 		if v == event.Null {
 			terms = append(terms, outboxsql.Column(c.Name)+" IS NULL")
 		} else {
-			terms = append(terms, outboxsql.Column(c.Name)+" = "+outboxsql.Literal(v))
+			terms = append(terms, pgcompare.Base(outboxsql.Column(c.Name))+" = "+outboxsql.Literal(v))
 		}
 	}
 	return "(" + strings.Join(terms, " OR ") + ")"
