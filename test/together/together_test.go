@@ -34,7 +34,8 @@ func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) { runSeeds(t, shortSeed
 
 // endlessSeeds are the seeds of the short form. Release 0.11.0 fails each.
 var endlessSeeds = []uint64{
-	1,
+	6, // a first start waits for a statement while it has the start lock
+	8, // a restart does so
 }
 
 func TestARequestWithoutAnswerStopsNoReplica(t *testing.T) {
