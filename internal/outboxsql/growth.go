@@ -3,6 +3,7 @@ package outboxsql
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -87,18 +88,52 @@ func (d columnDefault) filler() Filler {
 // ReadGrowth reads from the catalog how each column of a table grows. It needs no privilege on the table, and no lock: pg_get_expr would take
 // one if it were given the table. The defaults stay on the server, because their text may not be convertible to UTF-8.
 func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth, error) {
-	growth, _, err := readGrowth(ctx, q, table, nil)
-	return growth, err
+	all, err := readGrowth(ctx, q, []string{table}, []string{arrayLiteral(nil)})
+	return all[0].growth, err
 }
 
-// readGrowth is ReadGrowth, and in the same round trip IsUnique for the columns of key.
-func readGrowth(ctx context.Context, q Querier, table string, key []string) (growth map[string]Growth, unique bool, err error) {
-	const query = `SELECT a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
+// addGrowth reads how the columns of tables grow, and whether their orders are unique, in one query.
+func addGrowth(ctx context.Context, q Querier, tables []*Table) error {
+	if len(tables) == 0 {
+		return nil
+	}
+	names, keys := make([]string, len(tables)), make([]string, len(tables))
+	for i, t := range tables {
+		names[i], keys[i] = t.Name, arrayLiteral(t.order.Columns)
+	}
+
+	all, err := readGrowth(ctx, q, names, keys)
+	for i, t := range tables {
+		t.growth = all[i].growth
+		t.order.addConstraints(all[i].keyIsUnique)
+	}
+	return err
+}
+
+// arrayLiteral returns the text of a text[].
+func arrayLiteral(items []string) string {
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	return "{" + List(items, func(item string) string { return `"` + escape.Replace(item) + `"` }) + "}"
+}
+
+// tableGrowth is the result of readGrowth for one table.
+type tableGrowth struct {
+	growth      map[string]Growth
+	keyIsUnique bool
+}
+
+// readGrowth is ReadGrowth for each table, and in the same round trip IsUnique for its key, which is an arrayLiteral of columns. There is a
+// result for each table, also after an error.
+func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableGrowth, error) {
+	query := `WITH wanted AS MATERIALIZED (SELECT named.n, found.oid, ` + isUniqueSQL("found.oid", "named.key") + ` AS is_unique
+			FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS named (name, key, n), LATERAL (` + oidOfNamed + `) AS found)
+		SELECT wanted.n, wanted.is_unique, a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
-		coalesce(s.seqcache > 1, false), given IS NOT NULL, ` + isUniqueSQL + `
-		FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
+		coalesce(s.seqcache > 1, false), given IS NOT NULL
+		FROM wanted JOIN pg_attribute a ON a.attrelid = wanted.oid
+		LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
 		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
 		CROSS JOIN LATERAL (SELECT a.atttypid = 'timestamptz'::regtype AND a.atttypmod IN (-1, 6) AS exact_time) AS typed
 		LEFT JOIN LATERAL (SELECT s.* FROM pg_sequence s WHERE s.seqrelid IN (
@@ -106,21 +141,27 @@ func readGrowth(ctx context.Context, q Querier, table string, key []string) (gro
 				AND classid = 'pg_class'::regclass AND deptype = 'i'
 			UNION ALL SELECT refobjid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = d.oid
 				AND refclassid = 'pg_class'::regclass) LIMIT 1) AS s ON true
-		WHERE a.attrelid = (` + oidOfName + `) AND a.attnum > 0 AND NOT a.attisdropped`
+		WHERE a.attnum > 0 AND NOT a.attisdropped`
 	type result struct {
-		columnDefault
+		// Table counts from 1.
+		Table       int
 		KeyIsUnique bool
+		columnDefault
 	}
-	rows, _ := q.Query(ctx, query, table, key) // CollectRows returns its error
+	all := make([]tableGrowth, len(tables))
+	rows, _ := q.Query(ctx, query, tables, keys) // CollectRows returns its error
 	defaults, err := pgx.CollectRows(rows, pgx.RowToStructByPos[result])
 	if err != nil {
-		return nil, false, fmt.Errorf("read defaults of %s: %w", table, err)
+		return all, fmt.Errorf("read defaults of %s: %w", nameAll(tables), err)
 	}
 
-	growth = make(map[string]Growth, len(defaults))
 	for _, d := range defaults {
-		growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
-		unique = d.KeyIsUnique
+		t := &all[d.Table-1]
+		if t.growth == nil {
+			t.growth = map[string]Growth{}
+		}
+		t.growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
+		t.keyIsUnique = d.KeyIsUnique
 	}
-	return growth, unique, nil
+	return all, nil
 }

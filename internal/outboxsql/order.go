@@ -117,13 +117,15 @@ func (o *Order) addConstraints(unique bool) {
 	}
 }
 
-// isUniqueSQL is the condition of IsUnique. $1 is the table, and $2 the list of columns.
-const isUniqueSQL = `EXISTS (SELECT FROM pg_index WHERE indrelid = (` + oidOfName + `) AND indisunique AND indisvalid AND indpred IS NULL
-	AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indrelid AND attname = ANY ($2::text[])))`
+// isUniqueSQL returns the condition of IsUnique. Its arguments are SQL: the table's OID, and the list of columns.
+func isUniqueSQL(table, columns string) string {
+	return `EXISTS (SELECT FROM pg_index WHERE indrelid = ` + table + ` AND indisunique AND indisvalid AND indpred IS NULL
+	AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indrelid AND attname = ANY (` + columns + `::text[])))`
+}
 
 // IsUnique reports whether a unique index of a table has only columns of a list.
 func IsUnique(ctx context.Context, q Querier, table string, columns []string) (unique bool, err error) {
-	err = q.QueryRow(ctx, "SELECT "+isUniqueSQL, table, columns).Scan(&unique)
+	err = q.QueryRow(ctx, "SELECT "+isUniqueSQL("("+oidOfName+")", "$2"), table, columns).Scan(&unique)
 	return unique, err
 }
 

@@ -153,7 +153,7 @@ func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", s.Name, err)
 	}
-	return open(ctx, tx, s, columns)
+	return only(openAll(ctx, tx, []Spec{s}, map[string][]event.Column{s.Name: columns}))
 }
 
 // IsTrue reports whether a condition that was selected is true.

@@ -5,8 +5,6 @@ package outboxsql
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -57,48 +55,6 @@ type Querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// ErrMissing is the error of Open for a table that does not exist.
-var ErrMissing = errors.New("the table does not exist")
-
-// Open describes a table from the catalog, which needs no privilege on it. If the table does not fit s, the error is an
-// *event.SchemaError, or a *KeyError that wraps one.
-func Open(ctx context.Context, q Querier, s Spec) (*Table, error) {
-	columns, err := Columns(ctx, q, s.Name)
-	if err == nil && len(columns) == 0 {
-		err = ErrMissing
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read columns of %s: %w", s.Name, err)
-	}
-	return open(ctx, q, s, columns)
-}
-
-func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Table, error) {
-	t, err := Describe(s, columns)
-	if err == nil {
-		err = t.checkValues(ctx, q)
-	}
-	if err == nil {
-		err = ofKey("time_zone", t.checkZone(ctx, q))
-	}
-	if err == nil {
-		err = t.readHiddenTypes(ctx, q)
-	}
-	if err == nil {
-		err = t.readMarkKind(ctx, q)
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	var unique bool
-	if t.growth, unique, err = readGrowth(ctx, q, t.Name, t.order.Columns); err != nil {
-		return nil, err
-	}
-	t.order.addConstraints(unique)
-	return t, nil
-}
-
 // Describe is Open without a server. It knows no constraints, and does not check configured values against their columns' types.
 func Describe(s Spec, columns []event.Column) (*Table, error) {
 	binding, err := s.BindColumns(columns)
@@ -125,23 +81,6 @@ func Partial(s Spec, columns []event.Column) *Table {
 	t.Binding, _ = s.BindColumns(columns) // it has the columns that fit
 	t.order = t.chooseOrder()
 	return t
-}
-
-// Columns reads the columns of a table from the catalog. It returns none if the table does not exist. For a domain, it returns the base
-// type.
-func Columns(ctx context.Context, q Querier, table string) ([]event.Column, error) {
-	schema, name, _ := strings.Cut(table, ".")
-	const query = `WITH RECURSIVE typed AS (
-		SELECT a.attnum, a.attname, t.oid, t.typbasetype FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
-		JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE n.nspname = $1 AND c.relname = $2 AND a.attnum > 0 AND NOT a.attisdropped
-		UNION ALL SELECT d.attnum, d.attname, t.oid, t.typbasetype FROM typed d JOIN pg_type t ON t.oid = d.typbasetype)
-		SELECT attname, oid FROM typed WHERE typbasetype = 0 ORDER BY attnum`
-	rows, err := q.Query(ctx, query, schema, name)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[event.Column])
 }
 
 // require returns an error unless the table has the columns that a key names.

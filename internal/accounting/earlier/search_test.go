@@ -76,7 +76,11 @@ func TestRowsOfAChangedTableAreNotPublishedAgain(t *testing.T) {
 	// From now on only the records show the past. Damage to that of the first outbox must hide nothing.
 	s.must(s.stream("B").Purge(t.Context()))
 	s.createBucket()
-	now, err := s.records().RecordIDs(t.Context(), s.sql, s.source.Outboxes[1])
+	ids, err := s.records().ReadIDs(t.Context())
+	s.must(err)
+	second, err := s.source.Outboxes[1].Fitting(t.Context(), s.sql)
+	s.must(err)
+	now, err := s.records().RecordIDs(t.Context(), s.sql, ids, s.source.Outboxes[1], second)
 	s.must(err)
 	s.wantRefusal("")
 	s.put(parking.IDsKey("app", "public.a"), "garbage")

@@ -119,7 +119,7 @@ func TestDamagedVerificationStopsNoReplayAndNoRequest(t *testing.T) {
 	s := newScene(t, withSlot)
 	s.put(boundaryKey, someBoundary)
 	s.put(verifiedKey, "garbage")
-	if side, err := s.TableAndStream(t.Context(), s.outbox, nil, nil); err != nil || side.Boundary.Of.Table != 2 {
+	if side, err := s.TableAndStream(t.Context(), records.IDs{}, s.outbox, nil, nil); err != nil || side.Boundary.Of.Table != 2 {
 		t.Errorf("the comparison has the boundary %+v: %v", side.Boundary, err)
 	}
 	s.must(s.RecordForgotten(t.Context(), "public.outbox", hour(1)))
@@ -128,7 +128,7 @@ func TestDamagedVerificationStopsNoReplayAndNoRequest(t *testing.T) {
 		t.Errorf("the record was replaced by %s, and no row was doubted", s.stored(verifiedKey))
 	}
 	s.put(boundaryKey, "garbage")
-	_, err := s.TableAndStream(t.Context(), s.outbox, nil, nil)
+	_, err := s.TableAndStream(t.Context(), records.IDs{}, s.outbox, nil, nil)
 	s.wantDamaged(err, boundaryKey)
 }
 

@@ -16,6 +16,10 @@ import (
 
 // TablesAndStreams opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
 func (s Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
+	ids, err := s.ReadIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
 	streams := map[string]*publish.Stream{}
 	for _, o := range s.source.Kept() {
 		st := streams[o.StreamName]
@@ -28,7 +32,7 @@ func (s Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, abs
 			}
 			streams[st.Name] = st
 		}
-		side, err := s.TableAndStream(ctx, o, st, cp)
+		side, err := s.TableAndStream(ctx, ids, o, st, cp)
 		if err != nil {
 			return nil, err
 		}
@@ -39,7 +43,7 @@ func (s Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, abs
 }
 
 // TableAndStream returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
-func (s Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
+func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
@@ -56,7 +60,7 @@ func (s Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 	if err != nil {
 		return side, err
 	}
-	if side.As, err = s.StoredIDs(ctx, o); err != nil {
+	if side.As, err = ids.Of(o.Table.Name); err != nil {
 		return side, err
 	}
 	side.Takeover, err = s.Takeover(ctx, o)

@@ -39,7 +39,7 @@ func TestAComparisonSkipsOnlyRowsThatVerificationHasCovered(t *testing.T) {
 		}
 		c.edit(&v)
 		s.must(s.ChangeVerified(t.Context(), "public.outbox", func(records.Verified) records.Verified { return v }))
-		if side, err := s.TableAndStream(t.Context(), s.outbox, &publish.Stream{Name: "OUTBOX"}, cp); side.Cut != c.want || err != nil {
+		if side, err := s.TableAndStream(t.Context(), records.IDs{}, s.outbox, &publish.Stream{Name: "OUTBOX"}, cp); side.Cut != c.want || err != nil {
 			t.Errorf("%s: the cut is %+v (%v), want %+v", name, side.Cut, err, c.want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -90,7 +91,7 @@ func (all IDs) Of(table string) (missing.PublishedAs, error) {
 	return missing.PublishedAs{OtherIDs: all.deleted, RecordDeleted: all.deleted}, cmp.Or(all.damaged[table], all.damaged[""])
 }
 
-// StoredIDs returns the id record of an outbox as it is stored.
+// StoredIDs returns the id record of an outbox as it is stored. It reads the records of all outboxes, so a loop calls ReadIDs instead.
 func (s Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.PublishedAs, error) {
 	all, err := s.ReadIDs(ctx)
 	if err != nil {
@@ -105,10 +106,6 @@ func (s Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) 
 	if err != nil {
 		return stored, err
 	}
-	return nextIDs(ctx, sql, o, stored)
-}
-
-func nextIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox, stored missing.PublishedAs) (missing.PublishedAs, error) {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {
 		return stored, err
@@ -116,18 +113,15 @@ func nextIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox, stored missin
 	return stored.Next(ctx, sql, t, o.StreamName)
 }
 
-// RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs.
+// RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs. all is the result of ReadIDs,
+// which serves for every outbox. t is the outbox's table, or nil if that is missing or does not fit: the record then stays as it is.
 // A nil error does not mean that the record was stored: a write that JetStream refuses, or that another instance has preceded, is no error.
-func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
-	all, err := s.ReadIDs(ctx)
-	if err != nil {
-		return missing.PublishedAs{}, err
-	}
+func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.Outbox, t *outboxsql.Table) (missing.PublishedAs, error) {
 	stored, err := all.Of(o.Table.Name)
-	if err != nil {
+	if err != nil || t == nil {
 		return stored, err
 	}
-	next, err := nextIDs(ctx, sql, o, stored)
+	next, err := stored.Next(ctx, sql, t, o.StreamName)
 	if err != nil || next == stored {
 		return next, err
 	}

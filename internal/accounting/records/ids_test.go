@@ -14,11 +14,19 @@ var idsKey = parking.IDsKey("app", "public.outbox")
 // recordIDs records the ids of an outbox, and returns what is stored then.
 func (s *scene) recordIDs(o *source.Outbox) missing.PublishedAs {
 	s.t.Helper()
-	_, err := s.RecordIDs(s.t.Context(), s.sql, o)
-	s.must(err)
+	s.must(s.tryRecordIDs(o))
 	stored, err := s.StoredIDs(s.t.Context(), o)
 	s.must(err)
 	return stored
+}
+
+func (s *scene) tryRecordIDs(o *source.Outbox) error {
+	ids, err := s.ReadIDs(s.t.Context())
+	s.must(err)
+	table, err := o.Fitting(s.t.Context(), s.sql)
+	s.must(err)
+	_, err = s.RecordIDs(s.t.Context(), s.sql, ids, o, table)
+	return err
 }
 
 func TestIDsRecordWhichRowsMayHaveOtherMessages(t *testing.T) {
@@ -47,7 +55,7 @@ func TestDamagedIDsStopOnlyTheirOutbox(t *testing.T) {
 	if other := s.recordIDs(s.other); other.OtherIDs {
 		t.Errorf("the damaged record counts as deleted: %+v", other)
 	}
-	_, err := s.RecordIDs(t.Context(), s.sql, s.outbox)
+	err := s.tryRecordIDs(s.outbox)
 	s.wantDamaged(err, idsKey)
 	s.follow(err)
 	if renewed := s.recordIDs(s.outbox); !renewed.OtherIDs || renewed.Moved.IsZero() {
@@ -61,6 +69,6 @@ func TestDamagedIDsOfAFormerTableStopOnlyANewOutbox(t *testing.T) {
 	former := parking.IDsKey("app", "public.former")
 	s.put(former, "garbage")
 	s.recordIDs(s.outbox)
-	_, err := s.RecordIDs(t.Context(), s.sql, s.other)
+	err := s.tryRecordIDs(s.other)
 	s.wantDamaged(err, former)
 }

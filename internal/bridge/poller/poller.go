@@ -24,6 +24,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -320,9 +321,21 @@ func (p *Poller) checkMapping(ctx context.Context, t *table) (err error) {
 		if err := p.setPolling(ctx, false); err != nil {
 			return err
 		}
-		t.as, err = records.Of(p.res.Source, p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
+		t.as, err = p.recordIDs(ctx, t)
 	}
 	return err
+}
+
+func (p *Poller) recordIDs(ctx context.Context, t *table) (as missing.PublishedAs, _ error) {
+	ids, err := p.res.Records().ReadIDs(ctx)
+	if err != nil {
+		return as, err
+	}
+	now, err := t.Fitting(ctx, p.sql)
+	if err != nil {
+		return as, err
+	}
+	return p.res.Records().RecordIDs(ctx, p.sql, ids, t.Outbox, now)
 }
 
 // pauseIfDamaged reports a damaged record that only one outbox depends on. That outbox then waits until the key is written, and the session

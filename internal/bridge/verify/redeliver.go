@@ -102,8 +102,12 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 
+	ids, err := v.store().ReadIDs(ctx)
+	if err != nil {
+		return err
+	}
 	for _, o := range v.Source.Kept() {
-		side, err := v.store().TableAndStream(ctx, o, nil, nil)
+		side, err := v.store().TableAndStream(ctx, ids, o, nil, nil)
 		if err != nil {
 			return err
 		}

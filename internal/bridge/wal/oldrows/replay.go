@@ -193,6 +193,11 @@ func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, lef
 		return nil, err
 	}
 
+	ids, err := records.Of(b.Source, b.Conn).ReadIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	var sides []missing.TableAndStream
 	for _, out := range b.Source.Outboxes {
 		if err := out.Replayable(); err != nil {
@@ -200,7 +205,7 @@ func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, lef
 				"since", left.CommittedAt, "hint", "let the application write them again")
 			continue
 		}
-		side, err := records.Of(b.Source, b.Conn).TableAndStream(ctx, out, out.Stream, left)
+		side, err := records.Of(b.Source, b.Conn).TableAndStream(ctx, ids, out, out.Stream, left)
 		if err != nil {
 			return nil, err
 		}

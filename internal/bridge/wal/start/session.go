@@ -178,8 +178,16 @@ func (s *Starter) rememberEnd(session *pipeline.Session, err error) {
 // recordOutboxes stores three records in NATS for each outbox, where they apply: how its message ids are made, which of
 // its rows were published before tidegate took the table over, and which rows the slot will never send.
 func (s *Starter) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder) error {
+	ids, err := s.res.Records().ReadIDs(ctx)
+	if err != nil {
+		return err
+	}
+	described, err := s.source.Describe(ctx, sql)
+	if err != nil {
+		return err
+	}
 	for _, o := range s.source.Outboxes {
-		if _, err := s.res.Records().RecordIDs(ctx, sql, o); err != nil {
+		if _, err := s.res.Records().RecordIDs(ctx, sql, ids, o, described.Fitting(o)); err != nil {
 			return err
 		}
 	}
