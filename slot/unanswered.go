@@ -17,7 +17,7 @@ func (c Config) watchSilence(ctx context.Context, pc *pgconn.Config, url string)
 	}
 
 	application := pc.RuntimeParams["application_name"]
-	silence.Log = c.logger().With("connection", application)
+	silence.Log = c.logger()
 	silence.Connect = func(ctx context.Context) (pg *pgconn.PgConn, err error) {
 		err = c.login(ctx, url, func(url string) error {
 			probe, err := Config{URL: url}.sqlConfig(application)
