@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
 
-.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-outboxes bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
 
 # 0.3.0 and 0.4.0 take turns with today's build.
 RIVALS := bin/released/$(V0_3)/tidegate bin/released/$(V0_4)/tidegate
@@ -31,6 +31,13 @@ bench-start: servers build bin/released/$(LAST_RELEASE)/tidegate ## measure how 
 bench-cost: servers build bin/released/$(LAST_RELEASE)/tidegate ## count the requests, statements and blocks that a bridge costs its database, beside the last release
 	bench/run -cost -rows 20000 -duration 60s -released bin/released/$(LAST_RELEASE)
 	bench/run -cost -sources 20 -duration 30s -released bin/released/$(LAST_RELEASE)
+
+OUTBOXES := 1,50,200
+KINDS := wal,poll
+
+bench-outboxes: servers build bin/released/$(LAST_RELEASE)/tidegate ## count round trips and requests with many outboxes, beside the last release up to RIVAL of them (OUTBOXES=1,50,200 KINDS=wal,poll IDLE=60s RIVAL=50)
+	bench/run -outboxes $(OUTBOXES) -kinds $(KINDS) -duration $(or $(IDLE),60s) \
+		-released bin/released/$(LAST_RELEASE) -rival-outboxes $(or $(RIVAL),50)
 
 bench-spill: servers build ## measure the pause of events and the spill files beside a large transaction
 	ROWS=$(or $(ROWS),3000000) bench/run -spill

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -20,7 +21,8 @@ type pass struct {
 	options *options
 	round   int
 	slot    string
-	peak    int64 // bytes of memory, of the last drainChanges
+	kind    string // of the source of bridgeCommand; empty: a slot
+	peak    int64  // bytes of memory, of the last drainChanges
 	// bridgeCPU is the CPU time of the bridge of whileStreaming, and writersCPU that of the sessions of commitAndReceive, in seconds.
 	bridgeCPU  float64
 	writersCPU [committers]float64
@@ -45,7 +47,7 @@ func timed(rows int, took time.Duration) figures {
 }
 
 const bridgeConfig = `
-source: {name: %q}
+source: {name: %q, kind: %s}
 postgres: {url: %q}
 slot: {name: %q, publication: %q, create: false, snapshot: skip}
 streams: [{name: %q, replicas: %d}]
@@ -106,7 +108,7 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	if p.spatial {
 		outbox = spatialOutbox
 	}
-	text := fmt.Sprintf(bridgeConfig, p.slot, p.pgURL, p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
+	text := fmt.Sprintf(bridgeConfig, p.slot, cmp.Or(p.kind, kindSlot), p.pgURL, p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
 	for i := range p.tables {
 		text += fmt.Sprintf(outboxConfig, tableName(i), streamName, outbox)
 	}
@@ -173,19 +175,32 @@ func (e *environment) queryCPU(ctx context.Context, application string) (*usage,
 	return followWhole(pids...), err
 }
 
+// awaitStored waits until the stream has a message for each of so many rows. It fails if there are more.
+func (e *environment) awaitStored(ctx context.Context, proc *process, rows int) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return poll(ctx, "wait for the rows", proc, func() (bool, error) {
+		stored, err := e.stored(ctx)
+		if err == nil && stored > uint64(rows) {
+			err = fmt.Errorf("look at stream: it holds %d messages for %d rows", stored, rows)
+		}
+		return stored == uint64(rows), err
+	})
+}
+
 // stored returns the number of messages in the stream.
-func (p *pass) stored(ctx context.Context) (uint64, error) {
+func (e *environment) stored(ctx context.Context) (uint64, error) {
 	select {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-time.After(lookInterval): // each request costs the server time
 	}
-	state, err := p.streamState(ctx)
+	state, err := e.streamState(ctx)
 	return state.Msgs, err
 }
 
-func (p *pass) streamState(ctx context.Context) (jetstream.StreamState, error) {
-	stream, err := p.js.Stream(ctx, streamName)
+func (e *environment) streamState(ctx context.Context) (jetstream.StreamState, error) {
+	stream, err := e.js.Stream(ctx, streamName)
 	if err != nil {
 		return jetstream.StreamState{}, fmt.Errorf("look at stream: %w", err)
 	}

@@ -13,6 +13,11 @@ const distance = time.Millisecond
 // delay starts a proxy for the server at target, and returns its address. Data from the client arrives late, and data from
 // the server at once: a timer is too coarse for half a millisecond each way.
 func (e *environment) delay(target string, by time.Duration) (address string, err error) {
+	return e.proxy(target, func(client, server net.Conn) { forward(client, server, by) })
+}
+
+// proxy starts a proxy for the server at target, and returns its address. pass forwards the data of one connection, which is closed when it returns.
+func (e *environment) proxy(target string, pass func(client, server net.Conn)) (address string, err error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -24,20 +29,24 @@ func (e *environment) delay(target string, by time.Duration) (address string, er
 			if err != nil {
 				return // closed
 			}
-			go forward(client, target, by)
+			go connect(client, target, pass)
 		}
 	}()
 	return listener.Addr().String(), nil
 }
 
-// forward connects a client to the server until either side closes its connection.
-func forward(client net.Conn, target string, by time.Duration) {
+func connect(client net.Conn, target string, pass func(client, server net.Conn)) {
 	defer client.Close()
 	server, err := net.Dial("tcp", target)
 	if err != nil {
 		return // the server does not listen yet, and the client tries again
 	}
 	defer server.Close()
+	pass(client, server)
+}
+
+// forward connects a client to the server until either side closes its connection.
+func forward(client, server net.Conn, by time.Duration) {
 	underway := make(chan chunk, 1024)
 	go receive(client, underway, by)
 	go deliver(server, underway)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -59,6 +60,16 @@ func TestResumeIsMeasured(t *testing.T) {
 	var out bytes.Buffer
 	err := run([]string{"-resume", "-distance", "1ms", "-rows", "1000", "-rounds", "1", "-also", "same="}, nil, &out, t.Output())
 	if err != nil || !bytes.Contains(out.Bytes(), []byte("slot to first row")) || !bytes.Contains(out.Bytes(), []byte("tidegate / same")) {
+		t.Fatalf("%v:\n%s", err, &out)
+	}
+}
+
+// The benchmark fails unless the stream has exactly one message for each row.
+func TestOutboxesAreCounted(t *testing.T) {
+	testkit.Long(t)
+	var out bytes.Buffer
+	err := run([]string{"-outboxes", "3", "-duration", "2s"}, nil, &out, t.Output())
+	if text := out.String(); err != nil || !strings.Contains(text, stepIdle) || strings.Contains(text, "exit") || strings.Contains(text, " 0 / ") {
 		t.Fatalf("%v:\n%s", err, &out)
 	}
 }
@@ -167,6 +178,8 @@ func TestInvalidOptionsAreRefused(t *testing.T) {
 		{"-only", "tidegate,unknown"},
 		{"-only", nameRaw},
 		{"-rates", "0"},
+		{"-outboxes", "1,0"},
+		{"-kinds", "slot"},
 		{"-duration", "0"},
 		{"-tables", "0"},
 		{"-vary", "colour=1"},

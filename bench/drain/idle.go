@@ -40,7 +40,7 @@ func measureIdle(ctx context.Context, o *options, out io.Writer) (err error) {
 			err = errors.Join(err, g.close())
 		}
 	}()
-	for _, kind := range []string{"wal", "poll"} {
+	for _, kind := range o.kinds {
 		for _, bridge := range o.bridges() {
 			e, err := prepare(ctx, o)
 			if err != nil {
@@ -67,7 +67,7 @@ func measureIdle(ctx context.Context, o *options, out io.Writer) (err error) {
 }
 
 // inEach runs a step in all groups at the same time.
-func inEach(groups []*idleGroup, step func(*idleGroup) error) error {
+func inEach[G any](groups []G, step func(G) error) error {
 	var all errgroup.Group
 	for _, g := range groups {
 		all.Go(func() error { return step(g) })

@@ -39,6 +39,9 @@ func run(args []string, in io.Reader, out, log io.Writer) error {
 	if o.cost {
 		return measureCost(ctx, o, out)
 	}
+	if len(o.outboxes) > 0 {
+		return measureOutboxes(ctx, o, say, out)
+	}
 	if o.spill {
 		return measureSpill(ctx, o, out)
 	}

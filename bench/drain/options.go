@@ -19,6 +19,11 @@ type options struct {
 	rounds, window int
 	// sources is the number of idle sources that cost counts, or 0.
 	sources int
+	// outboxes are the sizes of the sources whose traffic is counted instead. Rivals take part up to the size rivalOutboxes.
+	outboxes      []int
+	rivalOutboxes int
+	// kinds are the source kinds of outboxes, resume and sources.
+	kinds []string
 
 	shapes   []shape
 	varied   bool          // the shapes differ in size: print one table of all
@@ -130,14 +135,31 @@ func (o *options) checkOnly() error {
 	return nil
 }
 
-func (o *options) parseRates(text string) error {
-	o.rates = nil
-	for value := range strings.SplitSeq(text, ",") {
-		rate, err := strconv.Atoi(value)
-		if err != nil || rate <= 0 {
-			return fmt.Errorf("want numbers above 0")
+// numbersInto returns the parser of a flag that replaces a list of numbers.
+func numbersInto(list *[]int) func(string) error {
+	return func(text string) error {
+		*list = nil
+		for value := range strings.SplitSeq(text, ",") {
+			n, err := strconv.Atoi(value)
+			if err != nil || n <= 0 {
+				return fmt.Errorf("want numbers above 0")
+			}
+			*list = append(*list, n)
 		}
-		o.rates = append(o.rates, rate)
+		return nil
+	}
+}
+
+// The values of source.kind.
+const (
+	kindSlot = "wal"
+	kindPoll = "poll"
+)
+
+func (o *options) parseKinds(text string) error {
+	o.kinds = strings.Split(text, ",")
+	if slices.ContainsFunc(o.kinds, func(kind string) bool { return kind != kindSlot && kind != kindPoll }) {
+		return fmt.Errorf("want %s, %s or both", kindSlot, kindPoll)
 	}
 	return nil
 }
@@ -181,7 +203,7 @@ func (s size) check() error {
 }
 
 func parse(args []string, log io.Writer) (*options, error) {
-	o := &options{rates: []int{200, 2000}}
+	o := &options{rates: []int{200, 2000}, kinds: []string{kindSlot, kindPoll}}
 	flags := flag.NewFlagSet("drain", flag.ContinueOnError)
 	flags.SetOutput(log)
 	flags.IntVar(&o.rows, "rows", 500_000, "rows in the backlog")
@@ -206,10 +228,10 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.StringVar(&o.profile, "profile", "", "`folder` for CPU and allocation profiles of the bridge, which then runs inside a child of this program")
 	flags.BoolVar(&o.polling, "polling", true, "also compare a polling bridge with a plain loop: publish a row, wait, publish the next")
 	flags.BoolVar(&o.latency, "latency", false, "measure the time from commit to consumer instead")
-	flags.Func("rates", "`n,n...`: commits a second of -latency (default 200,2000)", o.parseRates)
+	flags.Func("rates", "`n,n...`: commits a second of -latency (default 200,2000)", numbersInto(&o.rates))
 	flags.BoolVar(&o.inbox, "inbox", false, "measure instead how fast consumers apply a backlog to a distant database")
 	flags.BoolVar(&o.effect, "effect", false, "measure instead the rate and the time from commit to the consumer's effect")
-	flags.DurationVar(&o.duration, "duration", 5*time.Second, "the measured time of a turn of -cost, -latency, -inbox and -effect")
+	flags.DurationVar(&o.duration, "duration", 5*time.Second, "the measured time of a turn of -cost, -outboxes, -latency, -inbox and -effect")
 	flags.StringVar(&o.consumer, "consumer", "", "the program bench/consumer (default: built from this module)")
 	flags.StringVar(&o.released, "released", "", "`folder` with tidegate and bench-consumer of a release, which take turns under the folder's name")
 	flags.Func("only", "`name,name...`: the contenders that drain the backlog (default: all)", func(s string) error {
@@ -222,6 +244,10 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.spill, "spill", false, "measure instead the longest pause of events while -rows rows are written to a table that is not published")
 	flags.BoolVar(&o.resume, "resume", false, fmt.Sprintf("measure instead how soon a bridge that was stopped publishes a backlog (default: %d rows)", resumeRows))
 	flags.IntVar(&o.sources, "sources", 0, "with -cost: count the connections, statements and NATS requests of so many idle sources of each kind")
+	flags.Func("outboxes", "`n,n...`: count instead the round trips and requests of starts, commands and an idle bridge with so many outboxes",
+		numbersInto(&o.outboxes))
+	flags.IntVar(&o.rivalOutboxes, "rival-outboxes", 50, "with -outboxes: the most outboxes with which -released and -also take part")
+	flags.Func("kinds", "`kind,kind`: the source kinds of -outboxes, -resume and -sources (default wal,poll)", o.parseKinds)
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 const (
@@ -21,13 +24,18 @@ type restart struct {
 	started, slotTaken, firstRow, lastRow time.Time
 }
 
-// spans are the columns of the report of -resume.
-var spans = []struct {
+// span is a column of the report of -resume.
+type span struct {
 	name string
 	of   func(restart) time.Duration
-}{
+}
+
+var slotSpans = []span{
 	{"start to slot", func(r restart) time.Duration { return r.slotTaken.Sub(r.started) }},
 	{"slot to first row", func(r restart) time.Duration { return r.firstRow.Sub(r.slotTaken) }},
+}
+
+var rowSpans = []span{
 	{"start to first row", func(r restart) time.Duration { return r.firstRow.Sub(r.started) }},
 	{"start to last row", func(r restart) time.Duration { return r.lastRow.Sub(r.started) }},
 }
@@ -43,24 +51,32 @@ func measureResume(ctx context.Context, o *options, out io.Writer) (err error) {
 		return err
 	}
 
+	fmt.Fprintf(out, "Resuming a backlog of %d rows, 100 a transaction; %d rounds, in turn. %s\n", o.rows, o.rounds, o.describe())
+	for _, kind := range o.kinds {
+		if err := e.compareRestarts(ctx, o, kind, out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *environment) compareRestarts(ctx context.Context, o *options, kind string, out io.Writer) error {
 	bridges := o.bridges()
 	restarts := make([][]restart, len(bridges))
 	for round := range o.rounds {
 		for i, bridge := range bridges {
-			r, err := e.resume(ctx, o, bridge)
+			r, err := e.resume(ctx, o, kind, bridge)
 			if err != nil {
-				return fmt.Errorf("%s, round %d: %w", bridge.name, round+1, err)
+				return fmt.Errorf("%s, %s, round %d: %w", bridge.name, kind, round+1, err)
 			}
 			restarts[i] = append(restarts[i], r)
 		}
 	}
-
-	fmt.Fprintf(out, "Resuming a backlog of %d rows, 100 a transaction; %d rounds, in turn. %s\n", o.rows, o.rounds, o.describe())
-	return writeRestarts(out, bridges, restarts)
+	return writeRestarts(out, kind, bridges, restarts)
 }
 
 // resume is one turn. The bridge first publishes a few rows and is stopped, so that NATS has its checkpoint and records.
-func (e *environment) resume(ctx context.Context, o *options, bridge rival) (r restart, err error) {
+func (e *environment) resume(ctx context.Context, o *options, kind string, bridge rival) (r restart, err error) {
 	s := shape{perTx: 100, size: o.size}
 	s.rows = earlierRows
 	b, err := e.fill(ctx, s)
@@ -70,7 +86,12 @@ func (e *environment) resume(ctx context.Context, o *options, bridge rival) (r r
 	if err := e.emptyStream(ctx); err != nil {
 		return r, err
 	}
-	p := &pass{environment: e, backlog: b, options: o, slot: backlogSlot}
+	p := &pass{environment: e, backlog: b, options: o, slot: backlogSlot, kind: kind}
+	if kind == kindPoll {
+		if err := p.prepareForPolling(ctx); err != nil {
+			return r, err
+		}
+	}
 	if _, err := p.publishFrom(ctx, bridge, 1); err != nil {
 		return r, err
 	}
@@ -82,10 +103,18 @@ func (e *environment) resume(ctx context.Context, o *options, bridge rival) (r r
 	if err := b.check(ctx); err != nil {
 		return r, err
 	}
-	if r, err = p.publishFrom(ctx, bridge, earlierRows+1); err != nil {
+	if r, err = p.publishFrom(ctx, bridge, earlierRows+1); err != nil || kind == kindPoll {
 		return r, err
 	}
 	return r, e.dropSlot(ctx, p.slot)
+}
+
+// prepareForPolling replaces the slot of the backlog by an index of unpublished rows.
+func (p *pass) prepareForPolling(ctx context.Context) error {
+	if _, err := p.sql.Exec(ctx, outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true)); err != nil {
+		return fmt.Errorf("make the index: %w", err)
+	}
+	return p.dropSlot(ctx, p.slot)
 }
 
 // publishFrom runs a bridge until the stream has all rows. first is the stream sequence of the first row that it has to publish.
@@ -100,10 +129,7 @@ func (p *pass) publishFrom(ctx context.Context, bridge rival, first uint64) (r r
 		return r, err
 	}
 	defer proc.kill()
-	if _, r.slotTaken, err = p.awaitWalsender(ctx, p.slot, proc); err != nil {
-		return r, err
-	}
-	if _, err := p.watchBridge(ctx, proc); err != nil {
+	if r.slotTaken, err = p.awaitBacklog(ctx, proc); err != nil {
 		return r, err
 	}
 
@@ -119,10 +145,27 @@ func (p *pass) publishFrom(ctx context.Context, bridge rival, first uint64) (r r
 	return r, proc.stop()
 }
 
+// awaitBacklog waits until the stream has exactly the rows of the backlog. With polling, slotTaken is zero.
+func (p *pass) awaitBacklog(ctx context.Context, proc *process) (slotTaken time.Time, err error) {
+	if p.kind == kindPoll {
+		return slotTaken, p.awaitStored(ctx, proc, p.rows)
+	}
+	if _, slotTaken, err = p.awaitWalsender(ctx, p.slot, proc); err != nil {
+		return slotTaken, err
+	}
+	_, err = p.watchBridge(ctx, proc)
+	return slotTaken, err
+}
+
 // writeRestarts prints the milliseconds of each bridge, and the ratios of the first bridge to the others, round by round.
-func writeRestarts(out io.Writer, bridges []rival, restarts [][]restart) error {
+func writeRestarts(out io.Writer, kind string, bridges []rival, restarts [][]restart) error {
+	spans := rowSpans
+	if kind == kindSlot {
+		spans = slices.Concat(slotSpans, rowSpans)
+	}
+	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprint(w, "ms\t")
+	fmt.Fprintf(w, "%s, ms\t", kind)
 	for _, span := range spans {
 		fmt.Fprintf(w, "%s\t", span.name)
 	}
