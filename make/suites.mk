@@ -1,7 +1,7 @@
 # The long suites, and the tests that need more than Go and the servers. The Makefile includes this file.
 
 .PHONY: mutants repeat long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
-.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together retention retention-today routine
+.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together tenants retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
 mutants: servers ## plant bugs in the code that decides about rows, and check that a short test catches each (ONLY='maintain deletes')
@@ -21,7 +21,7 @@ part = $(shell printf '%s\n' $(1) | PART=$(PART) scripts/part.sh)
 # A selected package runs whole, so it must not see PART.
 LONG = PART= $(GOTEST) -timeout 45m
 # These have targets of their own, which run more of them than `make test-long` does.
-SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/together ./test/retention ./test/upgrade
+SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/together ./test/tenants ./test/retention ./test/upgrade
 # The race detector also watches the packages that run a bridge or a publisher in their own process.
 RACED = ./publish/ordered ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept $(CONCURRENT)
 
@@ -111,6 +111,10 @@ recoveries: programs ## cause every pair of incidents beside supervised bridges,
 together: programs ## let replicas and commands meet at one source, with one held at a drawn request (SEEDS=200 SEED=1 AT_ONCE=8 PROGRAM=path); logs of failures go to bin/together
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),200) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/together TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),8) -v $(FLAGS) ./test/together
+
+tenants: programs $(SECOND) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path SECOND=path); logs of failures go to bin/tenants
+	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) SECOND=$(abspath $(SECOND)) \
+		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),4) -v $(FLAGS) ./test/tenants
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))
 

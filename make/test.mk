@@ -79,6 +79,7 @@ SLOW := \
 	./test/repair \
 	./test/consumers \
 	./test/owner \
+	./test/tenants \
 	./test/deliver \
 	./test/unattended \
 	./test/faults \

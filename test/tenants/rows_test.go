@@ -1,0 +1,135 @@
+package tenants_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+)
+
+// aggregates is how many the rows of a backlog have. A single row belongs to the first.
+const aggregates = 50
+
+// row is a committed row. The test keeps them all, because polling deletes rows, and a trouble drops a table.
+type row struct {
+	table, aggregate string
+	id               string // of its message
+}
+
+// insertSQL returns a statement that inserts rows. It names no columns, because a trouble renames one.
+func insertSQL(tenant, count int) string {
+	return fmt.Sprintf(`INSERT INTO %s OVERRIDING USER VALUE
+		SELECT gen_random_uuid(), 0, 'order', n %% %d, 'Placed' FROM generate_series(0, %d - 1) AS n
+		RETURNING id::text, aggregate_id`, tableOf(tenant), aggregates, count)
+}
+
+// write commits one row.
+func (h *history) write(tenant int) row { return h.insert(h.application, tenant, 1)[0] }
+
+// insert inserts rows, and returns them. If conn is in a transaction, the caller must commit it.
+func (h *history) insert(conn *pgx.Conn, tenant, count int) []row {
+	found, _ := conn.Query(h.Context(), insertSQL(tenant, count), pgx.QueryExecModeSimpleProtocol) // CollectRows returns its error
+	rows, err := pgx.CollectRows(found, func(found pgx.CollectableRow) (row, error) {
+		r := row{table: tableOf(tenant)}
+		err := found.Scan(&r.id, &r.aggregate)
+		r.id = string(event.AppendMsgID(nil, env.Source, r.table, []byte(r.id), ""))
+		return r, err
+	})
+	h.must(err)
+	h.rows = append(h.rows, rows...)
+	return rows
+}
+
+// arrivals are the message ids of the stream, as far as they have been read.
+type arrivals struct {
+	mu       sync.Mutex
+	ids      []string       // in the order of the stream
+	sequence map[string]int // of the first message with an id
+}
+
+// watch reads the stream until the test ends.
+func watch(t testing.TB, js jetstream.JetStream) *arrivals {
+	a := &arrivals{sequence: map[string]int{}}
+	consumer, err := js.OrderedConsumer(t.Context(), env.Stream, jetstream.OrderedConsumerConfig{HeadersOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reading, err := consumer.Consume(func(m jetstream.Msg) { a.add(m.Headers().Get(event.HeaderMsgID)) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(reading.Stop)
+	return a
+}
+
+func (a *arrivals) add(id string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.ids = append(a.ids, id); a.sequence[id] == 0 {
+		a.sequence[id] = len(a.ids)
+	}
+}
+
+// lacking returns those of the rows that have no message yet.
+func (a *arrivals) lacking(rows []row) []row {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return a.sequence[r.id] > 0 })
+}
+
+// overtakers counts the messages of a table that are stored after a stream sequence, and before the last of the rows.
+func (a *arrivals) overtakers(table string, after int, rows []row) (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last := 0
+	for _, r := range rows {
+		last = max(last, a.sequence[r.id])
+	}
+	for _, id := range a.ids[min(after, last):last] {
+		if strings.Contains(id, "/"+table+"/") {
+			n++
+		}
+	}
+	return n
+}
+
+// awaitRows waits until every row has a message.
+func (h *history) awaitRows() {
+	left := func() int {
+		h.wantRunning()
+		return len(h.stream.lacking(h.rows))
+	}
+	if !testkit.Drained(timeout, left) {
+		h.Fatalf("rows of %s are not published", tablesOf(h.stream.lacking(h.rows)))
+	}
+}
+
+func tablesOf(rows []row) (tables []string) {
+	for _, r := range rows {
+		if !slices.Contains(tables, r.table) {
+			tables = append(tables, r.table)
+		}
+	}
+	return tables
+}
+
+// checkRows audits the stream.
+func (h *history) checkRows() {
+	var ledger audit.Ledger
+	for _, r := range h.rows {
+		h.must(ledger.Commit(r.id, string(event.AggregateKey(nil, r.table, []byte("order"), []byte(r.aggregate)))))
+	}
+	h.must(ledger.Stored(h.Context(), h.JS, env.Stream))
+	if report := ledger.Report(); !report.Clean() {
+		h.Error(report.String())
+	}
+}

@@ -1,0 +1,60 @@
+// Package tenants_test runs the built program with a schema for each tenant. A seed draws troubles for a few outboxes, and restarts. The
+// other outboxes must not wait for them, and no row may be lost. `make tenants` runs many seeds.
+package tenants_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestMain(m *testing.M) { testkit.Main(m) }
+
+// timeout ends a wait in which nothing moves. How long an outbox may wait is counted instead: see wait.
+const timeout = 30 * time.Second
+
+// shortSeeds are the seeds of the short form. Release 0.11.0 fails those that poll. Choose them again after a change of draw.
+var shortSeeds = []uint64{
+	9,  // a slot: a lock, a backlog and a dropped outbox
+	49, // marks: two locks and a restart
+	20, // deletions: a new column, a queued lock and a kill
+}
+
+// In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test. SECOND is a program that
+// polls as the second instance, such as a release.
+func TestTroubleOfOneOutboxStaysWithIt(t *testing.T) {
+	seeds := shortSeeds
+	if testkit.IsLong() {
+		seeds = nil
+		for n := range setting(t, "SEEDS", "12") {
+			seeds = append(seeds, setting(t, "SEED", "1")+n)
+		}
+	}
+
+	part := testkit.PartOf(t)
+	for _, seed := range seeds {
+		part.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, seed)
+			h.prepare()
+			for _, s := range h.steps {
+				h.take(s)
+			}
+			h.cure()
+			h.finish()
+		})
+	}
+}
+
+func setting(t *testing.T, name, otherwise string) uint64 {
+	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), otherwise), 10, 64)
+	if err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	return n
+}
