@@ -116,7 +116,7 @@ func (h *history) finish() {
 	h.awaitReady()
 	h.end(stopped, true)
 	if h.beside != nil && h.beside.Running() {
-		env.Stop(h, h.beside.Process)
+		h.beside.Kill(h)
 	}
 	h.checkRows()
 }

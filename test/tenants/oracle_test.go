@@ -19,31 +19,35 @@ func exitCode(mistake kind, mode env.Mode, atStart bool) int {
 	return map[situation]int{
 		{dropped, false, false}: 7,
 		{dropped, false, true}:  7,
-		{dropped, true, false}:  5,
 		{dropped, true, true}:   2,
-		{unfit, true, false}:    7,
 		{unfit, true, true}:     7,
 		{revoked, true, true}:   5,
 	}[situation{mistake, mode.Polls(), atStart}]
 }
 
-// judge writes a row to each outbox without a trouble. These rows must be published soon, unless the manual says that the source stops.
+// judge checks the state after a step. Rows of the outboxes without a trouble must be published soon, unless the manual says that the source stops.
 func (h *history) judge(restarted bool) {
-	var rows []row
+	if code := exitCode(h.mistake().kind, h.mode, restarted); code != 0 {
+		h.writeOthers()
+		h.awaitExits(code)
+		return
+	}
+
+	h.beginWait(h.writeOthers()).await()
+	if h.mode.Polls() {
+		h.awaitStatus()
+		h.beginWait(h.writeOthers()).await() // the first rows may have passed before the bridge met the trouble
+	}
+}
+
+// writeOthers writes a row to each outbox that no step troubles.
+func (h *history) writeOthers() (rows []row) {
 	for tenant := range h.tenants {
 		if !h.troubles(tenant) {
 			rows = append(rows, h.write(tenant))
 		}
 	}
-
-	if code := exitCode(h.mistake().kind, h.mode, restarted); code != 0 {
-		h.awaitExits(code)
-		return
-	}
-	h.beginWait(rows).await()
-	if h.mode.Polls() {
-		h.awaitLocksInStatus()
-	}
+	return rows
 }
 
 // awaitExits waits until every instance has ended.
@@ -67,31 +71,44 @@ func checkExit(t testing.TB, code int, lastWords string, want int, table string)
 	}
 }
 
-// awaitLocksInStatus waits until status names every locked outbox.
-func (h *history) awaitLocksInStatus() {
+// awaitStatus waits until status names every polled outbox that cannot be published.
+func (h *history) awaitStatus() {
+	if len(h.unnamedIn("")) == 0 {
+		return
+	}
 	var output string
 	named := testkit.Drained(timeout/2, func() int {
 		_, output = h.command("status")
-		return len(h.unnamedLocks(output))
+		return len(h.unnamedIn(output))
 	})
 	if !named {
 		h.checkStatus(output)
 	}
 }
 
-// checkStatus checks that the output of status calls each locked outbox locked.
 func (h *history) checkStatus(output string) {
-	if tables := h.unnamedLocks(output); len(tables) > 0 {
-		h.Errorf("status does not say that %s is locked:\n%s", tables, output)
+	if troubles := h.unnamedIn(output); len(troubles) > 0 {
+		h.Fatalf("status does not say that %q:\n%s", troubles, output)
 	}
 }
 
-func (h *history) unnamedLocks(output string) (tables []string) {
-	for _, t := range h.locks() {
-		saysSo := func(line string) bool { return strings.Contains(line, t.table()) && strings.Contains(line, "lock") }
+// unnamedIn returns the troubles that stop a polled outbox, and that the output of status does not report.
+func (h *history) unnamedIn(output string) (unnamed []string) {
+	for _, t := range h.begun {
+		var word string
+		switch {
+		case t.isLock():
+			word = "lock"
+		case t.isMistake():
+			word = "not published"
+		default:
+			continue
+		}
+
+		saysSo := func(line string) bool { return strings.Contains(line, t.table()) && strings.Contains(line, word) }
 		if !slices.ContainsFunc(strings.Split(output, "\n"), saysSo) {
-			tables = append(tables, t.table())
+			unnamed = append(unnamed, t.String())
 		}
 	}
-	return tables
+	return unnamed
 }

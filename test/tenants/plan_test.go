@@ -38,6 +38,8 @@ type trouble struct {
 	tenant int
 }
 
+func (t trouble) String() string { return t.table() + " is " + string(t.kind) }
+
 func (t trouble) table() string { return tableOf(t.tenant) }
 
 func (t trouble) isLock() bool { return slices.Contains(locks, t.kind) }
@@ -67,7 +69,7 @@ func (s step) String() string {
 		parts = append(parts, string(s.ending))
 	}
 	if s.trouble.kind != "" {
-		parts = append(parts, s.trouble.table()+" is "+string(s.trouble.kind))
+		parts = append(parts, s.trouble.String())
 	}
 	if s.second {
 		parts = append(parts, "a second instance")
@@ -117,7 +119,10 @@ func draw(seed uint64) plan {
 	}
 	// A mistake comes last, because it may stop the source, and the steps after it would show nothing.
 	if random.IntN(2) == 0 {
-		p.steps = append(p.steps, troubled(pick(random, mistakes)), step{ending: pick(random, endings)})
+		p.steps = append(p.steps, troubled(pick(random, mistakes)))
+		if random.IntN(3) > 0 {
+			p.steps = append(p.steps, step{ending: pick(random, endings)})
+		}
 	}
 	return p
 }

@@ -96,7 +96,7 @@ func (h *history) exec(conn *pgx.Conn, sql string) {
 	h.must(err)
 }
 
-// cure ends all troubles as the manual advises. A lock needs no restart.
+// cure ends all troubles as the manual advises. A bridge is restarted only if the advice says so.
 func (h *history) cure() {
 	h.tell("CURE")
 	for _, unlock := range h.unlocks {
@@ -108,7 +108,9 @@ func (h *history) cure() {
 		h.Role.Grant(h, h.Config, nil)
 	case unfit:
 		h.exec(h.application, "ALTER TABLE "+t.table()+" RENAME former_type TO aggregate_type")
-		h.end(stopped, true)
+		if h.mode == env.Slot { // its parked rows need that
+			h.end(stopped, true)
+		}
 	case dropped:
 		h.Config = strings.Replace(h.Config, outboxLine(t.tenant), "", 1)
 		h.end(stopped, true)
