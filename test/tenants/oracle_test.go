@@ -21,7 +21,7 @@ func exitCode(mistake kind, mode env.Mode, atStart bool) int {
 		{dropped, false, true}:  7,
 		{dropped, true, true}:   2,
 		{unfit, true, true}:     7,
-		{revoked, true, true}:   5,
+		{revoked, true, true}:   2,
 	}[situation{mistake, mode.Polls(), atStart}]
 }
 
