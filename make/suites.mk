@@ -112,8 +112,8 @@ together: programs ## let replicas and commands meet at one source, with one hel
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),200) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/together TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),8) -v $(FLAGS) ./test/together
 
-tenants: programs $(SECOND) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path SECOND=path); logs of failures go to bin/tenants
-	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) SECOND=$(abspath $(SECOND)) \
+tenants: programs $(POLLER) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path POLLER=path); logs of failures go to bin/tenants
+	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) POLLER=$(abspath $(POLLER)) \
 		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),4) -v $(FLAGS) ./test/tenants
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))

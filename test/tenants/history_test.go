@@ -34,7 +34,7 @@ type history struct {
 
 	// instances are those of the tested program that have not been seen to end, the oldest first.
 	instances []*instance
-	// beside is the second instance if SECOND names its program. Only its messages are judged.
+	// beside is the poller of POLLER, or nil. Only its messages are judged.
 	beside  *instance
 	started []*instance
 
@@ -80,6 +80,11 @@ func newHistory(t *testing.T, seed uint64) *history {
 func (h *history) prepare() {
 	first := h.start()
 	h.AwaitActive(h, first.Process)
+	if path := os.Getenv("POLLER"); path != "" && h.mode.Polls() {
+		h.beside = h.launch(testkit.ProgramAt(h, path))
+		h.AwaitActive(h, h.beside.Process)
+	}
+
 	h.stream = watch(h, h.JS)
 	for tenant := range h.tenants {
 		h.write(tenant)
@@ -96,10 +101,7 @@ func (h *history) take(s step) {
 	if s.trouble.kind != "" {
 		h.begin(s.trouble)
 	}
-	switch {
-	case s.second && h.mode.Polls() && os.Getenv("SECOND") != "":
-		h.startBeside()
-	case s.second || s.ending != "":
+	if s.second || s.ending != "" {
 		h.start()
 	}
 	h.judge(s.ending != "")

@@ -2,7 +2,6 @@ package tenants_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -48,10 +47,6 @@ func (h *history) start() *instance {
 	i := h.launch(h.Program)
 	h.instances = append(h.instances, i)
 	return i
-}
-
-func (h *history) startBeside() {
-	h.beside = h.launch(testkit.ProgramAt(h, os.Getenv("SECOND")))
 }
 
 func (h *history) launch(program *testkit.Program) *instance {

@@ -25,8 +25,8 @@ var shortSeeds = []uint64{
 	20, // deletions: a new column, a queued lock and a kill
 }
 
-// In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test. SECOND is a program that
-// polls as the second instance, such as a release.
+// In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test. POLLER is a program that
+// polls beside it from the beginning, such as a release.
 func TestTroubleOfOneOutboxStaysWithIt(t *testing.T) {
 	seeds := shortSeeds
 	if testkit.IsLong() {
