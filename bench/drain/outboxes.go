@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"text/tabwriter"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -37,11 +36,9 @@ func measureOutboxes(ctx context.Context, o *options, say func(string, ...any), 
 			}
 		}
 
-		began := time.Now()
 		if err := r.countStartsAndCommands(ctx, say); err != nil {
 			return fmt.Errorf("%s: %w", r, err)
 		}
-		say("%s: starts and commands took %.1f s", r, time.Since(began).Seconds())
 	}
 
 	if err := inEach(runs, func(r *tenantRun) error { return r.startReady(ctx) }); err != nil {

@@ -85,16 +85,26 @@ func (r *tenantRun) countStartsAndCommands(ctx context.Context, say func(string,
 	if err := r.setUp(ctx); err != nil {
 		return err
 	}
+	began := time.Now()
+	tell := func(name string) {
+		say("%s: %s: %s, in %.1f s", r, name, r.steps[name], time.Since(began).Seconds())
+		began = time.Now()
+	}
+
 	if err := r.countFirstStart(ctx); err != nil {
 		return err
 	}
+	tell(stepFirstStart)
 	if err := r.countRestart(ctx); err != nil {
 		return err
 	}
+	tell(stepReady)
+
 	for _, name := range countedCommands {
 		if err := r.countCommand(ctx, name, say); err != nil {
 			return err
 		}
+		tell(name)
 	}
 	return r.stop()
 }
