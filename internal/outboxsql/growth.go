@@ -92,7 +92,7 @@ func ReadGrowth(ctx context.Context, q Querier, table string) (map[string]Growth
 	return all[0].growth, err
 }
 
-// addGrowth reads how the columns of tables grow, and whether their orders are unique, in one query.
+// addGrowth reads how the columns of tables grow, whether their orders are unique, and what KeyForm needs, in one query.
 func addGrowth(ctx context.Context, q Querier, tables []*Table) error {
 	if len(tables) == 0 {
 		return nil
@@ -104,7 +104,7 @@ func addGrowth(ctx context.Context, q Querier, tables []*Table) error {
 
 	all, err := readGrowth(ctx, q, names, keys)
 	for i, t := range tables {
-		t.growth = all[i].growth
+		t.growth, t.stored = all[i].growth, all[i].stored
 		t.order.addConstraints(all[i].keyIsUnique)
 	}
 	return err
@@ -120,6 +120,7 @@ func arrayLiteral(items []string) string {
 type tableGrowth struct {
 	growth      map[string]Growth
 	keyIsUnique bool
+	stored      storedAs
 }
 
 // readGrowth is ReadGrowth for each table, and in the same round trip IsUnique for its key, which is an arrayLiteral of columns. There is a
@@ -127,7 +128,8 @@ type tableGrowth struct {
 func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableGrowth, error) {
 	query := `WITH wanted AS MATERIALIZED (SELECT named.n, found.oid, ` + isUniqueSQL("found.oid", "named.key") + ` AS is_unique
 			FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS named (name, key, n), LATERAL (` + oidOfNamed + `) AS found)
-		SELECT wanted.n, wanted.is_unique, a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
+		SELECT wanted.n, wanted.is_unique, (SELECT oid FROM pg_database WHERE datname = current_database()), wanted.oid, a.attnum, a.atttypmod,
+		a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
@@ -144,8 +146,11 @@ func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableG
 		WHERE a.attnum > 0 AND NOT a.attisdropped`
 	type result struct {
 		// Table counts from 1.
-		Table       int
-		KeyIsUnique bool
+		Table              int
+		KeyIsUnique        bool
+		Database, Relation uint32
+		Number             int16
+		Modifier           int32
 		columnDefault
 	}
 	all := make([]tableGrowth, len(tables))
@@ -159,8 +164,10 @@ func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableG
 		t := &all[d.Table-1]
 		if t.growth == nil {
 			t.growth = map[string]Growth{}
+			t.stored = storedAs{database: d.Database, relation: d.Relation, columns: map[string]KeyColumn{}}
 		}
 		t.growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
+		t.stored.columns[d.Name] = KeyColumn{Name: d.Name, Number: d.Number, Modifier: d.Modifier}
 		t.keyIsUnique = d.KeyIsUnique
 	}
 	return all, nil

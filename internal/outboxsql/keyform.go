@@ -32,16 +32,23 @@ type KeyColumn struct {
 	Modifier int32 `json:"modifier"`
 }
 
-// KeyForm reads the form that keys have now. It needs no privilege on the table.
-func (t *Table) KeyForm(ctx context.Context, q Querier) (f KeyForm, err error) {
+// storedAs holds the numbers by which the catalog knows a table and its columns. The columns have no Type.
+type storedAs struct {
+	database, relation uint32
+	columns            map[string]KeyColumn
+}
+
+// KeyForm returns the form that keys had when the table was opened. It fails if the table or a column of the key vanished during Open.
+func (t *Table) KeyForm() (f KeyForm, err error) {
 	read := func(name string) (KeyColumn, error) {
-		const query = "SELECT d.oid, attrelid, attnum, atttypmod FROM pg_database d, pg_attribute WHERE datname = current_database() AND attname = $2 AND attrelid = (" + oidOfName + ")"
-		c := KeyColumn{Name: name, Type: t.TypeOf(name)}
-		if err := q.QueryRow(ctx, query, t.Name, name).Scan(&f.Database, &f.Relation, &c.Number, &c.Modifier); err != nil {
-			return c, fmt.Errorf("read column %s of %s: %w", name, t.Name, err)
+		c, found := t.stored.columns[name]
+		if !found {
+			return c, fmt.Errorf("read column %s of %s: %w", name, t.Name, pgx.ErrNoRows)
 		}
+		c.Type = t.TypeOf(name)
 		return c, nil
 	}
+	f.Database, f.Relation = t.stored.database, t.stored.relation
 	f.ID, err = read(t.IDName())
 	if err == nil && !f.IsUUID() && t.CreatedName() != "" {
 		f.Time, err = read(t.CreatedName())
@@ -81,6 +88,20 @@ func (f KeyForm) SameTime(was KeyForm) bool {
 		was.Time.Number = f.Time.Number
 	}
 	return f.Time == was.Time
+}
+
+// HasUUIDs reports whether the id is a uuid.
+func (t *Table) HasUUIDs() bool { return t.TypeOf(t.IDName()) == pgtype.UUIDOID }
+
+// KeysOf returns the keys of the rows that have one of some ids. If an id does not fit the column, the error is NotOfType.
+func (t *Table) KeysOf(ctx context.Context, conn *pgx.Conn, ids []string) (keys []string, err error) {
+	err = Reading(ctx, conn, func(tx pgx.Tx) error {
+		return Rows(ctx, tx, "SELECT "+t.Key()+t.From()+" WHERE "+t.IDIn(ids), nil, func(row decoder.Tuple) error {
+			keys = append(keys, string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data)))
+			return nil
+		})
+	})
+	return keys, err
 }
 
 // NewestKey returns the key of the row with the highest finite created_at, or "". It may read the whole table, for ten seconds at most:

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // ErrMissing is the error of Open for a table that does not exist.
@@ -110,9 +111,7 @@ func nameAll(tables []string) string {
 	return fmt.Sprintf("%d tables", len(tables))
 }
 
-// oidOfNamed selects the OID of the table named.name. A cast to regclass would need a privilege on its schema.
-const oidOfNamed = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE n.nspname = split_part(named.name, '.', 1) AND c.relname = substr(named.name, strpos(named.name, '.') + 1)`
+const oidOfNamed = pgcatalog.OIDOfNamed
 
 // Columns reads the columns of a table from the catalog. It returns none if the table does not exist. For a domain, it returns the base
 // type.

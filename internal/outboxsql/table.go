@@ -43,6 +43,7 @@ type Table struct {
 	Binding *event.Binding
 	order   Order
 	growth  map[string]Growth
+	stored  storedAs
 	// hiddenTypes is set by readHiddenTypes.
 	hiddenTypes []uint32
 	// markIsEnumDomain is set by readMarkKind.

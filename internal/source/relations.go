@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -15,16 +14,18 @@ import (
 func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outbox, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
+	var found []uint32
+	const query = `SELECT ARRAY(SELECT coalesce((` + pgcatalog.OIDOfNamed + `), 0) FROM unnest($1::text[]) WITH ORDINALITY AS named (name, n) ORDER BY n)`
+	if err := sql.QueryRow(ctx, query, s.Slot.Tables).Scan(&found); err != nil {
+		return nil, fmt.Errorf("read OIDs of the outboxes: %w", err)
+	}
+
 	oids := map[uint32]*Outbox{}
-	for _, o := range s.Outboxes {
-		schema, name, _ := strings.Cut(o.Table.Name, ".")
-		var oid uint32
-		err := sql.QueryRow(ctx, `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-			WHERE n.nspname = $1 AND c.relname = $2`, schema, name).Scan(&oid)
-		if err != nil {
-			return nil, fmt.Errorf("read OID of table %s: %w", o.Table.Name, err)
+	for i, oid := range found {
+		if oid == 0 { // it has vanished since the check of the publication, which the next attempt repeats
+			return nil, fmt.Errorf("read OID of table %s: %w", s.Slot.Tables[i], pgx.ErrNoRows)
 		}
-		oids[oid] = o
+		oids[oid] = s.Outboxes[i]
 	}
 	return oids, nil
 }

@@ -50,57 +50,67 @@ func (s *Source) ReadTimeZone(ctx context.Context, sql *pgx.Conn) error {
 }
 
 // CheckColumns binds every outbox to the columns of its table, so that a wrong mapping is found at the start and not at the first
-// row. If a table does not fit, the error is an *event.SchemaError. Missing tables are left to the check of the publication.
-// It is an *outboxsql.KeyError only if a slot can read the rows of every outbox.
-func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
-	defer cancel()
+// row. If a table does not fit, the error is an *event.SchemaError. It is an *outboxsql.KeyError only if a slot can read the rows of every outbox.
+func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn, described Described) error {
+	faults, err := s.ColumnFaults(ctx, sql, described)
+	if err != nil {
+		return err
+	}
 
 	var unfitKey error
 	for _, o := range s.Outboxes {
-		switch err := s.CheckColumnsOf(ctx, sql, o); {
-		case errorpolicy.IsUnfitKey(err):
-			unfitKey = cmp.Or(unfitKey, err)
-		case err != nil:
-			return err
+		switch fault := faults[o]; {
+		case errorpolicy.IsUnfitKey(fault):
+			unfitKey = cmp.Or(unfitKey, fault)
+		case fault != nil:
+			return fault
 		}
 	}
 	return unfitKey
 }
 
-// CheckColumnsOf is CheckColumns for one outbox.
+// ColumnFaults returns the error of CheckColumns for each outbox, or nil for one that fits. Missing tables are left to the check of the publication.
 // The first call that finds readable columns also pins them: an optional column that disappears later is then an error. See event.Binding.Pin.
-func (s *Source) CheckColumnsOf(ctx context.Context, sql *pgx.Conn, o *Outbox) error {
-	t, unfit := outboxsql.Open(ctx, sql, o.Spec())
+func (s *Source) ColumnFaults(ctx context.Context, sql *pgx.Conn, described Described) (map[*Outbox]error, error) {
+	unsent, err := s.ReadUnsent(ctx, sql, s.Outboxes)
+	if err != nil {
+		return nil, err
+	}
+	faults := map[*Outbox]error{}
+	for _, o := range s.Outboxes {
+		faults[o] = s.columnFault(o, described[o.Table.Name], unsent)
+	}
+	return faults, nil
+}
+
+func (s *Source) columnFault(o *Outbox, opened outboxsql.Opened, unsent Unsent) error {
+	t := opened.Table
 	switch {
-	case errors.Is(unfit, outboxsql.ErrMissing):
+	case errors.Is(opened.Unfit, outboxsql.ErrMissing):
 		return nil
-	case errorpolicy.IsUnfitKey(unfit): // a slot goes on publishing, so the rest applies
-		columns, err := outboxsql.Columns(ctx, sql, o.Table.Name)
-		if err != nil {
-			return err
-		}
-		t = outboxsql.Partial(o.Spec(), columns)
-	case unfit != nil:
-		return unfit
+	case errorpolicy.IsUnfitKey(opened.Unfit): // a slot goes on publishing, so the rest applies
+		t = outboxsql.Partial(o.Spec(), opened.Columns)
+	case opened.Unfit != nil:
+		return opened.Unfit
 	}
 
-	if err := s.requireSent(ctx, sql, o); err != nil {
+	if err := unsent.requireSent(o); err != nil {
 		return err
 	}
 	t.Binding.Pin()
 	s.LogUnnamed(o, t.Binding)
-	return unfit
+	return opened.Unfit
 }
 
 // RequireOrder returns an error if no column defines the order of an outbox's rows, unless allowed is set. Such rows are then
 // published by created_at, which is when their transactions began, or by id if created_at is not mapped.
 func (s *Source) RequireOrder(ctx context.Context, sql *pgx.Conn, allowed bool) error {
+	described, err := s.Describe(ctx, sql)
+	if err != nil {
+		return err
+	}
 	for _, o := range s.Kept() {
-		t, err := o.Fitting(ctx, sql)
-		if err != nil {
-			return err
-		}
+		t := described.Fitting(o)
 		if t == nil {
 			continue
 		}

@@ -25,12 +25,17 @@ import (
 
 // nameCheck looks for another name under which the rows of an outbox were published.
 type nameCheck struct {
-	search Search
-	sql    *pgx.Conn
-	tracer tracer
-	ids    records.IDs
+	search    Search
+	sql       *pgx.Conn
+	tracer    tracer
+	ids       records.IDs
+	described source.Described
+	others    *answers
+
 	outbox *source.Outbox
 	table  *outboxsql.Table
+	// absent holds keys of which the table is known to have no row.
+	absent map[string]bool
 }
 
 // otherSource is what NATS has of an outbox of another source.
@@ -66,14 +71,24 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	ownLast := newest(candidates[own]).stored
+	maps.DeleteFunc(candidates, func(name publishedName, events []trace) bool {
+		superseded := ownLast.After(newest(events).stored)
+		return name.source == own.source || superseded
+	})
+	if len(candidates) > 1 {
+		if c.absent, err = absentKeys(ctx, c.sql, c.table, candidates); err != nil {
+			return err
+		}
+	}
+
 	bySource := func(a, b publishedName) int { return strings.Compare(a.source, b.source) }
 	for _, name := range slices.SortedFunc(maps.Keys(candidates), bySource) {
-		superseded := newest(candidates[own]).stored.After(newest(candidates[name]).stored)
-		if name.source == own.source || superseded {
-			continue
-		}
-		other := &otherSource{name: name, events: candidates[name]}
-		if err := c.readOther(ctx, other); err != nil {
+		other, err := c.others.sources.ask(nameInStream{name, c.outbox.StreamName}, func() (*otherSource, error) {
+			other := &otherSource{name: name, events: candidates[name]}
+			return other, c.readOther(ctx, other)
+		})
+		if err != nil {
 			return err
 		}
 		same, err := c.wasPublishedBy(ctx, other)
@@ -91,7 +106,7 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, error) {
 	names := map[publishedName][]trace{}
 	for _, pattern := range []string{parking.PolledKey("*"), parking.IDsKey("*", c.table.Name)} {
-		entries, err := c.search.records.Entries(ctx, pattern)
+		entries, err := c.others.entries.ask(pattern, func() ([]*publish.Message, error) { return c.search.records.Entries(ctx, pattern) })
 		if err != nil {
 			return nil, err
 		}
@@ -110,7 +125,7 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	s := c.search
 	name := other.name.source
-	bucket, err := s.streamInfo(ctx, publish.ParkedStream)
+	bucket, err := c.tracer.info(ctx, publish.ParkedStream)
 	if err != nil {
 		return err
 	}
@@ -156,14 +171,14 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 // True refuses the start, unless the other source is released. For one with a slot, its events must be of this table's rows, its slot must be
 // gone from this database, and it must not be running on another server. The last check may wait some seconds.
 func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool, error) {
-	here, err := owner.Read(ctx, c.sql)
+	here, err := c.others.here.ask(struct{}{}, func() (owner.Server, error) { return owner.Read(ctx, c.sql) })
 	if err != nil {
 		return false, err
 	}
 	if other.polled {
 		return c.wasPolledBy(ctx, other, &here)
 	}
-	same, err := hasRowOf(ctx, c.sql, c.table, other.events)
+	same, err := c.hasRowOf(ctx, other.events)
 	if !same || other.checkpoint == nil {
 		return same, err
 	}
@@ -191,11 +206,16 @@ func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here
 // event is needed as proof.
 func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *owner.Server) (bool, error) {
 	s := c.search
-	there, running, err := owner.PolledFrom(ctx, s.conn, other.name.source)
+	name := other.name.source
+	seen, err := c.others.pollers.ask(name, func() (p poller, err error) {
+		p.server, p.running, err = owner.PolledFrom(ctx, s.conn, name)
+		return p, err
+	})
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
-	mapping, err := s.records.MappingOf(ctx, other.name.source, c.table.Name)
+	there, running := seen.server, seen.running
+	mapping, err := c.others.mappings.ask(publishedName{name, c.table.Name}, func() (string, error) { return s.records.MappingOf(ctx, name, c.table.Name) })
 	if err != nil {
 		return false, err
 	}
@@ -209,7 +229,7 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 	case running && (there.Is(here) || there.Address != here.Address): // it still works, beside this source or on another server
 		return false, nil
 	}
-	return hasRowOf(ctx, c.sql, c.table, other.events)
+	return c.hasRowOf(ctx, other.events)
 }
 
 // isUsed reports whether the stream has had a message, or a row is marked. Neither is so after a developer's reset.

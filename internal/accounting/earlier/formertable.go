@@ -22,7 +22,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	if _, err := c.ids.Of(name); err != nil {
 		return err
 	}
-	now, err := c.table.KeyForm(ctx, c.sql)
+	now, err := c.table.KeyForm()
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 	own := c.search.nameOf(c.outbox)
 	tables := slices.Collect(maps.Keys(c.ids.ByTable))
-	bucket, err := c.search.streamInfo(ctx, publish.ParkedStream)
+	bucket, err := c.tracer.info(ctx, publish.ParkedStream)
 	if bucket == nil && err == nil {
 		var found streamTraces
 		found, err = c.tracer.read(ctx, c.outbox.StreamName)
@@ -78,7 +78,7 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	own := c.search.nameOf(c.outbox)
 	_, hasIDRecord := c.ids.ByTable[own.table]
 	sameOID := now.SameTable(c.ids.ByTable[former].Keys)
-	formerIsConfigured := slices.ContainsFunc(c.search.source.Outboxes, func(o *source.Outbox) bool { return o.Table.Name == former })
+	_, formerIsConfigured := c.described[former]
 	switch {
 	case sameOID && !hasIDRecord:
 		return true, nil
@@ -93,7 +93,7 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	}
 	ownEvents := found.byName[own]
 	formerEvents := found.byName[publishedName{own.source, former}]
-	matchesOwnEvents, err := hasRowOf(ctx, c.sql, c.table, ownEvents)
+	matchesOwnEvents, err := c.hasRowOf(ctx, ownEvents)
 	switch {
 	case err != nil:
 		return false, err
@@ -102,7 +102,7 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	case !matchesOwnEvents && sameOID && !formerIsConfigured:
 		return true, nil
 	}
-	return hasRowOf(ctx, c.sql, c.table, formerEvents)
+	return c.hasRowOf(ctx, formerEvents)
 }
 
 // refuse returns the error for other message ids. Deleting the id records of some tables allows them.

@@ -31,6 +31,15 @@ func (s Search) sourceName() string { return s.source.Config.Source.Name }
 // read a row under two names. It changes nothing. If a record is damaged that only one outbox depends on, the others are checked before
 // that error is returned.
 func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
+	described, err := s.source.Describe(ctx, sql)
+	if err != nil {
+		return err
+	}
+	return s.CheckIDsOf(ctx, sql, described)
+}
+
+// CheckIDsOf is CheckIDs for a caller that has described the outboxes.
+func (s Search) CheckIDsOf(ctx context.Context, sql *pgx.Conn, described source.Described) error {
 	if err := s.source.CheckNested(ctx, sql); err != nil {
 		return err
 	}
@@ -43,18 +52,16 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 		return err
 	}
 
-	streams := s.newTracer()
+	common := nameCheck{search: s, sql: sql, tracer: s.newTracer(), ids: all, described: described, others: &answers{}}
 	var ofOneOutbox error
 	for _, o := range s.source.Outboxes {
-		t, err := o.Fitting(ctx, sql)
-		if err != nil {
-			return err
-		}
+		t := described.Fitting(o)
 		if t == nil {
 			continue
 		}
 
-		names := nameCheck{search: s, sql: sql, tracer: streams, ids: all, outbox: o, table: t}
+		names := common
+		names.outbox, names.table = o, t
 		checks := []func(context.Context) error{names.checkFormerTable}
 		if !started {
 			checks = append(checks, names.checkFormerSource)

@@ -3,7 +3,6 @@ package earlier
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -41,13 +40,21 @@ type streamTraces struct {
 	partial bool
 }
 
-// tracer reads each stream at most once.
+// tracer reads each stream at most once, however many outboxes ask for it.
 type tracer struct {
 	search  Search
 	streams map[string]streamTraces
+	infos   *memo[string, *jetstream.StreamInfo]
 }
 
-func (s Search) newTracer() tracer { return tracer{s, map[string]streamTraces{}} }
+func (s Search) newTracer() tracer {
+	return tracer{s, map[string]streamTraces{}, &memo[string, *jetstream.StreamInfo]{}}
+}
+
+// info returns nil if the stream does not exist.
+func (t tracer) info(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
+	return t.infos.ask(stream, func() (*jetstream.StreamInfo, error) { return t.search.streamInfo(ctx, stream) })
+}
 
 // read returns the traces in a stream, which need not exist.
 // It reads the last tracedMessages sequences, of all sources, without deliberate redeliveries. Later calls share the result, so it must not be
@@ -58,7 +65,7 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	}
 
 	found := streamTraces{byName: map[publishedName][]trace{}}
-	info, err := t.search.streamInfo(ctx, stream)
+	info, err := t.info(ctx, stream)
 	if info == nil || info.State.LastSeq == 0 {
 		return found, err
 	}
@@ -143,48 +150,6 @@ func (s Search) HasEvents(ctx context.Context, stream string) (bool, error) {
 
 func (s Search) nameOf(o *source.Outbox) publishedName {
 	return publishedName{s.sourceName(), o.Table.Name}
-}
-
-// hasRowOf reports whether events were made from rows of a table. It tries a few, because a backup lacks the newest rows. It leaves out
-// the oldest, which tenants may have from a common template. One match is enough. False proves nothing: it is also the result if the role may not
-// read the table, or if the keys have neither a uuid nor a time.
-func hasRowOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, events []trace) (bool, error) {
-	n := len(events)
-	if n == 0 {
-		return false, nil
-	}
-	if may, err := t.MayRead(ctx, sql); !may || err != nil {
-		return false, err
-	}
-	form, err := t.KeyForm(ctx, sql)
-	if err != nil {
-		return false, err
-	}
-	for _, i := range slices.Compact([]int{n - 1, n * 3 / 4, n / 2, n / 4}) {
-		if !form.IsUUID() && !strings.Contains(events[i].key, "@") {
-			continue // every tenant has a row with this number
-		}
-		if has, err := hasRow(ctx, sql, t, events[i]); has || err != nil {
-			return has, err
-		}
-	}
-	return false, nil
-}
-
-// hasRow reports whether the table has a row within outboxes[].only with the key of an event, and with its aggregate if that is known. An id that
-// does not fit the column's type is of another table, and no error.
-func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, of trace) (bool, error) {
-	row, err := outboxsql.One(ctx, sql, t.Spec, []byte(event.KeyID(of.key)), of.key)
-	if outboxsql.NotOfType(err) {
-		return false, nil
-	}
-	if err != nil || row.Values == nil || !row.Ours {
-		return false, err
-	}
-	var found event.Event
-	_ = row.Binding.Fill(&found, row.Values) // the key is filled in any case
-	sameAggregate := of.aggregate == "" || of.aggregate == string(found.AggregateID)
-	return string(found.Key) == of.key && sameAggregate, nil
 }
 
 // anyRow reports whether a row meets a condition, as far as the role may see.

@@ -219,7 +219,7 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 	if err := o.chooseColumn(ctx, tx); err != nil || o.obstacle == records.VerifyNoSelect {
 		return err
 	}
-	o.scope.Keys, err = o.table.KeyForm(ctx, tx)
+	o.scope.Keys, err = o.table.KeyForm()
 	if err != nil {
 		return err
 	}

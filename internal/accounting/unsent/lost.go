@@ -91,7 +91,7 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 	if may, err := t.MayRead(ctx, l.SQL); err != nil || !may {
 		return nil, err
 	}
-	form, err := t.KeyForm(ctx, l.SQL)
+	form, err := t.KeyForm()
 	if err != nil || form.MovesID(listedAs) || form.RetypesID(listedAs) { // the rows have other ids now
 		return nil, err
 	}

@@ -60,11 +60,19 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
 		return nil, err
 	}
-	if err := earlier.In(src, conn).CheckIDs(ctx, sql); err != nil {
+	described, err := src.Describe(ctx, sql)
+	if err != nil {
+		return nil, err
+	}
+	if err := earlier.In(src, conn).CheckIDsOf(ctx, sql, described); err != nil {
 		return nil, err
 	}
 
-	outboxes, err := checkOutboxes(ctx, src, sql, conn, cp)
+	faults, err := src.ColumnFaults(ctx, sql, described)
+	if err != nil {
+		return nil, err
+	}
+	outboxes, err := checkOutboxes(ctx, src, faults, conn, cp)
 	if err != nil {
 		return nil, err
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -41,15 +41,15 @@ func checkSamePublication(src *source.Source, cp *publish.Checkpoint) error {
 	}
 }
 
-// checkOutboxes checks the columns of the outboxes. A fault that only this instance has is the error. shared is as for Checker.Standby.
-func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
+// checkOutboxes judges the faults of the outboxes' columns. One that only this instance has is the error. shared is as for Checker.Standby.
+func checkOutboxes(ctx context.Context, src *source.Source, faults map[*source.Outbox]error, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
+	unfitForActive := sync.OnceValue(func() map[*source.Outbox]bool { return readUnfitForActive(ctx, src, conn, cp) })
 	for _, o := range src.Outboxes {
-		err := src.CheckColumnsOf(ctx, sql, o)
-		switch {
+		switch err := faults[o]; {
 		case err == nil:
-		case errorpolicy.IsUnfitKey(err) && isUnfitForActive(ctx, conn, cp, o):
+		case errorpolicy.IsUnfitKey(err) && unfitForActive()[o]:
 			// Both can publish new rows, and the active bridge reports the key.
-		case errorpolicy.IsSchema(err) && isUnfitForActive(ctx, conn, cp, o):
+		case errorpolicy.IsSchema(err) && unfitForActive()[o]:
 			shared = append(shared, err.Error())
 		default:
 			return nil, err
@@ -58,14 +58,32 @@ func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn 
 	return shared, nil
 }
 
-// isUnfitForActive reports whether the active bridge cannot read an outbox either: it has the same mapping, or it parks the rows.
-func isUnfitForActive(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, o *source.Outbox) bool {
+// readUnfitForActive returns the outboxes whose fault, if they have one, the active bridge has too: it has the same mapping, or it parks the rows.
+func readUnfitForActive(ctx context.Context, src *source.Source, conn *publish.Conn, cp *publish.Checkpoint) map[*source.Outbox]bool {
+	mappings := map[string]bool{}
 	var active owner.Server
-	if json.Unmarshal(cp.Server, &active) == nil && slices.Contains(strings.Fields(active.Mappings), o.Mapping) {
-		return true
+	if json.Unmarshal(cp.Server, &active) == nil {
+		for mapping := range strings.FieldsSeq(active.Mappings) {
+			mappings[mapping] = true
+		}
 	}
-	parked, _ := parking.List(ctx, conn, cp.Source) // without an answer, nothing shows it
-	return slices.ContainsFunc(parked, func(r *parking.Row) bool { return r.State.Unresolved() && r.Aggregate == o.TableQueueKey })
+
+	waiting := sync.OnceValue(func() map[string]bool {
+		aggregates := map[string]bool{}
+		parked, _ := parking.List(ctx, conn, cp.Source) // without an answer, nothing shows it
+		for _, r := range parked {
+			if r.State.Unresolved() {
+				aggregates[r.Aggregate] = true
+			}
+		}
+		return aggregates
+	})
+
+	unfit := map[*source.Outbox]bool{}
+	for _, o := range src.Outboxes {
+		unfit[o] = mappings[o.Mapping] || waiting()[o.TableQueueKey]
+	}
+	return unfit
 }
 
 // checkTables describes the published tables, and checks that each is in the publication, or may be added to it. shared lists the refusals of
@@ -119,6 +137,8 @@ func (c *Checker) checkReplication(ctx context.Context, src *source.Source) erro
 	if c.replicates {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
 	stream, err := slot.Connect(ctx, src.Slot)
 	if err == nil {
 		_ = stream.Close() // nothing was sent on it

@@ -37,7 +37,7 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 	next.Stream = stream
 	next.Unrecorded = p.Table == ""
 	next.RecordDeleted = false
-	next.Keys, err = t.KeyForm(ctx, conn)
+	next.Keys, err = t.KeyForm()
 	if err != nil {
 		return next, err
 	}

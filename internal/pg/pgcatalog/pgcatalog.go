@@ -5,6 +5,10 @@
 // The package also has the row of a replication slot.
 package pgcatalog
 
+// OIDOfNamed selects the OID of the table named.name, which is "schema.table" without quotes. A cast to regclass would need a privilege on its schema.
+const OIDOfNamed = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	WHERE n.nspname = split_part(named.name, '.', 1)::name AND c.relname = substr(named.name, strpos(named.name, '.') + 1)::name`
+
 // Parts returns a query for the OIDs of a table and its partitions.
 func Parts(oid string) string {
 	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`

@@ -2,11 +2,8 @@ package drift
 
 import (
 	"context"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // warnUnsent logs each mapped column that the slot does not send, once. The replication stream cannot tell such a column from one
@@ -18,14 +15,14 @@ func (m *Monitor) warnUnsent(ctx context.Context, sql *pgx.Conn) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	unsent, err := m.source.ReadUnsent(ctx, sql, m.source.Outboxes)
+	if err != nil {
+		return err
+	}
 	for _, o := range m.source.Outboxes {
-		unsent, err := source.UnsentColumns(ctx, sql, m.source.Slot.Publication, o.Table)
-		if err != nil {
-			return err
-		}
-		for _, c := range unsent {
-			if key := [2]string{o.Table.Name, c.Name}; !slices.Contains(m.warned, key) {
-				m.warned = append(m.warned, key)
+		for _, c := range unsent[o.Table.Name] {
+			if key := [2]string{o.Table.Name, c.Name}; !m.warned[key] {
+				m.warned[key] = true
 				m.source.Log.Warn("the slot does not send a mapped column; events lack its value", "table", o.Table.Name, "column", c.Name,
 					"reason", c.Reason(), "hint", "tidegate doctor prints the fix")
 			}

@@ -50,7 +50,7 @@ type Monitor struct {
 	// held is a check that counts only once earlier commits have reached a standby: see verifyReplicated.
 	held *heldCheck
 	// warned holds the tables and columns that warnUnsent has logged.
-	warned [][2]string
+	warned map[[2]string]bool
 	// columnsRead is the catalog for which warnUnsent has last read the columns.
 	columnsRead *slot.Catalog
 
@@ -73,7 +73,7 @@ var errAltering = errors.New("a transaction that alters publication or tables ha
 
 // New returns a monitor for a source.
 func New(src *source.Source) *Monitor {
-	return &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1)}
+	return &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1), warned: map[[2]string]bool{}}
 }
 
 // acquire takes the lock; release returns it.
@@ -134,14 +134,11 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 func (m *Monitor) readOutboxColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	m.columns = map[string][]event.Column{}
-	for _, o := range m.source.Outboxes {
-		columns, err := outboxsql.Columns(ctx, sql, o.Table.Name)
-		if err != nil {
-			return fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
-		}
-		m.columns[o.Table.Name] = columns
+	columns, err := outboxsql.ColumnsOfAll(ctx, sql, m.source.Slot.Tables)
+	if err != nil {
+		return fmt.Errorf("read columns of the outboxes: %w", err)
 	}
+	m.columns = columns
 	return nil
 }
 

@@ -6,12 +6,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// ReadTables reads the OIDs of the outboxes, and decides whether this session reads the features' publication: only if the slot
+// ReadTables reads the OIDs and columns of the outboxes, and decides whether this session reads the features' publication: only if the slot
 // has reached an LSN at which that existed. It is called before Run. It also sets s.slot: the publications and the LSN with which
 // replication starts.
 func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
@@ -21,7 +19,7 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	if s.receiver.oids, err = s.source().TableOIDs(ctx, sql); err != nil {
 		return err
 	}
-	if err := s.readColumns(ctx, sql); err != nil {
+	if s.receiver.columns, err = s.source().FittingColumnsOf(ctx, sql, s.source().Outboxes); err != nil {
 		return err
 	}
 	b := s.Resources
@@ -48,19 +46,6 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 		s.receiver.published, err = b.Source.PublishedTables(ctx, sql, s.slot.Changes)
 	}
 	return err
-}
-
-// readColumns tells the receiver the columns of the outboxes that fit their mappings.
-func (s *Session) readColumns(ctx context.Context, sql *pgx.Conn) error {
-	s.receiver.columns = map[*source.Outbox][]event.Column{}
-	for _, o := range s.source().Outboxes {
-		columns, err := s.source().FittingColumns(ctx, sql, o)
-		if err != nil {
-			return err
-		}
-		s.receiver.columns[o] = columns
-	}
-	return nil
 }
 
 // canReadFeatures reports whether a session that reads without the features' publication could read it now.

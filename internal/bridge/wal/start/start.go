@@ -30,6 +30,9 @@ type findings struct {
 	// lost says why PostgreSQL has invalidated the slot, or is nil. A lost slot does not end the start at once, because
 	// a replay may replace the slot.
 	lost error
+	// described holds the outboxes as the start has found them. It serves until the slot is created or won. It is nil
+	// for a question of a command.
+	described source.Described
 	// schemaErr says which outbox has columns that do not fit its configured mapping, or is nil. With this error, no
 	// new slot is created. If the slot exists, the start goes on, and the session deals with that outbox.
 	schemaErr error
@@ -54,7 +57,10 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 	defer found.closeSQL(ctx)
-	found.schemaErr = s.source.CheckColumns(ctx, sql)
+	if found.described, err = s.source.Describe(ctx, sql); err != nil {
+		return err
+	}
+	found.schemaErr = s.source.CheckColumns(ctx, sql, found.described)
 	if found.schemaErr != nil && !errorpolicy.IsSchema(found.schemaErr) {
 		return found.schemaErr
 	}
@@ -203,7 +209,7 @@ func (s *Starter) readSlot(ctx context.Context, sql *pgx.Conn) (*slot.State, err
 // published outbox by accident. It also reads the definitions of the published tables. The subjects of a table depend
 // on its columns, and later steps search the streams by these subjects.
 func (s *Starter) checkSameSource(ctx context.Context, found *findings) error {
-	if err := s.res.Earlier().CheckIDs(ctx, found.sql); err != nil {
+	if err := s.res.Earlier().CheckIDsOf(ctx, found.sql, found.described); err != nil {
 		return err
 	}
 	if err := s.source.DescribeTablesOf(ctx, found.sql, found.checkpoint); err != nil {

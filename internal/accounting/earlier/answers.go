@@ -1,0 +1,48 @@
+package earlier
+
+import (
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// answers holds what one call of CheckIDs has learned about other sources. Each outbox is compared with every name in its stream, so without
+// it, the requests would grow with the square of the outboxes.
+type answers struct {
+	here memo[struct{}, owner.Server]
+	// entries is keyed by a pattern of keys.
+	entries memo[string, []*publish.Message]
+	sources memo[nameInStream, *otherSource]
+	// pollers is keyed by the name of a source.
+	pollers  memo[string, poller]
+	mappings memo[publishedName, string]
+}
+
+type nameInStream struct {
+	name   publishedName
+	stream string
+}
+
+// poller is the result of owner.PolledFrom.
+type poller struct {
+	server  owner.Server
+	running bool
+}
+
+// memo holds the answers to one kind of question. The zero value is ready for use.
+type memo[K comparable, V any] struct{ known map[K]V }
+
+// ask returns the known answer, or else that of read. An error is not kept.
+func (m *memo[K, V]) ask(key K, read func() (V, error)) (V, error) {
+	if answer, ok := m.known[key]; ok {
+		return answer, nil
+	}
+	answer, err := read()
+	if err != nil {
+		return answer, err
+	}
+	if m.known == nil {
+		m.known = map[K]V{}
+	}
+	m.known[key] = answer
+	return answer, nil
+}
