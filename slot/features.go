@@ -26,10 +26,8 @@ func EnsureFeatures(ctx context.Context, conn *pgx.Conn, c Config, create bool) 
 	if err != nil {
 		return false, named("check generated columns for publication "+c.Features, classify(err, Config{Publication: c.Features}))
 	}
-	for _, table := range c.FeatureTables {
-		if err := checkSent(ctx, conn, c.Features, stored, table, c.FeatureColumns[table]); err != nil {
-			return false, named("check columns for publication "+c.Features, classify(err, Config{Publication: c.Features}))
-		}
+	if err := checkSent(ctx, conn, c, stored); err != nil {
+		return false, named("check columns for publication "+c.Features, classify(err, Config{Publication: c.Features}))
 	}
 	sql := CreateFeaturesSQL(c.Features, c.FeatureTables)
 	if stored {
@@ -94,11 +92,19 @@ func quoteTables(tables []string) []string {
 
 // checkSent refuses generated columns, because the stream does not contain them. The exception is a
 // stored column from PostgreSQL 18 on, if the publication includes those.
-func checkSent(ctx context.Context, conn *pgx.Conn, name string, stored bool, table string, columns []string) error {
-	var column string
-	err := conn.QueryRow(ctx, `SELECT attname FROM pg_attribute
-		WHERE attrelid = to_regclass($1) AND attname = ANY ($2) AND attgenerated <> '' AND NOT (attgenerated = 's' AND $3)
-		ORDER BY attnum LIMIT 1`, pgquote.Table(table), columns, stored).Scan(&column)
+func checkSent(ctx context.Context, conn *pgx.Conn, c Config, stored bool) error {
+	var tables, columns []string
+	for _, table := range c.FeatureTables {
+		for _, column := range c.FeatureColumns[table] {
+			tables, columns = append(tables, table), append(columns, column)
+		}
+	}
+
+	const query = `SELECT named.name, attname FROM unnest($1::text[], $2::text[]) AS named (name, wanted)
+		JOIN pg_attribute ON attrelid = (` + pgcatalog.OIDOfNamed + `) AND attname = named.wanted::name
+		WHERE attgenerated <> '' AND NOT (attgenerated = 's' AND $3) ORDER BY array_position($1, named.name), attnum LIMIT 1`
+	var table, column string
+	err := conn.QueryRow(ctx, query, tables, columns, stored).Scan(&table, &column)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
@@ -106,7 +112,7 @@ func checkSent(ctx context.Context, conn *pgx.Conn, name string, stored bool, ta
 		return err
 	}
 	return refuseTable(table, "its column "+column+" is generated: PostgreSQL does not send it with the row's changes",
-		"set geometry: lookup for its outbox; PostgreSQL 18 and later send a stored generated column if publication "+name+
+		"set geometry: lookup for its outbox; PostgreSQL 18 and later send a stored generated column if publication "+c.Features+
 			" has publish_generated_columns = stored")
 }
 

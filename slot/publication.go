@@ -36,17 +36,8 @@ const (
 // fix. publish is inserts for outboxes, which get two more checks. created can be true together with an error.
 func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create bool, sql string) (created bool, err error) {
 	c := Config{Publication: name}
-	for _, table := range tables {
-		err := checkTable(ctx, conn, table)
-		if err == nil && publish == inserts {
-			err = checkChildren(ctx, conn, table)
-		}
-		if err == nil && publish == inserts {
-			err = checkRemote(ctx, conn, table)
-		}
-		if err != nil {
-			return false, named("check table "+table, classify(err, c))
-		}
+	if err := checkTables(ctx, conn, tables, publish == inserts); err != nil {
+		return false, named("check the tables of publication "+name, classify(err, c))
 	}
 	err = checkPublication(ctx, conn, name, tables, publish, sql)
 	if create && errors.Is(err, errNoPublication) {
@@ -107,72 +98,6 @@ func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (c
 	return false, err
 }
 
-// refuseTable returns the *RefusedError for a table.
-func refuseTable(table, seen, fix string) error {
-	return errkind.OnTable(table, &RefusedError{Check: "table " + table, Seen: seen, Fix: fix})
-}
-
-// checkTable returns a *RefusedError if no publication can contain the table.
-func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
-	schema, name, _ := strings.Cut(table, ".")
-	const query = `SELECT c.relkind::text, c.relpersistence::text FROM pg_class c
-		JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
-	var kind, persistence string
-	err := conn.QueryRow(ctx, query, schema, name).Scan(&kind, &persistence)
-	refuse := func(seen, fix string) error { return refuseTable(table, seen, fix) }
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return refuse("it does not exist", "create it (tidegate migrate up --url OWNER_URL), or correct its name in outboxes")
-	case err != nil:
-		return err
-	case kind != "r" && kind != "p":
-		return refuse("it is no table", "name the table itself in outboxes")
-	case persistence == "u":
-		return errkind.FixIsSQL.Mark(refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+pgquote.Table(table)+" SET LOGGED"))
-	case persistence != "p":
-		return refuse("it is temporary", "name a permanent table in outboxes")
-	case kind == "p":
-		return checkPartitions(ctx, conn, table)
-	}
-	return nil
-}
-
-func checkPartitions(ctx context.Context, conn *pgx.Conn, table string) error {
-	query := `SELECT n.nspname || '.' || c.relname FROM (` + pgcatalog.Parts("$1::text::regclass") + `) t
-		JOIN pg_class c ON c.oid = t.id JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE c.relpersistence <> 'p' ORDER BY 1 LIMIT 1`
-	var partition string
-	err := conn.QueryRow(ctx, query, pgquote.Table(table)).Scan(&partition)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	seen := "its partition " + partition + " is unlogged: rows in it never reach the WAL"
-	return errkind.FixIsSQL.Mark(refuseTable(table, seen, "ALTER TABLE "+pgquote.Table(partition)+" SET LOGGED"))
-}
-
-// checkChildren refuses a table from which others inherit. A query of the table returns the rows of
-// those tables too, but the stream has them under the names of those tables, or not at all.
-// Declarative partitions are no problem: their rows have the root's name.
-func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
-	schema, name, _ := strings.Cut(table, ".")
-	const query = `SELECT cn.nspname || '.' || c.relname FROM pg_namespace n JOIN pg_class p ON p.relnamespace = n.oid
-		JOIN pg_inherits i ON i.inhparent = p.oid JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_namespace cn ON cn.oid = c.relnamespace
-		WHERE n.nspname = $1 AND p.relname = $2 AND p.relkind = 'r' ORDER BY 1`
-	rows, err := conn.Query(ctx, query, schema, name)
-	if err != nil {
-		return err
-	}
-	children, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil || len(children) == 0 {
-		return err
-	}
-	return refuseTable(table, "tables inherit from it, and rows in them are not published: "+strings.Join(children, ", "),
-		"read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead; or drop them if they are empty and unused")
-}
-
 // checkPublication returns a *DriftError for the first reason why the publication does not send these operations for all rows of the
 // tables. It changes nothing: create is the SQL that is shown as the fix for a missing publication. That error wraps errNoPublication.
 func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create string) error {
@@ -203,21 +128,21 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		return errkind.FixIsSQL.Mark(drift("it does not publish inserts, updates and deletes", widen, nil))
 	}
 
-	published, err := publishedTables(ctx, conn, name, tables)
+	published, err := publishedTables(ctx, conn, name)
 	if err != nil {
 		return err
 	}
 	for _, table := range tables {
-		filter, ok := published[table]
+		filtered, ok := published[table]
 		switch {
 		case !ok:
 			if err := checkExcepted(ctx, conn, name, table, tables); err != nil {
 				return err
 			}
 			return notPublished(ctx, conn, name, table, root)
-		case filter != "":
+		case filtered:
 			return errkind.FixIsSQL.Mark(&DriftError{
-				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + filter, Overwrites: true,
+				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + rowFilter(ctx, conn, name, table), Overwrites: true,
 				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
 			})
 		}
@@ -279,23 +204,37 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	return errkind.FixIsSQL.Mark(e)
 }
 
-// publishedTables returns the published tables by the name that the stream uses, with the row filters of the wanted ones. Only a filter
-// takes locks. The value is "" for a table that has no filter or is not wanted.
-func publishedTables(ctx context.Context, conn *pgx.Conn, name string, wanted []string) (map[string]string, error) {
-	query := `SELECT n.nspname || '.' || c.relname, coalesce((
-			SELECT (SELECT to_jsonb(v) ->> 'rowfilter' FROM pg_publication_tables v WHERE (v.pubname, schemaname, tablename) = (p.pubname, n.nspname, c.relname))
-			FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid AND to_jsonb(r) ->> 'prqual' IS NOT NULL AND n.nspname || '.' || c.relname = ANY ($2)), '')
+// publishedTables returns the published tables by the name that the stream uses, and whether a row filter applies to each. PostgreSQL ignores the
+// filter of a table whose whole schema is published too.
+func publishedTables(ctx context.Context, conn *pgx.Conn, name string) (map[string]bool, error) {
+	query := `SELECT n.nspname || '.' || c.relname,
+			EXISTS (SELECT FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid AND to_jsonb(r) ->> 'prqual' IS NOT NULL)
+			AND n.oid NOT IN (` + pgcatalog.Schemas("p") + `)
 		FROM pg_publication p, LATERAL (` + pgcatalog.Streamed("p") + `) t, pg_class c, pg_namespace n
 		WHERE p.pubname = $1 AND c.oid = t.id AND n.oid = c.relnamespace`
-	rows, err := conn.Query(ctx, query, name, wanted)
+	rows, err := conn.Query(ctx, query, name)
 	if err != nil {
 		return nil, err
 	}
-	published := map[string]string{}
-	var table, filter string
-	_, err = pgx.ForEachRow(rows, []any{&table, &filter}, func() error {
-		published[table] = filter
+	published := map[string]bool{}
+	var table string
+	var filtered bool
+	_, err = pgx.ForEachRow(rows, []any{&table, &filtered}, func() error {
+		published[table] = filtered
 		return nil
 	})
 	return published, err
+}
+
+// rowFilter returns a table's row filter, for the text of an error. PostgreSQL locks the table to print it. Drift must be reported during a
+// migration too, so the query hardly waits, and the result is then a phrase.
+func rowFilter(ctx context.Context, conn *pgx.Conn, publication, table string) string {
+	const query = `SELECT CASE WHEN set_config('lock_timeout', '100ms', true) <> '' THEN pg_get_expr(r.prqual, r.prrelid) END
+		FROM (SELECT $2::text AS name) AS named, pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid
+		WHERE p.pubname = $1 AND r.prrelid = (` + pgcatalog.OIDOfNamed + `)`
+	var filter string
+	if err := conn.QueryRow(ctx, query, publication, table).Scan(&filter); err != nil {
+		return "a row filter"
+	}
+	return filter
 }

@@ -14,8 +14,8 @@ func Parts(oid string) string {
 	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`
 }
 
-// schemas returns a query for the schemas that a publication has as a whole. Older servers lack pg_publication_namespace.
-func schemas(publication string) string {
+// Schemas returns a query for the schemas that a publication has as a whole. Older servers lack pg_publication_namespace.
+func Schemas(publication string) string {
 	return `SELECT whole.refobjid FROM pg_depend link JOIN pg_depend whole USING (classid, objid)
       WHERE link.refclassid = 'pg_publication'::regclass AND link.refobjid = ` + publication + `.oid AND whole.refclassid = 'pg_namespace'::regclass`
 }
@@ -24,7 +24,7 @@ func schemas(publication string) string {
 func Holds(publication, oid string) string {
 	return `(CASE WHEN ` + publication + `.puballtables THEN NOT ` + Excepted(publication, oid) + ` ELSE EXISTS (SELECT FROM pg_class up
       WHERE up.oid = ANY (` + oid + `::oid || ARRAY(SELECT pg_partition_ancestors(` + oid + `)::oid))
-        AND (up.oid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid) OR up.relnamespace IN (` + schemas(publication) + `))) END)`
+        AND (up.oid IN (SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid) OR up.relnamespace IN (` + Schemas(publication) + `))) END)`
 }
 
 // Held returns a query for the OIDs of the tables that a publication has, and of their partitions. What a publication of all tables lists are its exceptions.
@@ -32,8 +32,8 @@ func Held(publication string) string {
 	return `WITH RECURSIVE held(id) AS (
       SELECT prrelid FROM pg_publication_rel WHERE prpubid = ` + publication + `.oid AND NOT ` + publication + `.puballtables
       UNION SELECT oid FROM pg_class candidate WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND oid >= 16384
-        AND (` + publication + `.puballtables OR EXISTS (` + schemas(publication) + `))
-        AND (` + publication + `.puballtables OR relnamespace IN (` + schemas(publication) + `))
+        AND (` + publication + `.puballtables OR EXISTS (` + Schemas(publication) + `))
+        AND (` + publication + `.puballtables OR relnamespace IN (` + Schemas(publication) + `))
         AND NOT ` + Excepted(publication, "candidate.oid") + `
       UNION SELECT inhrelid FROM held JOIN pg_inherits ON inhparent = id WHERE (SELECT relispartition FROM pg_class WHERE oid = inhrelid)
     ) SELECT id FROM held`
