@@ -158,8 +158,8 @@ type held struct {
 
 // readHeld reads the confirmed_flush_lsn of a slot that our own walsender holds, and the server's WAL end. If pid does
 // not hold the slot on this server, the error is a *RefusedError, because the two connections then lead to different servers.
-func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
-	conn := pgsession.Offered(ctx)
+// If conn is nil, it opens a connection of its own.
+func readHeld(ctx context.Context, c Config, conn *pgx.Conn, pid int) (h held, err error) {
 	if conn == nil {
 		if conn, err = ConnectSQL(ctx, c, "position"); err != nil {
 			return h, err

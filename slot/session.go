@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
@@ -31,6 +32,9 @@ type System struct {
 	WALEnd   decoder.LSN
 	Database string
 }
+
+// positionSQL lets the bridge pass its own connection to Start, and exports nothing.
+type positionSQL = slotsql.Field
 
 // Stream is one replication session. One goroutine calls Connect, optionally History, then Start,
 // Run and Finish, in this order. Once Start has succeeded, any goroutine may call Confirm, Wake, Progress and Close.
@@ -44,6 +48,7 @@ type Stream struct {
 	pid     uint32
 
 	walsender Walsender
+	positionSQL
 
 	// pg is the connection until Start, and nil afterwards.
 	pg *pgconn.PgConn
@@ -217,7 +222,7 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 		return 0, fmt.Errorf("start slot: %w", classify(err, s.cfg))
 	}
 
-	held, err := readHeld(ctx, s.cfg, s.PID())
+	held, err := readHeld(ctx, s.cfg, slotsql.Of(s), s.PID())
 	if err != nil {
 		if shown := s.pendingError(); shown != nil { // the server has ended the stream and released the slot
 			err = shown

@@ -147,7 +147,7 @@ var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
-		"internal/pg/slotlock", "internal/process/rawio",
+		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",

@@ -13,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -107,7 +107,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 	s.ownsSlot = true
 	s.Observer.BeforeSession(ctx)
-	err = session.Run(pgsession.Offer(ctx, sql))
+	err = session.Run(ctx)
 	s.rememberEnd(session, err)
 	if o.Created != nil && session.Walsender.PID != 0 {
 		s.usedOwnSlot = true
@@ -129,7 +129,7 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 		Parker:       parker.New,
 		OldRows:      s.watched(oldrows.CopyAll),
 		ReplayOnly:   s.replayOnly(),
-		Postgres:     pipeline.Postgres{Connect: connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher},
+		Postgres:     pipeline.Postgres{Connect: found.connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher},
 	}
 	if next == pipeline.ModeReplay {
 		o.OldRows = s.watched(s.replayOptions().CopyMissing)
@@ -199,8 +199,14 @@ func (s *Starter) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeli
 	return boundaries.RecordBoundaries(ctx)
 }
 
-func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, error) {
-	return slot.Connect(ctx, c)
+// connectSlot opens the session's replication connection. The stream reads the slot's position on f.sql, which is idle then.
+func (f *findings) connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, error) {
+	stream, err := slot.Connect(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	slotsql.Set(stream, f.sql)
+	return stream, nil
 }
 
 // prepareBoundaries returns the recorder of the outboxes' boundaries, which say which rows the slot will never send. It
