@@ -38,7 +38,7 @@ var reports = map[string]report{
 	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},
 	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer, needsWhy: true},
 	health.ProblemSetup:      {title: "This instance could not publish"},
-	health.ProblemPostgres:   {title: "The bridge waits for PostgreSQL, and cannot tell whether an answer will come", hint: checkStatement},
+	health.ProblemPostgres:   {title: "The bridge waits for an answer from PostgreSQL", hint: checkStatement, needsWhy: true},
 
 	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},
 	health.ProblemContested:  {title: "Another environment has tried to publish this source", hint: stopRival},
@@ -62,7 +62,7 @@ const (
 	captureTitle = "A capture trigger needs attention"
 	gapTitle     = "Events may be missing"
 
-	checkStatement = "look in pg_stat_activity for the bridge's sessions. Wait if one of them is working, and otherwise restart this instance"
+	checkStatement = "if no lock is named, look in pg_stat_activity for the bridge's sessions. Wait if one of them is working, and otherwise restart this instance"
 )
 
 // nameOf returns the name of a problem, and what it concerns, if it says that.

@@ -21,12 +21,13 @@ const (
 	unknown
 )
 
-// activitySQL reports whether process $1 is working, and whether its state is hidden. $2 is the process id that the asking connection
+// activitySQL reports whether process $1 is working, whether its state is hidden, and whether a pooler is in between. $2 is the process id that the asking connection
 // was given. If that is not the server's own, a pooler has made up both ids, and any process with our application_name counts.
 // PgBouncer's application_name_add_host appends " - " and the client's address to that name.
 const activitySQL = `
 	SELECT coalesce(pg_catalog.bool_or(state = 'active' AND coalesce(wait_event, '') NOT IN ('ClientRead', 'ClientWrite')), false),
-		coalesce(pg_catalog.bool_or(state = 'disabled'), false), coalesce(pg_catalog.bool_or(state IS NULL), false)
+		coalesce(pg_catalog.bool_or(state = 'disabled'), false), coalesce(pg_catalog.bool_or(state IS NULL), false),
+		pg_catalog.pg_backend_pid() <> $2::int8
 	FROM pg_catalog.pg_stat_activity
 	WHERE pid <> pg_catalog.pg_backend_pid() AND datname = pg_catalog.current_database() AND
 		CASE WHEN pg_catalog.pg_backend_pid() = $2::int8 THEN pid = $1::int8
@@ -34,6 +35,7 @@ const activitySQL = `
 		END`
 
 // askActivity asks the server, on a new connection, what the process pid is doing. why is set if the result is unknown.
+// For working, it describes the lock that the process waits for, if there is one.
 //
 // A wrong notWorking would end a scan that has run for minutes, and the next attempt would fare no better. So every refusal gives
 // unknown: it shows that the server is there, but not what it does.
@@ -62,7 +64,12 @@ func askActivity(ctx context.Context, connect func(context.Context) (*pgconn.PgC
 	isWorking, untracked, hidden := string(result.Rows[0][0]) == "t", string(result.Rows[0][1]) == "t", string(result.Rows[0][2]) == "t"
 	switch {
 	case isWorking:
-		return working, ""
+		asked := pid
+		if behindPooler := string(result.Rows[0][3]) == "t"; behindPooler {
+			asked = 0
+		}
+		lock, _ := readLock(ctx, pg, asked) // without it, the wait is only not named
+		return working, lock
 	case untracked:
 		return unknown, "track_activities is off"
 	case hidden:

@@ -74,7 +74,11 @@ func (p probe) readLock(ctx context.Context, pid uint32) (string, error) {
 		return "", err
 	}
 	defer pg.Close(ctx)
+	return readLock(ctx, pg, pid)
+}
 
+// readLock returns the result of lockSQL, or "". pid is 0 behind a pooler.
+func readLock(ctx context.Context, pg *pgconn.PgConn, pid uint32) (string, error) {
 	argument := strconv.AppendUint(nil, uint64(pid), 10)
 	result := pg.ExecParams(ctx, lockSQL, [][]byte{argument}, nil, nil, nil).Read()
 	if result.Err != nil || len(result.Rows) == 0 {

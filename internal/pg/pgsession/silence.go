@@ -32,6 +32,8 @@ type Silence struct {
 	Log     *slog.Logger
 	// Unknown is called with the reason whenever the server cannot tell, and with "" when that has ended. It may be nil.
 	Unknown func(why string)
+	// Locked is called with the lock and its holder whenever the statement waits for one, and with "" when that has ended. It may be nil.
+	Locked func(lock string)
 }
 
 // Watch applies s to the one connection that will be opened with config. Call it after all other changes of config.
@@ -92,6 +94,8 @@ type wait struct {
 	since time.Time
 	// last is the result of the latest question about it.
 	last activity
+	// lock is what Locked was last called with.
+	lock string
 }
 
 func (w *silenceWatch) begin(pg *pgconn.PgConn) {
@@ -129,6 +133,7 @@ func (w *silenceWatch) endWait(err error) error {
 	if w.wait.last == unknown {
 		w.report("")
 	}
+	w.showLock("")
 	w.wait = wait{}
 
 	if w.unanswered && err != nil {
@@ -170,6 +175,12 @@ func (w *silenceWatch) act(found activity, why string) {
 		w.report("")
 	}
 
+	if found == working {
+		w.showLock(why)
+	} else {
+		w.showLock("")
+	}
+
 	switch {
 	case found == working:
 		w.Log.Debug("no data received yet; the server is still executing the statement")
@@ -194,12 +205,34 @@ func (w *silenceWatch) report(why string) {
 	}
 }
 
+// showLock passes on the lock for which the statement waits, or "", if that has changed. The caller holds w.mu.
+func (w *silenceWatch) showLock(lock string) {
+	if w.Locked == nil || lock == w.wait.lock {
+		return
+	}
+	if w.wait.lock == "" {
+		w.Log.Warn("waiting for a lock", "lock", lock, "hint", UnlockAdvice)
+	}
+	w.wait.lock = lock
+	w.Locked(lock)
+}
+
 type silenceKey struct{}
 
 // WatchSilence returns a context in which package slot applies a Silence to each connection that it opens. unknown becomes its Unknown.
 // The wish travels in the context, so that it does not become public API.
 func WatchSilence(ctx context.Context, unknown func(why string)) context.Context {
 	return context.WithValue(ctx, silenceKey{}, &Silence{After: 10 * time.Second, ProbeTimeout: 10 * time.Second, Unknown: unknown})
+}
+
+// NameLocks returns a context whose Silence also has locked as its Locked. It changes nothing unless WatchSilence applies.
+func NameLocks(ctx context.Context, locked func(lock string)) context.Context {
+	s, wanted := WantedSilence(ctx)
+	if !wanted {
+		return ctx
+	}
+	s.Locked = locked
+	return context.WithValue(ctx, silenceKey{}, &s)
 }
 
 // IgnoreSilence returns a context in which WatchSilence no longer applies.

@@ -13,7 +13,7 @@ const (
 	ProblemParking    = "parking"
 	ProblemConsumers  = "consumers"
 	ProblemSetup      = "setup"
-	ProblemPostgres   = "postgres" // a statement has no answer, and the server cannot tell whether it is working on it
+	ProblemPostgres   = "postgres" // a start waits for a lock, or the server cannot tell whether it is working on a statement
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
