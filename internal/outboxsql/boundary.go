@@ -92,6 +92,12 @@ func (t *Table) NewBoundary(ctx context.Context, q Querier) (Boundary, error) {
 	return b, nil
 }
 
+// BoundaryAsOpened is NewBoundary without a query, for the table that had the name when t was opened.
+func (t *Table) BoundaryAsOpened() (Boundary, error) {
+	form, err := t.KeyForm()
+	return Boundary{Of: Identity{Database: form.Database, Table: form.Relation, ID: t.IDName()}, Selection: t.Selection()}, err
+}
+
 // oidOfName selects the OID of the table $1. A cast to regclass would need a privilege on its schema.
 const oidOfName = "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = split_part($1, '.', 1) AND c.relname = substr($1, strpos($1, '.') + 1)"
 

@@ -104,11 +104,14 @@ func (t *Table) KeysOf(ctx context.Context, conn *pgx.Conn, ids []string) (keys 
 	return keys, err
 }
 
-// NewestKey returns the key of the row with the highest finite created_at, or "". It may read the whole table, for ten seconds at most:
-// see TimedOut.
+// NewestKey returns the key of the row with the highest finite created_at, or "". It may read the whole table, for ten seconds at most,
+// and waits a second for a lock: see TimedOut.
 func (t *Table) NewestKey(ctx context.Context, conn *pgx.Conn) (key string, err error) {
 	sql := "SELECT " + t.Key() + t.From() + " WHERE " + t.Created("<", time.Now().AddDate(100, 0, 0)) + " ORDER BY 2 DESC LIMIT 1"
 	err = Reading(ctx, conn, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, SetLocal("lock_timeout = 1s")); err != nil {
+			return err
+		}
 		return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			key = string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
 			return nil

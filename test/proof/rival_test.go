@@ -42,7 +42,9 @@ func TestSettingsOfAnInstanceWithoutTheSlotProveNothing(t *testing.T) {
 		rival.Checkpoint = cp
 		return err == nil && cp != nil && cp.Phase == ""
 	}, "the first start is complete")
-	s.must(rival.RecordBoundaries(t.Context())) // as release 0.5.0 does before it asks for the slot
+	described, err := rival.Source.Describe(t.Context(), rival.SQL)
+	s.must(err)
+	s.must(rival.RecordBoundaries(t.Context(), described)) // as release 0.5.0 does before it asks for the slot
 	s.exec(insert)
 
 	want := outboxsql.Selection{Only: map[string][]string{"aggregate_type": {"order", "cart"}}, Column: "status", Pending: []string{"NEW"}, Done: "SENT"}
@@ -56,7 +58,7 @@ func TestSettingsOfAnInstanceWithoutTheSlotProveNothing(t *testing.T) {
 	s.must(bridge.End(t))
 	s.awaitFreeSlot()
 
-	_, err := s.maintainer().Run(t.Context()) // with the settings of the second instance
+	_, err = s.maintainer().Run(t.Context()) // with the settings of the second instance
 	s.must(err)
 	for _, r := range rivals {
 		if testkit.Value[int](t, s.url, "SELECT count(*) FROM "+r.table) != 1 {

@@ -5,6 +5,8 @@ package records
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -15,10 +17,12 @@ import (
 type Store struct {
 	source *source.Source
 	conn   *publish.Conn
+	// sql is nil unless ReadingOn has set it.
+	sql *pgx.Conn
 }
 
 // Of returns a source's records on a connection. It reads nothing.
-func Of(src *source.Source, conn *publish.Conn) Store { return Store{src, conn} }
+func Of(src *source.Source, conn *publish.Conn) Store { return Store{source: src, conn: conn} }
 
 func (s Store) sourceName() string { return s.source.Config.Source.Name }
 

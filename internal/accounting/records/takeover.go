@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
@@ -22,6 +24,21 @@ func (s Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 		Key: parking.TakeoverKey(s.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
 		Step: "do not delete it. Start or restart the bridge, which records the rows that are done by then",
 	}
+}
+
+// ReadingOn returns a store that reads takeovers on sql, and does not open a connection for each. sql must not be in a transaction.
+func (s Store) ReadingOn(sql *pgx.Conn) Store {
+	s.sql = sql
+	return s
+}
+
+// connect returns the connection on which takeovers are read. The caller calls done afterwards.
+func (s Store) connect(ctx context.Context) (sql *pgx.Conn, done func(), err error) {
+	if s.sql != nil {
+		return s.sql, func() {}, nil
+	}
+	sql, err = s.source.ConnectSQL(ctx, "takeover")
+	return sql, func() { source.CloseSQL(ctx, sql) }, err
 }
 
 // RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
@@ -43,7 +60,7 @@ func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Ta
 // RenewTakeover replaces a damaged record. Nothing shows any more who has marked a row, so all rows that are done now count as another
 // relay's, and no repair sends them again. Rows that a stream has lost must stay within reach of the recovery, where an operator decides.
 // So an empty takeover is stored if the open gap has a loss of the stream, and also if polling marks a table of tidegate migrate. It does nothing
-// if the record is sound or absent, or if the table cannot be read.
+// if the record is sound or absent, or if the table cannot be read. It hardly waits for a lock, because a later start can renew the record too.
 func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	_, err := s.Takeover(ctx, o)
 	damaged := kvrecord.Damage(err)
@@ -54,11 +71,11 @@ func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	if err != nil {
 		return err
 	}
-	sql, err := s.source.ConnectSQL(ctx, "takeover")
+	sql, done, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer source.CloseSQL(ctx, sql)
+	defer done()
 	madeByMigrate, err := outboxsql.MadeByMigrate(ctx, sql, o.Table.Name)
 	if err != nil {
 		return err
@@ -67,7 +84,7 @@ func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	_, streamLost := gap.Losses[o.StreamName]
 	ownMarks := madeByMigrate && s.source.Polls()
 	if !streamLost && !ownMarks {
-		if k, err = readTakeover(ctx, s.source, o, outboxsql.Beginning{}); k == nil {
+		if k, err = s.ReadingOn(sql).readTakeover(ctx, o, outboxsql.Beginning{}, "lock_timeout = 1s"); k == nil {
 			return err
 		}
 	}
@@ -90,7 +107,7 @@ func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 			return err
 		}
 	}
-	k, err := readTakeover(ctx, s.source, o, began)
+	k, err := s.readTakeover(ctx, o, began)
 	if k == nil {
 		return err
 	}
@@ -114,7 +131,7 @@ func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 	if err != nil || version.Revision == 0 {
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
-	done, err := readTakeover(ctx, s.source, o, outboxsql.Beginning{})
+	done, err := s.readTakeover(ctx, o, outboxsql.Beginning{})
 	if done == nil || !done.Rows {
 		return err
 	}
@@ -126,28 +143,35 @@ func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 }
 
 // readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
-// It is also nil, without an error, if the role lacks the privilege. The transaction ends with the connection, which is its own.
-func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) (*outboxsql.Takeover, error) {
-	sql, err := s.ConnectSQL(ctx, "takeover")
+// It is also nil, without an error, if the role lacks the privilege. settings are as for outboxsql.SetLocal.
+func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, settings ...string) (*outboxsql.Takeover, error) {
+	sql, done, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer source.CloseSQL(ctx, sql)
+	defer done()
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	if len(settings) > 0 {
+		if _, err := tx.Exec(ctx, outboxsql.SetLocal(settings...)); err != nil {
+			return nil, err
+		}
+	}
+
 	t, err := o.Fitting(ctx, tx)
 	if t == nil {
 		return nil, err
 	}
-	if may, err := t.MayRead(ctx, tx); s.Polls() && (err != nil || !may) { // the poller reports the missing privilege
+	if may, err := t.MayRead(ctx, tx); s.source.Polls() && (err != nil || !may) { // the poller reports the missing privilege
 		return nil, err
 	}
 	k, err := t.ReadTakeover(ctx, tx, began)
 	switch {
 	case pgerr.Is(err, pgerr.InsufficientPrivilege): // a slot needs no privilege on the table
-		s.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)
+		s.source.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read which rows of %s are done already: %w", o.Table.Name, err)

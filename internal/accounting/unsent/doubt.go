@@ -13,9 +13,15 @@ import (
 // Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
 // which rows the slot has sent.
 func (r *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
+	described, err := r.Source.Describe(ctx, r.SQL)
+	if err != nil {
+		return err
+	}
 	for _, o := range outboxes {
-		if err := r.doubt(ctx, o); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
-			return err
+		if t := described.Fitting(o); t != nil {
+			if err := r.doubtTable(ctx, o, t); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
+				return err
+			}
 		}
 		// A restore may have undone a watched row, which is no loss.
 		if err := records.Of(r.Source, r.NATS).Watch(ctx, o.Table.Name, records.Watched{}); err != nil {
@@ -34,14 +40,6 @@ func (r *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) er
 		}
 		return r.doubtTable(ctx, o, t)
 	})
-}
-
-func (r *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
-	t, err := o.Fitting(ctx, r.SQL)
-	if t == nil {
-		return err
-	}
-	return r.doubtTable(ctx, o, t)
 }
 
 // doubtTable replaces the unproven rows of a stored boundary with the rows that are Unfinished now. It does not create a boundary.

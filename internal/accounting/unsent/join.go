@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -35,33 +36,42 @@ type Recorder struct {
 
 	// recorded holds the selection with which RecordBoundaries has found each outbox.
 	recorded map[*source.Outbox]outboxsql.Selection
+	// metLock is set once describe has waited for a lock in vain.
+	metLock bool
 }
 
-// IsNew reports whether a checkpoint shows that the slot has not published an outbox before.
-func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
+// Added returns the outboxes of which a checkpoint shows that the slot has not published them before. Without a checkpoint there are none.
+func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
 	var known slot.Catalog
-	return json.Unmarshal(cp.Catalog, &known) == nil && !slices.Contains(known.Names(), o.Table.Name)
+	if cp == nil || json.Unmarshal(cp.Catalog, &known) != nil {
+		return nil
+	}
+	names := known.Names()
+	added := map[*source.Outbox]bool{}
+	for _, o := range src.Outboxes {
+		_, published := slices.BinarySearch(names, o.Table.Name)
+		added[o] = !published
+	}
+	return added
 }
 
 // RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. A caller that resumes a slot must
 // hold it: until then, an instance with other settings may pass over rows. An outbox whose table does not fit, or whose record is damaged, is
-// passed over without an error.
-func (r *Recorder) RecordBoundaries(ctx context.Context) error {
+// passed over without an error. described must have been read since the slot was created or won.
+func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Described) (err error) {
 	r.recordLeaving(ctx)
 	r.recorded = map[*source.Outbox]outboxsql.Selection{}
+	added := Added(r.Source, r.Checkpoint)
 	for _, o := range r.Source.Kept() {
-		t, err := o.Fitting(ctx, r.SQL)
-		if err != nil {
-			return err
-		}
+		t := described.Fitting(o)
 		if t == nil {
 			continue
 		}
 		r.recorded[o] = t.Selection()
-		if r.Checkpoint == nil || IsNew(r.Checkpoint, o) {
+		if r.Checkpoint == nil || added[o] {
 			err = r.join(ctx, o, t)
 		} else {
-			err = r.resume(ctx, o, t)
+			err = r.update(ctx, o, t)
 		}
 		if damaged := kvrecord.Damage(err); damaged != nil { // it stays, and tidegate maintain keeps every row
 			r.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
@@ -155,28 +165,27 @@ func (r *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 	return err
 }
 
-// resume brings the boundary of an outbox up to date with its table and its settings.
-func (r *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
+// update brings the boundary of an outbox up to date with its table and its settings.
+// If the stored one still applies, only its Selection changes. Otherwise a failure to derive or store a new one is only logged.
+func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+	b, err := t.BoundaryAsOpened()
 	if err != nil {
 		return err
 	}
-	return r.update(ctx, o, t, stored)
-}
 
-// update replaces a stored boundary with one for the present table and settings.
-// If the stored one still applies, only its Selection changes. Otherwise a failure to derive or store the new one is only logged.
-func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) error {
-	b, err := t.NewBoundary(ctx, r.SQL)
-	if err != nil {
+	var stored outboxsql.Boundary
+	outdated := false
+	err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+		stored, outdated = now, !t.Applies(now, b)
+		if !outdated {
+			now.Selection = b.Selection
+		}
+		return now
+	})
+	if !outdated {
 		return err
 	}
-	if t.Applies(stored, b) {
-		return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
-			now.Selection = b.Selection
-			return now
-		})
-	}
+
 	if b, err = r.Derive(ctx, o, t, stored); err == nil {
 		err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
@@ -317,6 +326,11 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 
+	if r.metLock { // one migration may lock many outboxes, and a full wait for each would hold up all others
+		if _, err := tx.Exec(ctx, outboxsql.SetLocal("lock_timeout = 5ms")); err != nil {
+			return sets, err
+		}
+	}
 	all, err := outboxsql.OldRows(ctx, tx)
 	for i, where := range conditions {
 		if where == "false" || err != nil {
@@ -326,6 +340,7 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(r.NATS))
 		}
 		if !readable || outboxsql.TimedOut(err) {
+			r.metLock = r.metLock || pgsession.IsLockTimeout(err)
 			sets[i] = all
 			readable = false // a timeout has aborted the transaction, so no further set can be read
 			err = nil

@@ -45,7 +45,7 @@ func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if stored.Of != b.Of { // after a restore from a dump, transaction ids say nothing
 		left.XID = 0
 	}
-	if err := records.Of(r.Source, r.NATS).RecordReturn(ctx, o, left); err != nil {
+	if err := records.Of(r.Source, r.NATS).ReadingOn(r.SQL).RecordReturn(ctx, o, left); err != nil {
 		return err
 	}
 

@@ -115,7 +115,9 @@ func (s *scene) recorder(cp *publish.Checkpoint) *unsent.Recorder {
 // start records the boundaries as a start does. cp is nil at the first.
 func (s *scene) start(cp *publish.Checkpoint) {
 	s.Helper()
-	s.must(s.recorder(cp).RecordBoundaries(s.Context()))
+	described, err := s.source.Describe(s.Context(), s.sql)
+	s.must(err)
+	s.must(s.recorder(cp).RecordBoundaries(s.Context(), described))
 }
 
 func (s *scene) boundary() outboxsql.Boundary {

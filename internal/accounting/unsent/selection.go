@@ -27,7 +27,7 @@ func (r *Recorder) KeepSelections(ctx context.Context) {
 			if isOwn || stored.Of == (outboxsql.Identity{}) {
 				continue
 			}
-			if err := r.restoreSelection(ctx, o, stored); err != nil && ctx.Err() == nil {
+			if err := r.restoreSelection(ctx, o); err != nil && ctx.Err() == nil {
 				r.Source.Log.Warn("cannot record which rows this instance selects; retrying", "table", o.Table.Name, "error", err)
 			}
 		}
@@ -35,7 +35,7 @@ func (r *Recorder) KeepSelections(ctx context.Context) {
 }
 
 // restoreSelection updates a boundary as a start would. The connection and the snapshot of the start no longer exist.
-func (r *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, stored outboxsql.Boundary) error {
+func (r *Recorder) restoreSelection(ctx context.Context, o *source.Outbox) error {
 	sql, err := r.Source.ConnectSQL(ctx, "unsent")
 	if err != nil {
 		return err
@@ -46,5 +46,5 @@ func (r *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, store
 		return err
 	}
 	now := Recorder{Source: r.Source, NATS: r.NATS, SQL: sql}
-	return now.update(ctx, o, t, stored)
+	return now.update(ctx, o, t)
 }

@@ -135,5 +135,6 @@ func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []
 	if mayBeRestored {
 		return a.source.Kept()
 	}
-	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !unsent.IsNew(cp, o) })
+	added := unsent.Added(a.source, cp)
+	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !added[o] })
 }

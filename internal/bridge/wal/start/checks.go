@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -81,15 +79,17 @@ func (s *Starter) checkSourceName(ctx context.Context, srv *slot.Server) error {
 
 // checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with
 // empty outboxes needs no such column.
-func (s *Starter) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode) error {
+func (s *Starter) checkOrder(ctx context.Context, found *findings, next pipeline.StartMode) error {
+	sql := found.sql
 	if next == pipeline.ModeReplay {
 		return s.source.RequireOrder(ctx, sql, s.replayOptions().Unordered)
 	}
+	described, err := found.describe(ctx, s.source)
+	if err != nil {
+		return err
+	}
 	for _, o := range s.source.Outboxes {
-		t, err := o.Fitting(ctx, sql)
-		if err != nil {
-			return err
-		}
+		t := described.Fitting(o)
 		if t == nil {
 			continue
 		}
@@ -114,14 +114,17 @@ func (s *Starter) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.S
 // countRows counts the pending rows in the outboxes for the error that asks the operator whether to publish them. It returns the total, and a
 // text with the number of each table. The total also decides how to start: see startState.first. Of a table that does not fit its mapping, all
 // rows count.
-func (s *Starter) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
+func (s *Starter) countRows(ctx context.Context, found *findings) (int64, string, error) {
+	sql := found.sql
+	described, err := found.describe(ctx, s.source)
+	if err != nil {
+		return 0, "", err
+	}
+
 	var total int64
 	var parts []string
 	for _, o := range s.source.Outboxes {
-		t, err := o.Fitting(ctx, sql)
-		if err != nil {
-			return 0, "", err
-		}
+		t := described.Fitting(o)
 		from := o.Spec().From()
 		if t != nil {
 			from += " WHERE " + t.Unpublished()

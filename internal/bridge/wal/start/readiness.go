@@ -75,33 +75,13 @@ func (s *Starter) checkStandby(ctx context.Context, srv *slot.Server) {
 
 // run returns why this instance could not take over, or nil. It asks both servers each time, and may replace the connection to NATS. The checks
 // of the configuration run only when c.due has passed; in between, their last result is returned.
+//
+// Those checks have no common deadline, because they take longer with each outbox. Each request to NATS has a limit of its own, and ctx
+// ends a statement whose answer was lost.
 func (c *standbyCheck) run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-	defer cancel()
 	s, r := c.starter, c.starter.res
-	s.res.CloseRefused()
-	if err := s.res.DialNATS(ctx); err != nil {
-		r.Link.Unreached(err)
-		return err
-	}
-
-	cp, err := owner.ReadCheckpoint(ctx, r.Conn, r.Config.Source.Name)
+	sql, cp, err := c.askServers(ctx)
 	if err != nil {
-		return errorpolicy.FromNATS(cmp.Or(r.Link.State().Fatal, err))
-	}
-	if cp == nil {
-		return fmt.Errorf("another process holds slot %s, and NATS has no checkpoint of source %q", r.Source.Slot.Slot, r.Config.Source.Name)
-	}
-	if history.Relate(cp, history.Named(c.server, r.Source.Slot.Slot)).Foreign() {
-		return history.OfAnother(cp, s.identity(c.server))
-	}
-	r.Copying.Store(cp.Phase != "")
-
-	sql, err := c.sql.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	if err := c.watchActive(ctx, sql, cp); err != nil {
 		return err
 	}
 
@@ -118,6 +98,36 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		}
 	}
 	return c.unfit
+}
+
+// askServers checks that both servers answer, and that the checkpoint is this slot's. The connection stays c's.
+func (c *standbyCheck) askServers(ctx context.Context) (*pgx.Conn, *publish.Checkpoint, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	s, r := c.starter, c.starter.res
+	s.res.CloseRefused()
+	if err := s.res.DialNATS(ctx); err != nil {
+		r.Link.Unreached(err)
+		return nil, nil, err
+	}
+
+	cp, err := owner.ReadCheckpoint(ctx, r.Conn, r.Config.Source.Name)
+	if err != nil {
+		return nil, nil, errorpolicy.FromNATS(cmp.Or(r.Link.State().Fatal, err))
+	}
+	if cp == nil {
+		return nil, nil, fmt.Errorf("another process holds slot %s, and NATS has no checkpoint of source %q", r.Source.Slot.Slot, r.Config.Source.Name)
+	}
+	if history.Relate(cp, history.Named(c.server, r.Source.Slot.Slot)).Foreign() {
+		return nil, nil, history.OfAnother(cp, s.identity(c.server))
+	}
+	r.Copying.Store(cp.Phase != "")
+
+	sql, err := c.sql.Conn(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	return sql, cp, c.watchActive(ctx, sql, cp)
 }
 
 // watchActive reports an active bridge whose checkpoint stays behind the WAL, and does not move. It compares with the end of the WAL at the

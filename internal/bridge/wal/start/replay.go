@@ -43,18 +43,20 @@ func (s *Starter) replayOptions() *oldrows.ReplayOptions {
 	return &oldrows.ReplayOptions{}
 }
 
-// gapTimeout bounds the counting of rows for an error message.
+// gapTimeout bounds the counting of rows for an error message. The outboxes that are left by then are shown as unknown.
 const gapTimeout = 10 * time.Second
 
 // describeGap returns, for the error of a refused start, how many rows of each outbox were created since the checkpoint. It first releases
 // the start lock. Otherwise a bridge that is restarted after each refusal could keep tidegate recover from getting it.
-func (s *Starter) describeGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) string {
+func (s *Starter) describeGap(ctx context.Context, found *findings, cp *publish.Checkpoint) string {
 	s.unlock()
 	ctx, cancel := context.WithTimeout(ctx, gapTimeout)
 	defer cancel()
+	described, _ := found.describe(ctx, s.source) // without it, every count is unknown
+
 	var parts []string
 	for _, o := range s.source.Outboxes {
-		if n, known := madeSince(ctx, sql, o, cp.CommittedAt); known {
+		if n, known := madeSince(ctx, found.sql, o, described.Fitting(o), cp.CommittedAt); known {
 			parts = append(parts, fmt.Sprintf("%s: %s created since", o.Table.Name, units.Rows(n)))
 		} else {
 			parts = append(parts, o.Table.Name+": unknown")
@@ -66,14 +68,13 @@ func (s *Starter) describeGap(ctx context.Context, sql *pgx.Conn, cp *publish.Ch
 	return strings.Join(parts, ", ")
 }
 
-// madeSince counts the rows of an outbox by created_at. known is false if the table has no such column or the role cannot count
+// madeSince counts the rows of an outbox by created_at. known is false if t is nil, if it has no such column, or if the role cannot count
 // the rows.
-func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.Time) (n int64, known bool) {
-	t, err := outboxsql.Open(ctx, sql, o.Spec())
-	if err != nil || t.CreatedName() == "" || o.Replayable() != nil {
+func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, t *outboxsql.Table, since time.Time) (n int64, known bool) {
+	if t == nil || t.CreatedName() == "" || o.Replayable() != nil {
 		return 0, false
 	}
-	n, err = source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Created(">", since), t.Ours()))
+	n, err := source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Created(">", since), t.Ours()))
 	return n, err == nil
 }
 

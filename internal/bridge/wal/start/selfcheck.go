@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -14,12 +15,16 @@ import (
 const beginFor = 2 * time.Second
 
 // beginVerifying takes the first cuts of the verification. A timeout closes sql. cp is nil at a first start.
-func (s *Starter) beginVerifying(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) {
+func (s *Starter) beginVerifying(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint, described source.Described) {
 	if !s.source.VerifiesNewRows() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, beginFor)
 	defer cancel()
 	round := selfcheck.Round{Source: s.source, SQL: sql, NATS: s.res.Conn, Tally: s.res.Tally}
-	round.Begin(ctx, cp)
+	if cp == nil {
+		round.Begin(ctx, nil)
+	} else {
+		round.Resume(ctx, cp, described)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -68,13 +69,17 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	// that are older than the slot. That is known only once the slot exists.
 	sql := found.sql
 	boundaries := s.prepareBoundaries(sql, &o, cp)
+	var described source.Described // as of the moment when the slot was created or won
 	o.BeforeRows = func(ctx context.Context) {
 		defer found.closeSQL(ctx) // the session does not need this connection afterwards
-		s.beginVerifying(ctx, sql, boundaries.Checkpoint)
+		s.beginVerifying(ctx, sql, boundaries.Checkpoint, described)
 	}
 	o.KeepRecords = boundaries.KeepSelections
-	record := func(ctx context.Context) error {
-		if err := s.recordOutboxes(ctx, sql, next, cp, boundaries); err != nil || !lostHistory {
+	record := func(ctx context.Context) (err error) {
+		if described, err = s.source.Describe(ctx, sql); err != nil { // again, because a migration may have ended meanwhile
+			return err
+		}
+		if err := s.recordOutboxes(ctx, next, cp, boundaries, described); err != nil || !lostHistory {
 			return err
 		}
 		return s.endLostHistory(ctx, sql, next)
@@ -143,7 +148,7 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 // watched lets a lost answer end publishOld. It runs in a goroutine of the session, but belongs to the start: no new row flows until it is done.
 func (s *Starter) watched(publishOld pipeline.OldRows) pipeline.OldRows {
 	return func(ctx context.Context, session *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-		return publishOld(s.res.WatchSilence(ctx), session, from, left)
+		return publishOld(s.res.WatchStart(ctx), session, from, left)
 	}
 }
 
@@ -177,12 +182,9 @@ func (s *Starter) rememberEnd(session *pipeline.Session, err error) {
 
 // recordOutboxes stores three records in NATS for each outbox, where they apply: how its message ids are made, which of
 // its rows were published before tidegate took the table over, and which rows the slot will never send.
-func (s *Starter) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder) error {
+func (s *Starter) recordOutboxes(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder, described source.Described) error {
+	sql := boundaries.SQL
 	ids, err := s.res.Records().ReadIDs(ctx)
-	if err != nil {
-		return err
-	}
-	described, err := s.source.Describe(ctx, sql)
 	if err != nil {
 		return err
 	}
@@ -193,10 +195,10 @@ func (s *Starter) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeli
 	}
 	// This runs after the slot's snapshot was taken, so that the record includes every row that the initial copy skips
 	// as published already.
-	if err := s.recordTakeovers(ctx, next, cp); err != nil {
+	if err := s.recordTakeovers(ctx, sql, next, cp); err != nil {
 		return err
 	}
-	return boundaries.RecordBoundaries(ctx)
+	return boundaries.RecordBoundaries(ctx, described)
 }
 
 // connectSlot opens the session's replication connection. The stream reads the slot's position on f.sql, which is idle then.

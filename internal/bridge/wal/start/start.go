@@ -30,12 +30,20 @@ type findings struct {
 	// lost says why PostgreSQL has invalidated the slot, or is nil. A lost slot does not end the start at once, because
 	// a replay may replace the slot.
 	lost error
-	// described holds the outboxes as the start has found them. It serves until the slot is created or won. It is nil
-	// for a question of a command.
+	// described holds the outboxes as the start has found them. It serves until the slot is created or won. For the
+	// question of a command it is nil, until describe is called.
 	described source.Described
 	// schemaErr says which outbox has columns that do not fit its configured mapping, or is nil. With this error, no
 	// new slot is created. If the slot exists, the start goes on, and the session deals with that outbox.
 	schemaErr error
+}
+
+// describe returns f.described, and reads it if that is needed.
+func (f *findings) describe(ctx context.Context, src *source.Source) (_ source.Described, err error) {
+	if f.described == nil {
+		f.described, err = src.Describe(ctx, f.sql)
+	}
+	return f.described, err
 }
 
 // closeSQL closes whichever connection f.sql holds at the time of the call. createSlot replaces that connection.
@@ -47,7 +55,7 @@ func (f *findings) closeSQL(ctx context.Context) { source.CloseSQL(ctx, f.sql) }
 func (s *Starter) Run(ctx context.Context) error {
 	defer s.unlock()
 	// The lock and the slot keep every other replica out. So a start must not wait without end for an answer that was lost.
-	ctx = s.res.WatchSilence(ctx)
+	ctx = s.res.WatchStart(ctx)
 
 	// 1. Inspect PostgreSQL. Even an instance that will only stand by notes which server it is connected to. After a
 	// failover, that note distinguishes this instance from a bridge that runs on a copy of the database.
@@ -311,9 +319,9 @@ func (s *Starter) readState(ctx context.Context, found *findings) (startState, e
 		snapshot:   s.config.Slot.Snapshot,
 		isReplay:   s.Replay != nil,
 		onLost:     s.config.Slot.OnLost == "replay",
-		gap:        func() string { return s.describeGap(ctx, sql, cp) },
-		rows:       func() (int64, string, error) { return s.countRows(ctx, sql) },
-		ordered:    func(next pipeline.StartMode) error { return s.checkOrder(ctx, sql, next) },
+		gap:        func() string { return s.describeGap(ctx, found, cp) },
+		rows:       func() (int64, string, error) { return s.countRows(ctx, found) },
+		ordered:    func(next pipeline.StartMode) error { return s.checkOrder(ctx, found, next) },
 		tables:     func() error { return s.checkFirstTables(ctx, sql) },
 		deletes:    len(s.source.LeftOut()) > 0,
 		lost:       found.lost,

@@ -3,6 +3,8 @@ package start
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -11,12 +13,14 @@ import (
 
 // recordTakeovers records which rows are done already, for the outboxes that the slot has not published before. A record that was
 // lost is not made again, because it would hide missing rows from the repair.
-func (s *Starter) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
+func (s *Starter) recordTakeovers(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
+	added := unsent.Added(s.source, cp)
+	store := s.res.Records().ReadingOn(sql)
 	for _, o := range s.source.Outboxes {
 		s.res.RenewTakeover(ctx, o)
-		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
-			if err := s.res.Records().RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
+		if o.TakesOver() && (first || added[o]) {
+			if err := store.RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,90 @@
+package selfcheck
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// mostRetried is how many outboxes with a recorded obstacle a restart examines. The first round examines all.
+	mostRetried = 20
+	// readsAtOnce limits the records that are requested at the same time.
+	readsAtOnce = 16
+)
+
+// Resume is Begin for a restart. A cut takes a dozen statements and waits for the table's lock, so it takes none of an outbox whose record still
+// applies: the first round compares the rows from where that record ends.
+func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described source.Described) {
+	kept := r.Source.Kept()
+	stored := r.readRecords(ctx, kept)
+	var xid uint64
+	const next = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next" // as in a cut
+	if err := r.SQL.QueryRow(ctx, next).Scan(&xid); err != nil {
+		return // the first round tries again, and reports what fails
+	}
+
+	var anew, obstructed []*source.Outbox
+	ends := map[string]streamEnd{}
+	for i, o := range kept {
+		if _, known := ends[o.StreamName]; !known {
+			ends[o.StreamName] = r.openEnd(ctx, o.StreamName)
+		}
+		switch v := stored[i]; {
+		case v.Obstacle != "":
+			obstructed = append(obstructed, o)
+		case describesTable(v, described.Fitting(o)) && precedes(v, ends[o.StreamName], xid, cp):
+			r.Tally.Follow(o.Table.Name, positionOf(v))
+		default:
+			anew = append(anew, o)
+		}
+	}
+
+	rest := *r.Source
+	rest.Outboxes = slices.Concat(anew, obstructed[:min(len(obstructed), mostRetried)])
+	(&Round{Source: &rest, SQL: r.SQL, NATS: r.NATS, Tally: r.Tally}).Begin(ctx, cp)
+}
+
+// readRecords returns the record of each outbox. One that cannot be read is zero.
+func (r *Round) readRecords(ctx context.Context, outboxes []*source.Outbox) []records.Verified {
+	stored := make([]records.Verified, len(outboxes))
+	var reads errgroup.Group
+	reads.SetLimit(readsAtOnce)
+	for i, o := range outboxes {
+		reads.Go(func() (err error) {
+			stored[i], err = records.Of(r.Source, r.NATS).ReadVerified(ctx, o.Table.Name)
+			return err
+		})
+	}
+	_ = reads.Wait() // the cut of such an outbox reads its record again
+	return stored
+}
+
+// describesTable reports whether a record is of a table as it is now, and of its present filter. t is nil if the table does not fit.
+func describesTable(v records.Verified, t *outboxsql.Table) bool {
+	if t == nil || v.Scope.Column == "" {
+		return false
+	}
+	keys, err := t.KeyForm()
+	keys.Time = outboxsql.KeyColumn{} // rows are compared by their ids alone
+	now, was := outboxsql.Selection{Only: t.Only}, outboxsql.Selection{Only: v.Only}
+	sameFilter := now.Within(was) && was.Within(now)
+	return err == nil && v.Scope.Keys == keys && v.Scope.Type == t.TypeOf(v.Scope.Column) && sameFilter
+}
+
+// precedes reports whether the last cut of a record is in the past of both servers, which it is not after a restore. xid is the next transaction id.
+func precedes(v records.Verified, end streamEnd, xid uint64, cp *publish.Checkpoint) bool {
+	if end.err != nil {
+		return false
+	}
+	sameStream := v.Scope.Stream == end.stream.Name && v.StreamCreated.Equal(end.created)
+	nothingAccepted := v.Scope.Accepted == 0 && cp.AcceptedAt.IsZero()
+	sameHistory := nothingAccepted || v.Scope.Accepted == cp.AcceptedAt.UnixMicro()
+	return sameStream && sameHistory && v.Last.Seq <= end.last && v.Last.XID <= xid
+}
