@@ -35,7 +35,7 @@ func newProbe(pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) pro
 }
 
 // lockSQL describes the lock that process $1 waits for, and takes no lock on any table. Behind a pooler, only the application's name
-// shows which process that is. A session that only queues for the lock is named if no holder blocks the process directly.
+// shows which process that is, without the address that PgBouncer may append. A session that only queues for the lock is named if no holder blocks the process directly.
 // Every role may read pg_locks. The state and the age of another role's session need pg_monitor.
 const lockSQL = `
 	SELECT coalesce(n.nspname || '.' || c.relname, 'a ' || wanted.locktype) ||
@@ -54,7 +54,8 @@ const lockSQL = `
 	LEFT JOIN pg_catalog.pg_class AS c ON c.oid = wanted.relation
 	LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 	WHERE NOT wanted.granted AND own.datname = pg_catalog.current_database()
-		AND (own.pid = $1::int OR $1::int = 0 AND own.application_name = pg_catalog.current_setting('application_name'))
+		AND (own.pid = $1::int OR $1::int = 0 AND
+			pg_catalog.split_part(own.application_name, ' - ', 1) = pg_catalog.split_part(pg_catalog.current_setting('application_name'), ' - ', 1))
 		AND coalesce(other.pid, 0) = ANY (pg_catalog.pg_blocking_pids(wanted.pid))
 	ORDER BY other.granted DESC, other.mode = 'AccessExclusiveLock' DESC, other.pid
 	LIMIT 1`

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -23,6 +24,8 @@ type silent struct {
 	probes atomic.Int64
 	// unknown holds the last argument of Silence.Unknown.
 	unknown atomic.Value
+	// lock holds that of Silence.Locked.
+	lock atomic.Value
 }
 
 // connectSilent connects to url, and probes through probeURL.
@@ -40,6 +43,7 @@ func connectSilent(t *testing.T, url, probeURL string) *silent {
 
 	s := &silent{}
 	s.unknown.Store("")
+	s.lock.Store("")
 	pgsession.Silence{
 		After: 50 * time.Millisecond, ProbeTimeout: testkit.Patience(time.Second), Log: slog.New(slog.DiscardHandler),
 		Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
@@ -47,6 +51,7 @@ func connectSilent(t *testing.T, url, probeURL string) *silent {
 			return pgconn.ConnectConfig(ctx, probe)
 		},
 		Unknown: func(why string) { s.unknown.Store(why) },
+		Locked:  func(lock string) { s.lock.Store(lock) },
 	}.Watch(config)
 
 	var err error
@@ -120,10 +125,16 @@ func TestAStatementAtWorkKeepsItsConnection(t *testing.T) {
 			conn := connectSilent(t, url, url)
 			done := conn.start(t, "SELECT pg_advisory_xact_lock(1)")
 			conn.outlastsProbes(t, done)
+			if lock, want := fmt.Sprint(conn.lock.Load()), fmt.Sprint("locked by pid ", holder.PgConn().PID()); !strings.Contains(lock, want) {
+				t.Errorf("the lock is named as %q, want %q", lock, want)
+			}
 
 			exec(t, holder, "SELECT pg_advisory_unlock(1)")
 			if err := <-done; err != nil {
 				t.Error(err)
+			}
+			if lock := conn.lock.Load(); lock != "" {
+				t.Errorf("the lock is still named: %s", lock)
 			}
 		})
 	}
