@@ -138,3 +138,30 @@ func TestRoleThatDoesNotOwnTheTableGetsTheSQLForItsOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestARowFilterIsJudgedWhileItsTableIsLocked(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	if serverVersion(t, pg) < 15 {
+		t.Skip("earlier versions have no row filters")
+	}
+	c := newConfig(t, pg)
+	wantSeen := func(want string) {
+		t.Helper()
+		_, err := ensure(t, c, false)
+		if drift, is := errors.AsType[*DriftError](err); !is || !strings.HasSuffix(drift.Seen, want) {
+			t.Errorf("got %v, want drift with %q", err, want)
+		}
+	}
+	testkit.Exec(t, c.URL, "ALTER PUBLICATION tidegate SET TABLE outbox WHERE (id > 7)")
+	wantSeen("with (id > 7)")
+
+	if _, err := testkit.Connect(t, c.URL).Exec(t.Context(), "BEGIN; LOCK outbox"); err != nil {
+		t.Fatal(err)
+	}
+	wantSeen("with a row filter")
+
+	testkit.Exec(t, c.URL, "ALTER PUBLICATION tidegate ADD TABLES IN SCHEMA public")
+	if _, err := ensure(t, c, false); err != nil {
+		t.Errorf("the schema is published, so the filter does not apply: %v", err)
+	}
+}
