@@ -54,12 +54,13 @@ func (s *Source) ReadUnsent(ctx context.Context, sql *pgx.Conn, outboxes []*Outb
 
 // readUnsent needs one query, and a second one if any column is not sent.
 func readUnsent(ctx context.Context, sql *pgx.Conn, publication string, tables []*event.Table) (Unsent, error) {
-	const query = `SELECT named.name, a.attname, a.attgenerated <> '' FROM (SELECT DISTINCT unnest($1::text[]) AS name) AS named
-		JOIN pg_attribute a ON a.attrelid = (` + pgcatalog.OIDOfNamed + `)
-		LEFT JOIN pg_publication p ON p.pubname = $2 LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = a.attrelid
+	const query = `WITH sent AS MATERIALIZED (SELECT named.name, found.oid, (SELECT to_jsonb(p) ->> 'pubgencols' FROM pg_publication p WHERE pubname = $2) AS generated,
+			(SELECT nullif(to_jsonb(r) -> 'prattrs', 'null') FROM pg_publication_rel r
+			  WHERE prrelid = found.oid AND prpubid = (SELECT oid FROM pg_publication WHERE pubname = $2)) AS listed
+			FROM (SELECT DISTINCT unnest($1::text[]) AS name) AS named, LATERAL (` + pgcatalog.OIDOfNamed + ` OFFSET 0) AS found)
+		SELECT sent.name, a.attname, a.attgenerated <> '' FROM sent JOIN pg_attribute a ON a.attrelid = sent.oid
 		WHERE a.attnum > 0 AND NOT a.attisdropped
-		  AND NOT coalesce(nullif(to_jsonb(r) -> 'prattrs', 'null') @> to_jsonb(a.attnum),
-		                   a.attgenerated = '' OR a.attgenerated = 's' AND to_jsonb(p) ->> 'pubgencols' = 's', false)
+		  AND NOT coalesce(sent.listed @> to_jsonb(a.attnum), a.attgenerated = '' OR a.attgenerated = 's' AND sent.generated = 's', false)
 		ORDER BY a.attnum`
 	names := make([]string, len(tables))
 	for i, t := range tables {

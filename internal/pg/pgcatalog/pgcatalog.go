@@ -6,8 +6,9 @@
 package pgcatalog
 
 // OIDOfNamed selects the OID of the table named.name, which is "schema.table" without quotes. A cast to regclass would need a privilege on its schema.
-const OIDOfNamed = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-	WHERE n.nspname = split_part(named.name, '.', 1)::name AND c.relname = substr(named.name, strpos(named.name, '.') + 1)::name`
+// The schema is looked up first: tenants' tables share one name, and a join might visit all of them for each.
+const OIDOfNamed = `SELECT c.oid FROM pg_class c WHERE c.relname = substr(named.name, strpos(named.name, '.') + 1)::name
+	AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = split_part(named.name, '.', 1)::name)`
 
 // Parts returns a query for the OIDs of a table and its partitions.
 func Parts(oid string) string {
