@@ -113,12 +113,30 @@ func (t *Table) HasBound(s RowSet) bool { return s.Column == "" || t.Has(s.Colum
 // Applicable returns a stored boundary if it describes this table with these settings. Otherwise nothing is known about any row.
 func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Boundary, error) {
 	b, err := t.NewBoundary(ctx, q)
-	if err == nil && t.Applies(stored, b) {
+	if err != nil {
+		return unknownLike(b, stored), err
+	}
+	return t.applicableAs(ctx, q, stored, b)
+}
+
+// ApplicableTo is Applicable for a caller that has surveyed the table.
+func (t *Table) ApplicableTo(ctx context.Context, q Querier, stored Boundary, s Surveyed) (Boundary, error) {
+	return t.applicableAs(ctx, q, stored, Boundary{Of: Identity{s.Database, s.Table, t.IDName()}, Selection: t.Selection()})
+}
+
+// applicableAs is Applicable with the result of NewBoundary.
+func (t *Table) applicableAs(ctx context.Context, q Querier, stored, b Boundary) (Boundary, error) {
+	if t.Applies(stored, b) {
 		return t.withRewrite(ctx, q, stored)
 	}
+	return unknownLike(b, stored), nil
+}
+
+// unknownLike returns a new boundary by which every row is unproven, with the missing rows of the stored one.
+func unknownLike(b, stored Boundary) Boundary {
 	b.Unproven.All = true
 	b.Missing = stored.Missing
-	return b, err
+	return b
 }
 
 // Withholds reports whether the settings leave out any row.

@@ -21,14 +21,25 @@ type Finder struct {
 // kind, those with an index of all rows come first, then those with an index of the pending rows, then those without one. Of two that grow and
 // are otherwise equal, created_at comes last: a recovery can publish its gap first only if verification has used another column.
 func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
-	columns := append(t.Growing(), t.GrowingColumns()...)
-	indexes, err := t.IndexesOfNewRows(ctx, q, columns)
+	indexes, err := t.IndexesOfNewRows(ctx, q, t.findingColumns())
 	if err != nil {
 		return nil, err
 	}
+	return t.findersBy(indexes), nil
+}
 
-	var finders []Finder
-	for _, name := range columns {
+// FindersWith is Finders for a caller that has the table's part of FullIndexesOfAll. Only a table with a mark can use other indexes, and needs q.
+func (t *Table) FindersWith(ctx context.Context, q Querier, full Indexes) ([]Finder, error) {
+	if t.MarkColumn() != "" {
+		return t.Finders(ctx, q)
+	}
+	return t.findersBy(full), nil
+}
+
+func (t *Table) findingColumns() []string { return append(t.Growing(), t.GrowingColumns()...) }
+
+func (t *Table) findersBy(indexes Indexes) (finders []Finder) {
+	for _, name := range t.findingColumns() {
 		if !t.Has(name) || slices.ContainsFunc(finders, func(f Finder) bool { return f.Column == name }) {
 			continue
 		}
@@ -37,7 +48,7 @@ func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 		finders = append(finders, Finder{index, indexed})
 	}
 	slices.SortStableFunc(finders, func(a, b Finder) int { return t.rank(b) - t.rank(a) })
-	return finders, nil
+	return finders
 }
 
 // rank returns a number for the order of Finders, in which higher is better. Each weight exceeds what the later criteria can make up for:

@@ -45,14 +45,20 @@ func (i Index) Descending() string {
 // Indexes holds the indexes of a table. Those without a condition come first.
 type Indexes []Index
 
+// indexColumnsSQL selects the oid, Column, Method and NullsFirst of the row i of pg_index. It needs indexJoinsSQL.
+const (
+	indexColumnsSQL = `i.indexrelid, coalesce(a.attname::text, ''), m.amname::text,
+	(pg_index_column_has_property(i.indexrelid, 1, 'asc') = pg_index_column_has_property(i.indexrelid, 1, 'nulls_first')) IS TRUE`
+	indexJoinsSQL = `JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam
+	LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]`
+)
+
 // indexesSQL reads the indexes of the table with the OID %s, whose mark is $2.
-const indexesSQL = `SELECT i.indexrelid, coalesce(a.attname::text, ''), m.amname::text,
-	(pg_index_column_has_property(i.indexrelid, 1, 'asc') = pg_index_column_has_property(i.indexrelid, 1, 'nulls_first')) IS TRUE,
+const indexesSQL = `SELECT ` + indexColumnsSQL + `,
 	coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', ''),
 	coalesce(format_type(mark.atttypid, mark.atttypmod), ''), coalesce(NOT mark.attnotnull AND NOT mark.atthasdef, false),
 	coalesce(pg_get_expr(i.indpred, i.indrelid) ~ ' <> | IS DISTINCT FROM ', false)
-	FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam
-	LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+	FROM pg_index i ` + indexJoinsSQL + `
 	LEFT JOIN pg_attribute mark ON mark.attrelid = i.indrelid AND mark.attname::text = $2
 	WHERE i.indrelid = (%s) AND i.indisvalid AND (i.indpred IS NULL
 		OR (SELECT bool_and(used[1]::int = mark.attnum) FROM regexp_matches(i.indpred::text, ':varattno (-?[0-9]+)', 'g') AS used))`

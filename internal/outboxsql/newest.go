@@ -3,6 +3,7 @@ package outboxsql
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
@@ -16,17 +17,22 @@ type Activity struct {
 	// Dead counts the rows that wait for vacuum.
 	Dead        int64
 	Partitioned bool
+	// At is the server's time at which this was read.
+	At time.Time
 }
+
+// bytesSQL adds up the sizes of the tables that pgcatalog.Parts selects.
+const bytesSQL = "coalesce(sum(pg_relation_size(id)), 0)::bigint"
 
 // SmallTable is the size in bytes up to which monitoring may read a table whole.
 const SmallTable = 16 << 20
 
 // Activity reads the statistics and the catalog, and no row.
 func (t *Table) Activity(ctx context.Context, q Querier) (a Activity, err error) {
-	query := `SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
-		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass)
+	query := `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
+		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass), clock_timestamp()
 		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
-	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned); err != nil {
+	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
 		return a, fmt.Errorf("read size of %s: %w", t.Name, err)
 	}
 	return a, nil
@@ -57,10 +63,12 @@ func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
 		max(0, pages-newestPages), pages-1), err
 }
 
+// mayReadSQL is the condition of MayRead for the row t of pg_class.
+const mayReadSQL = "has_schema_privilege(t.relnamespace, 'USAGE') AND has_table_privilege(t.oid, 'SELECT') AND NOT row_security_active(t.oid)"
+
 // MayRead reports whether the table exists, and the role may read every row of it.
 func (t *Table) MayRead(ctx context.Context, q Querier) (may bool, err error) {
-	const query = `SELECT coalesce(bool_and(has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT') AND NOT row_security_active(oid)), false)
-		FROM pg_class WHERE oid = (` + oidOfName + ")"
+	const query = "SELECT coalesce(bool_and(" + mayReadSQL + "), false) FROM pg_class t WHERE t.oid = (" + oidOfName + ")"
 	err = q.QueryRow(ctx, query, t.Name).Scan(&may)
 	return may, err
 }

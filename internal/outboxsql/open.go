@@ -62,13 +62,13 @@ func openAll(ctx context.Context, q Querier, specs []Spec, columns map[string][]
 		return nil, err
 	}
 
-	knownZones := map[string]bool{}
+	passed := map[string]bool{}
 	for i := range all {
 		o := &all[i]
 		if o.Table == nil {
 			continue
 		}
-		switch err := o.Table.checkWithServer(ctx, q, knownZones); {
+		switch err := o.Table.checkWithServer(ctx, q, passed); {
 		case errors.As(err, new(*event.SchemaError)):
 			o.Table, o.Unfit = nil, err
 		case err != nil:
@@ -78,21 +78,34 @@ func openAll(ctx context.Context, q Querier, specs []Spec, columns map[string][]
 	return all, nil
 }
 
-// checkWithServer checks the configured values, and reads what types need that are not built in. It adds the table's zone to knownZones.
-func (t *Table) checkWithServer(ctx context.Context, q Querier, knownZones map[string]bool) error {
-	if err := t.checkValues(ctx, q); err != nil {
-		return err
+// checkWithServer checks the configured values, and reads what types need that are not built in. passed holds the checks that
+// other tables have passed, so that tenants with the same settings and types need them only once.
+func (t *Table) checkWithServer(ctx context.Context, q Querier, passed map[string]bool) error {
+	if values := t.typedValues(); !passed[values] || t.inMillis() { // checkMillis asks about the table itself
+		if err := t.checkValues(ctx, q); err != nil {
+			return err
+		}
+		passed[values] = true
 	}
-	if !knownZones[t.TimeZone] {
+	if zone := "zone " + t.TimeZone; !passed[zone] {
 		if err := t.checkZone(ctx, q); err != nil {
 			return ofKey("time_zone", err)
 		}
-		knownZones[t.TimeZone] = true
+		passed[zone] = true
 	}
 	if err := t.readHiddenTypes(ctx, q); err != nil {
 		return err
 	}
 	return t.readMarkKind(ctx, q)
+}
+
+// typedValues returns the configured values with the types of their columns, as a key for the result of checkValues.
+func (t *Table) typedValues() string {
+	types := map[string]uint32{t.Published.Column: t.TypeOf(t.Published.Column)}
+	for column := range t.Only {
+		types[column] = t.TypeOf(column)
+	}
+	return fmt.Sprintf("%#v %#v %#v", t.Only, t.Published, types)
 }
 
 // only returns the result for a single table.

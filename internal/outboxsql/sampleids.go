@@ -47,8 +47,8 @@ func IDIn(b *event.Binding, row decoder.Tuple) []byte {
 }
 
 // AbsentIDs returns those of some ids that no row has now. ids must not be empty. If one does not fit the type of the column, all are compared as
-// text, which reads the whole table.
-func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string) (map[string]bool, error) {
+// text, which reads the whole table. settings are as in Reading.
+func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string, settings ...string) (map[string]bool, error) {
 	absent := map[string]bool{}
 	for _, id := range ids {
 		absent[id] = true
@@ -59,7 +59,7 @@ func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string) (ma
 				delete(absent, string(row[0].Data))
 				return nil
 			})
-		})
+		}, settings...)
 	}
 	err := dropPresent(t.IDIn(ids)) // this can use an index
 	if NotOfType(err) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -85,12 +86,21 @@ func prepare(ctx context.Context, tx pgx.Tx, first ...string) error {
 	return nil
 }
 
-// Reading calls read in a read-only transaction with the settings AsReplicated.
-func Reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
-	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if err := prepare(ctx, tx); err != nil {
-			return err
-		}
-		return read(tx)
-	})
+// Reading calls read in a read-only transaction with the settings AsReplicated, and with further ones as in SetLocal.
+func Reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error, settings ...string) error {
+	return pgx.BeginTxFunc(ctx, conn, beginWith("READ ONLY", settings), read)
+}
+
+// BeginReadWith is BeginRead with further settings as in SetLocal, in one round trip.
+func BeginReadWith(ctx context.Context, conn *pgx.Conn, settings ...string) (pgx.Tx, error) {
+	tx, err := conn.BeginTx(ctx, beginWith("ISOLATION LEVEL REPEATABLE READ READ ONLY", append([]string{unlimitedIdle}, settings...)))
+	if err != nil {
+		return nil, fmt.Errorf("begin reading the tables: %w", err)
+	}
+	return tx, nil
+}
+
+// beginWith returns the options of a transaction that gets AsReplicated and further settings in the round trip of its BEGIN.
+func beginWith(mode string, settings []string) pgx.TxOptions {
+	return pgx.TxOptions{BeginQuery: "BEGIN " + mode + "; " + SetLocal(slices.Concat(AsReplicated, settings)...)}
 }

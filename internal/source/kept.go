@@ -72,3 +72,12 @@ func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Re
 func (s *Source) VerifiesNewRows() bool {
 	return !s.Polls() && s.Config.Slot.VerifyInterval > 0 && len(s.Kept()) > 0
 }
+
+// OutboxNames returns the tables of all outboxes.
+func (s *Source) OutboxNames() []string {
+	names := make([]string, len(s.Outboxes))
+	for i, o := range s.Outboxes {
+		names[i] = o.Table.Name
+	}
+	return names
+}

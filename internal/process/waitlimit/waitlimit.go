@@ -31,3 +31,11 @@ func Of(ctx context.Context) (l Limits, limited bool) {
 	l, limited = ctx.Value(key{}).(Limits)
 	return l, limited
 }
+
+// OrLong returns the limits of a context, or Long if it has none. It is for a command that changes things, and has other work than what it waits for.
+func OrLong(ctx context.Context) Limits {
+	if l, limited := Of(ctx); limited {
+		return l
+	}
+	return Long()
+}
