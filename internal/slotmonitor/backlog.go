@@ -1,14 +1,13 @@
 package slotmonitor
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -143,26 +142,13 @@ type backlogCounter struct {
 // forget starts over: the snapshots of another slot or server prove nothing here.
 func (b *backlogCounter) forget() { b.snapshots = Snapshots{} }
 
-// countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
-var countSettings = outboxsql.SetLocal("statement_timeout = 4s", "lock_timeout = 1s", "row_security = off", "jit = off", "enable_seqscan = off",
-	"max_parallel_workers_per_gather = 0", outboxsql.WithoutSorting)
-
-// within runs do in a transaction with its own settings. The settings end with the transaction, because a pooler may then assign
-// the connection to other clients.
-func within(ctx context.Context, conn *pgx.Conn, settings string, do func(pgx.Tx) error) error {
-	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, settings, pgx.QueryExecModeSimpleProtocol); err != nil {
-			return err
-		}
-		return do(tx)
-	})
-}
-
 // count counts the unpublished rows. If a table cannot be counted, the Backlog has the reason; other errors are returned.
 // Each call adds a snapshot for later looks. If it finds rows, it may wait a moment for the slot's reader, and returns an empty backlog if that
-// catches up.
+// catches up. Each step has a time limit of its own, because the whole takes longer with more outboxes.
 func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
-	snapshot, err := TakeSnapshot(ctx, conn)
+	bounded, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	snapshot, err := TakeSnapshot(bounded, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +168,9 @@ func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *
 	if err != nil || all.Rows == 0 || !all.Rows.Known() {
 		return all, err
 	}
-	keepsUp, err := b.reader.reaches(ctx, conn, s, snapshot.LSN)
+	bounded, cancel = context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	keepsUp, err := b.reader.reaches(bounded, conn, s, snapshot.LSN)
 	if keepsUp {
 		return &Backlog{}, nil
 	}
@@ -195,15 +183,31 @@ func (b *backlogCounter) countUnproven(ctx context.Context, conn *pgx.Conn, v *V
 	if s.CatalogXmin == "" && b.snapshots.proven.Snapshot == "" {
 		return &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the slot has no catalog_xmin"}, nil
 	}
+	tables := newAsker(conn)
+	plans, err := planCounts(ctx, tables, b.outboxes)
+	if err != nil {
+		return nil, err
+	}
+	var queries []string
+	for _, p := range plans {
+		if p.obstacle == nil {
+			queries = append(queries, p.query(s.CatalogXmin, b.snapshots.proven.Snapshot))
+		}
+	}
+	answers, err := tables.askEach(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+
 	all := &Backlog{}
-	for _, o := range b.outboxes {
-		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error { return b.countTable(ctx, tx, o, v, s, all) })
-		var refusal *pgconn.PgError
-		switch {
-		case errors.As(err, &refusal) || errors.Is(err, errNoOrder) || errors.Is(err, errNotReadable):
-			all.Add(Backlog{Rows: Unknown(), Age: b.unconfirmedFor(v), Why: o.Name + ": " + err.Error()})
-		case err != nil:
-			return nil, err
+	for _, p := range plans {
+		obstacle := p.obstacle
+		if obstacle == nil {
+			obstacle = b.addCount(p, answers[0], v, all)
+			answers = answers[1:]
+		}
+		if obstacle != nil {
+			all.Add(Backlog{Rows: Unknown(), Age: b.unconfirmedFor(v), Why: p.table.Name + ": " + obstacle.Error()})
 		}
 	}
 	// An unpublished row was committed after the newest confirmed snapshot, whatever its created_at says.
@@ -230,21 +234,19 @@ func (b *backlogCounter) unconfirmedFor(v *View) Number {
 	}
 }
 
-// countTable adds the unpublished rows of one table to all. If none of them has a usable time, all.Age becomes unknown.
-func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, v *View, s *Slot, all *Backlog) error {
-	plan, err := planCount(ctx, tx, o) // planned each time: tables grow, and indexes are dropped
-	if err != nil {
-		return err
+// addCount adds the unpublished rows of one table to all, or returns why they are not known. If none of them has a usable time, all.Age becomes
+// unknown.
+func (b *backlogCounter) addCount(plan *countPlan, counted answer, v *View, all *Backlog) error {
+	if counted.refusal != nil {
+		return counted.refusal
 	}
-
-	var (
-		// rows counts those of the unconfirmed ones that this source publishes.
-		unconfirmed, rows int
-		age               *float64
-	)
-	err = tx.QueryRow(ctx, plan.query, s.CatalogXmin, b.snapshots.proven.Snapshot, plan.atLeast, countTo).Scan(&unconfirmed, &rows, &age)
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return err
+	// rows counts those of the unconfirmed ones that this source publishes.
+	var unconfirmed, rows int
+	age := Unknown()
+	if counted.row != nil {
+		if _, err := fmt.Sscan(string(bytes.Join(counted.row, []byte(" "))), &unconfirmed, &rows, (*float64)(&age)); err != nil {
+			return fmt.Errorf("read the count: %w", err)
+		}
 	}
 
 	all.Rows += Number(rows)
@@ -252,13 +254,10 @@ func (b *backlogCounter) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.
 	if all.Rows >= countTo {
 		all.Rows, all.More = countTo, true
 	}
-	switch {
-	case rows > 0 && age == nil:
-		all.Age = Unknown()
-	case rows > 0:
-		all.Age = max(all.Age, Number(*age))
+	if rows > 0 {
+		all.Age = max(all.Age, age)
 	}
-	if behind := b.unconfirmedFor(v); plan.onlyPending && behind.Known() {
+	if behind := b.unconfirmedFor(v); plan.onlyPending() && behind.Known() {
 		all.Age = max(all.Age, behind)
 	}
 	return nil

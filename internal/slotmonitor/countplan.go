@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -22,75 +23,128 @@ var (
 // countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
 // neither the slot's catalog_xmin nor the newest confirmed snapshot proves that its transaction is confirmed.
 //
-// $1 is that catalog_xmin and $2 that snapshot; either may be empty. It reads at least $3 rows, and then ends when half of them are confirmed,
-// when it has counted $4, or at twice as many rows. The results are the unconfirmed rows, those of them that this source publishes, and the age of
-// their oldest in seconds. An empty table has no result.
+// Its arguments are: 1 that catalog_xmin and 2 that snapshot, as literals that may be empty, 3 and 4 numbers of rows, 5 a row's time, 6 the
+// condition for ours, and 7 the table with its order. It reads at least as many rows as 3 says, and then ends when half of them are confirmed,
+// when it has counted as many as 4 says, or at twice as many rows. The results are the unconfirmed rows, those of them that this source
+// publishes, and the age of their oldest in seconds, or NaN. An empty table has no result.
+//
+// age counts from its first call in a transaction, so a row that is written while other tables are counted has a negative one.
 const countSQL = `
-SELECT unconfirmed, rows, extract(epoch FROM clock_timestamp() - oldest)::float8
+SELECT unconfirmed, rows, coalesce(extract(epoch FROM clock_timestamp() - oldest)::float8, 'NaN')
   FROM (SELECT count(*) OVER w AS seen, count(*) FILTER (WHERE open) OVER w AS unconfirmed, count(*) FILTER (WHERE open AND ours) OVER w AS rows,
                min(created) FILTER (WHERE open AND ours) OVER w AS oldest, lead(false, 1, true) OVER w AS is_last
-  FROM (SELECT created, ours, ($1 = '' OR age(x) BETWEEN 0 AND age(nullif($1, '')::xid))
-               AND ($2 = '' OR NOT pg_visible_in_snapshot((base - ((base - x::text::bigint) & 4294967295))::text::xid8, nullif($2, '')::pg_snapshot)) AS open
-          FROM (SELECT xmin AS x, %s AS created, %s AS ours, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647) AS base
-                %s%s) newest OFFSET 0) judged
+  FROM (SELECT created, ours, (%[1]s = '' OR age(x) BETWEEN (SELECT age(pg_snapshot_xmax(pg_current_snapshot())::xid)) AND age(nullif(%[1]s, '')::xid))
+               AND (%[2]s = '' OR NOT pg_visible_in_snapshot((base - ((base - x::text::bigint) & 4294967295))::text::xid8, nullif(%[2]s, '')::pg_snapshot)) AS open
+          FROM (SELECT xmin AS x, %[5]s AS created, %[6]s AS ours, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647) AS base
+                %[7]s) newest OFFSET 0) judged
         WINDOW w AS (ROWS UNBOUNDED PRECEDING)) running
- WHERE is_last OR seen >= $3::bigint AND (2 * unconfirmed <= seen OR rows >= $4::bigint OR seen >= 2 * $4::bigint) LIMIT 1`
+ WHERE is_last OR seen >= %[3]d AND (2 * unconfirmed <= seen OR rows >= %[4]d OR seen >= 2 * %[4]d) LIMIT 1`
 
 // countPlan is how the rows of a table are counted.
 type countPlan struct {
-	// query is a countSQL, and atLeast its $3.
-	query   string
-	atLeast int
-	// onlyPending means that it misses the rows which another program has marked as published.
-	onlyPending bool
+	table *outboxsql.Table
+	// index has the newest rows. It is zero for a small table, which is read whole.
+	index outboxsql.Index
+	// obstacle is why they cannot be counted, or nil: errNotReadable, errNoOrder for a large table without a suitable index, or the server's error.
+	obstacle error
 }
 
-// planCount returns the plan for a table. It checks the privileges first: a query that is refused at every look would fill the server's log.
-// The error is errNotReadable without the privileges, and errNoOrder for a large table without a suitable index.
-func planCount(ctx context.Context, tx pgx.Tx, o outboxsql.Spec) (plan countPlan, _ error) {
-	columns, err := outboxsql.Columns(ctx, tx, o.Name)
-	if err != nil {
-		return plan, err
-	}
-	t := outboxsql.Partial(o, columns)
-	if may, err := t.MayRead(ctx, tx); err != nil || !may {
-		return plan, cmp.Or(err, errNotReadable)
-	}
-	index, err := countingIndex(ctx, tx, t)
-	if err != nil {
-		return plan, err
-	}
+// onlyPending reports whether the count misses the rows which another program has marked as published.
+func (p *countPlan) onlyPending() bool { return p.index.Where != "" }
 
+// query returns a countSQL.
+func (p *countPlan) query(catalogXmin, snapshot string) string {
+	t := p.table
 	at := "NULL::timestamptz"
 	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
 		at = t.CreatedAt()
 	}
-	order := ""
-	plan.atLeast, plan.onlyPending = math.MaxInt32, index.Where != ""
-	if column := outboxsql.Column(index.Column); index.Column != "" {
-		order = " WHERE " + outboxsql.And(column+" IS NOT NULL", cmp.Or(index.Where, "true")) + " ORDER BY " + column + index.Descending()
-		plan.atLeast = firstCount
+	from, atLeast := t.From(), math.MaxInt32
+	if column := outboxsql.Column(p.index.Column); p.index.Column != "" {
+		from += " WHERE " + outboxsql.And(column+" IS NOT NULL", cmp.Or(p.index.Where, "true")) + " ORDER BY " + column + p.index.Descending()
+		atLeast = firstCount
 	}
-	plan.query = fmt.Sprintf(countSQL, at, t.Ours(), t.From(), order)
-	return plan, nil
+	return fmt.Sprintf(countSQL, outboxsql.Literal(catalogXmin), outboxsql.Literal(snapshot), atLeast, countTo, at, t.Ours(), from)
 }
 
-// countingIndex returns the index that has the newest rows of a table, or none for a small table that is better read whole.
-func countingIndex(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (none outboxsql.Index, _ error) {
-	indexes, err := t.IndexesOfNewRows(ctx, tx, t.Growing())
-	index, found := indexes.Ordering(t.Growing()...)
-	if err != nil || (found && index.Where == "") {
-		return index, err
+// planCounts returns the plan for each outbox. Each look plans anew: tables grow, and indexes are dropped.
+func planCounts(ctx context.Context, tables *asker, outboxes []outboxsql.Spec) ([]*countPlan, error) {
+	plans, err := planByCatalog(ctx, tables.conn, outboxes)
+	if err != nil {
+		return nil, err
 	}
 
-	size, err := t.Activity(ctx, tx)
-	switch {
-	case err != nil || size.Bytes <= outboxsql.SmallTable:
-		return none, err
-	case !found:
-		return none, offerIndex(t, size.Partitioned)
+	unindexed := slices.DeleteFunc(slices.Clone(plans), func(p *countPlan) bool { return p.obstacle != nil || p.index.Column != "" })
+	var queries []string
+	for _, p := range unindexed {
+		queries = append(queries, fmt.Sprint("SELECT (", p.table.BytesQuery(), ") <= ", outboxsql.SmallTable))
 	}
-	return index, nil
+	areSmall, err := tables.askEach(ctx, queries)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, p := range unindexed {
+		if p.obstacle = areSmall[i].refusal; p.obstacle != nil || string(areSmall[i].row[0]) == "t" {
+			continue
+		}
+		err := p.choosePartialIndex(ctx, tables)
+		if err != nil && !errors.Is(err, errNoOrder) && !errors.As(err, new(*pgconn.PgError)) {
+			return nil, err
+		}
+		tables.note(err)
+		p.obstacle = err
+	}
+	return plans, nil
+}
+
+// planByCatalog begins the plans with what the catalog shows without a lock. It checks the privileges: a query that is refused at every look would
+// fill the server's log.
+func planByCatalog(ctx context.Context, conn *pgx.Conn, outboxes []outboxsql.Spec) (plans []*countPlan, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	names := make([]string, len(outboxes))
+	for i, o := range outboxes {
+		names[i] = o.Name
+	}
+	columns, err := outboxsql.ColumnsOfAll(ctx, conn, names)
+	if err != nil {
+		return nil, fmt.Errorf("read the columns of the outboxes: %w", err)
+	}
+	surveyed, err := outboxsql.Survey(ctx, conn, names)
+	if err != nil {
+		return nil, err
+	}
+	indexes, err := outboxsql.FullIndexesOfAll(ctx, conn, names)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, o := range outboxes {
+		p := &countPlan{table: outboxsql.Partial(o, columns[o.Name]), obstacle: errNotReadable}
+		if surveyed[o.Name].MayRead {
+			p.obstacle = nil
+			p.index, _ = indexes[o.Name].Ordering(p.table.Growing()...)
+		}
+		plans = append(plans, p)
+	}
+	return plans, nil
+}
+
+// choosePartialIndex sets the index of a large table that has no suitable one of all its rows.
+func (p *countPlan) choosePartialIndex(ctx context.Context, tables *asker) error {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	t := p.table
+	return outboxsql.Reading(ctx, tables.conn, func(tx pgx.Tx) error {
+		indexes, err := t.IndexesOfNewRows(ctx, tx, t.Growing())
+		index, found := indexes.Ordering(t.Growing()...)
+		if p.index = index; err != nil || found {
+			return err
+		}
+		size, err := t.Activity(ctx, tx)
+		return cmp.Or(err, offerIndex(t, size.Partitioned))
+	}, tables.settings()...)
 }
 
 // offerIndex returns errNoOrder with the index that would serve.

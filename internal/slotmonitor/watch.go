@@ -56,7 +56,7 @@ type Options struct {
 	Log        *slog.Logger
 }
 
-// readTimeout is how long one look may take.
+// readTimeout is how long a step of a look may take. The count of the backlog has several.
 const readTimeout = 10 * time.Second
 
 // Watch looks at the slots at once, and then every interval until ctx ends. It needs Seen, Log and a positive Interval. It reconnects when the
@@ -199,8 +199,8 @@ func (w *watcher) check(ctx context.Context) {
 
 // reports reads the server once, and returns a report for each watched slot.
 // Each call adds to the histories and to the snapshots of the backlog. After an error, there is no report for any slot.
-func (w *watcher) reports(ctx context.Context) ([]Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+func (w *watcher) reports(unbounded context.Context) ([]Report, error) {
+	ctx, cancel := context.WithTimeout(unbounded, readTimeout)
 	defer cancel()
 	conn, err := w.sql.Borrow(ctx)
 	if err != nil {
@@ -229,20 +229,22 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	for _, name := range w.watched(v) {
 		s := v.Slot(name)
 		r := w.measure(v, s, name)
-		r.Spill, err = w.spill(ctx, conn, v, s)
+		spilling, cancel := context.WithTimeout(unbounded, readTimeout)
+		r.Spill, err = w.spill(spilling, conn, v, s)
+		cancel()
 		if err != nil {
 			return nil, err
 		}
 
 		servesOutboxes := s != nil && name == w.Slot && len(w.Outboxes) > 0
 		if servesOutboxes && !v.ReadOnly {
-			if r.Backlog, err = w.counter.count(ctx, conn, v, s); err != nil {
+			if r.Backlog, err = w.counter.count(unbounded, conn, v, s); err != nil {
 				return nil, err
 			}
 		}
 		drift := ""
 		if servesOutboxes {
-			if drift, err = w.drift(ctx, conn); err != nil {
+			if drift, err = w.drift(unbounded, conn); err != nil {
 				return nil, err
 			}
 		}
@@ -272,6 +274,8 @@ func (r *Report) noteStandby() {
 // drift returns why the publication leaves outbox rows out; "" if it does not.
 // It changes nothing. A transient error or a cancelled query is returned, and fails the look. Every other error counts as drift.
 func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
 	var tables []string
 	for _, o := range w.Outboxes {
 		tables = append(tables, o.Name)

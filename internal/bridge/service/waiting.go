@@ -12,8 +12,10 @@ import (
 const (
 	// countSlack is how late a poller's own count of the backlog may be.
 	countSlack = 2 * time.Second
-	// countTimeout is how long a count may take before the backlog is unknown.
+	// countTimeout is how long a count may take before the backlog is unknown. Each further outbox adds countEach, because they are counted
+	// in turn, and the server may be far away.
 	countTimeout = 10 * time.Second
+	countEach    = time.Second
 )
 
 // showWaitingPoller counts the backlog while the pollers do not, because they wait for NATS or are held up, until ctx ends. While they cannot
@@ -33,7 +35,7 @@ func (s *Service) showWaitingPoller(ctx context.Context) {
 	var failedAt time.Time
 
 	look := func(count bool) error {
-		ctx, cancel := context.WithTimeout(ctx, countTimeout)
+		ctx, cancel := context.WithTimeout(ctx, countTimeout+time.Duration(max(0, len(src.Outboxes)-1))*countEach)
 		defer cancel()
 		sql, err := session.Conn(ctx)
 		if err != nil {
