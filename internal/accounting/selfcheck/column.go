@@ -15,21 +15,13 @@ import (
 )
 
 // chooseColumn sets the column by which new rows are found, or the obstacle. An update cannot be told from an insert, so a column with
-// NULLs is not used: filling them would make old rows look new. It fills o.usable, o.columns and the column of o.scope, and must be called only
-// once for an outbox.
-func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
+// NULLs is not used: filling them would make old rows look new. It fills o.usable, o.columns.Filled and the column of o.scope, and must be called
+// only once for an outbox. full holds the indexes without a condition, and bytes is the size of the table.
+func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes, bytes int64) error {
 	t := o.table
-	if may, err := t.MayRead(ctx, tx); err != nil || !may {
-		o.obstacle = records.VerifyNoSelect
-		return err
-	}
-	finders, err := t.Finders(ctx, tx)
+	finders, err := t.FindersWith(ctx, tx, full)
 	if err != nil || len(finders) == 0 {
 		o.obstacle = records.VerifyNoColumn
-		return err
-	}
-	size, err := t.Activity(ctx, tx)
-	if err != nil {
 		return err
 	}
 
@@ -39,7 +31,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 
-	small := size.Bytes <= outboxsql.SmallTable
+	small := bytes <= outboxsql.SmallTable
 	obstacle := records.VerifyNoIndex
 	for _, f := range finders {
 		if small {
@@ -49,7 +41,7 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 		readable := small || f.Indexed
 		mayHaveNulls := t.GrowthOf(f.Column).Nullable
 		if mayHaveNulls && readable {
-			if mayHaveNulls, err = o.hasRow(ctx, tx, f, " IS NULL"); err != nil {
+			if mayHaveNulls, err = o.hasNull(ctx, tx, f); err != nil {
 				return err
 			}
 			if !mayHaveNulls {
@@ -73,17 +65,18 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx) error {
 	best := o.usable[0]
 	o.scope.Column, o.scope.Where = best.Column, best.Where
 	o.scope.Type = t.TypeOf(best.Column)
-	if t.GrowthOf(best.Column).Sequence != "" {
-		o.columns.Zeros, err = o.hasRow(ctx, tx, best, " = '0'")
-	}
-	return err
+	return nil
 }
 
-// hasRow reports whether a row's value in a column passes a test. The order makes the server use the column's index.
-func (o *outbox) hasRow(ctx context.Context, tx pgx.Tx, f outboxsql.Finder, test string) (has bool, err error) {
+// rowQuery selects one value of a column that passes a test. The order makes the server use the column's index.
+func (o *outbox) rowQuery(f outboxsql.Finder, test string) string {
 	column := outboxsql.Column(f.Column)
-	query := "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1" + f.Ascending() + " LIMIT 1"
-	err = outboxsql.Rows(ctx, tx, query, nil, func(decoder.Tuple) error {
+	return "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1" + f.Ascending() + " LIMIT 1"
+}
+
+// hasNull reports whether a row has NULL in a column.
+func (o *outbox) hasNull(ctx context.Context, tx pgx.Tx, f outboxsql.Finder) (has bool, err error) {
+	err = outboxsql.Rows(ctx, tx, o.rowQuery(f, " IS NULL"), nil, func(decoder.Tuple) error {
 		has = true
 		return nil
 	})

@@ -3,7 +3,7 @@ package selfcheck
 import (
 	"cmp"
 	"context"
-	"errors"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -59,13 +58,19 @@ type outbox struct {
 // tables.
 func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*outbox) {
 	r.Failed = map[string]error{}
+	r.patience = outboxsql.Patience{First: time.Second}
+	if len(r.Source.Kept()) == 0 {
+		return nil
+	}
+
+	known := r.readCatalog(ctx)
 	ends := map[string]streamEnd{}
 	for _, kept := range r.Source.Kept() {
-		if _, known := ends[kept.StreamName]; !known {
+		if _, read := ends[kept.StreamName]; !read {
 			ends[kept.StreamName] = r.openEnd(ctx, kept.StreamName)
 		}
 		o := &outbox{name: kept.Table.Name, source: kept}
-		if err := r.cutOne(ctx, o, ends[kept.StreamName], cp); err != nil {
+		if err := r.cutOne(ctx, o, &known, ends[kept.StreamName], cp); err != nil {
 			r.fail(o, err)
 		} else if o.obstacle == "" {
 			outboxes = append(outboxes, o)
@@ -76,9 +81,9 @@ func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*ou
 
 // cutOne takes the cut of an outbox, and makes its record fit.
 // An obstacle is no error: it is set in o, and saved. A damaged record is begun anew.
-func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publish.Checkpoint) error {
-	if end.err != nil {
-		return end.err
+func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end streamEnd, cp *publish.Checkpoint) error {
+	if err := cmp.Or(end.err, known.err); err != nil {
+		return err
 	}
 
 	o.stream = end.stream
@@ -89,18 +94,21 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 		o.scope.Accepted = cp.AcceptedAt.UnixMicro()
 	}
 
-	if o.stream.Retention != jetstream.LimitsPolicy {
+	o.table = known.described.Fitting(o.source)
+	switch {
+	case o.stream.Retention != jetstream.LimitsPolicy:
 		o.obstacle = records.VerifyConsumed
-	} else if err := r.read(ctx, o.cutTable); errorpolicy.IsSchema(err) || errors.Is(err, outboxsql.ErrMissing) {
+	case o.table == nil:
 		o.obstacle = records.VerifyNoTable
-	} else if err != nil {
-		return err
+	case !known.surveyed[o.name].MayRead:
+		o.obstacle = records.VerifyNoSelect
+	default:
+		if err := r.read(ctx, func(ctx context.Context, tx pgx.Tx) error { return o.cutTable(ctx, tx, known.indexes[o.name]) }); err != nil {
+			return err
+		}
 	}
 
-	err := r.prepareHandover(ctx, o)
-	if err == nil {
-		err = r.fitRecord(ctx, o, cp)
-	}
+	err := r.fitRecord(ctx, o, cp)
 	if kvrecord.Damage(err) == nil {
 		return err
 	}
@@ -112,14 +120,10 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	return r.fitRecord(ctx, o, cp)
 }
 
-// prepareHandover reads where the record goes on if it has another column than the cut.
-func (r *Round) prepareHandover(ctx context.Context, o *outbox) error {
-	if o.obstacle != "" {
+// prepareHandover reads where the record v goes on if it has another column than the cut.
+func (r *Round) prepareHandover(ctx context.Context, o *outbox, v records.Verified) error {
+	if o.obstacle != "" || v.Scope == o.scope || !sameHistory(v.Scope, o.scope) {
 		return nil
-	}
-	v, err := records.Of(r.Source, r.NATS).ReadVerified(ctx, o.name)
-	if err != nil || v.Scope == o.scope || !sameHistory(v.Scope, o.scope) {
-		return err
 	}
 	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error { return o.readHandover(ctx, tx, v) })
 }
@@ -127,7 +131,11 @@ func (r *Round) prepareHandover(ctx context.Context, o *outbox) error {
 // fitRecord saves the record from which the round goes on, and sets o.record. At a first start, cp is nil, and no stored progress counts.
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	var before records.Verified
+	var unread error
 	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
+		if unread = r.prepareHandover(ctx, o, stored); unread != nil {
+			return stored
+		}
 		if cp == nil {
 			stored = stored.Findings()
 			stored.Uncompared = records.Uncompared{}
@@ -136,6 +144,7 @@ func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint
 		o.record = o.resume(stored)
 		return o.record
 	})
+	err = cmp.Or(err, unread)
 	if err == nil {
 		r.logObstacle(o, before)
 	}
@@ -208,15 +217,15 @@ func (o *outbox) awaitColumn(v records.Verified) records.Verified {
 	return next
 }
 
-// cutTable reads the database's part of the cut, and may set the obstacle.
-// With VerifyNoSelect, o.cut.XID stays 0. With its other obstacles the cut is still taken, for awaitColumn. The transaction id is read after the
-// highest value: see the package comment.
-func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
-	o.table, err = outboxsql.Open(ctx, tx, o.source.Spec())
+// cutTable reads the database's part of the cut, and may set the obstacle. full holds the table's indexes without a condition.
+// With an obstacle the cut is still taken, for awaitColumn.
+func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes) error {
+	size, err := o.table.Activity(ctx, tx)
 	if err != nil {
 		return err
 	}
-	if err := o.chooseColumn(ctx, tx); err != nil || o.obstacle == records.VerifyNoSelect {
+	o.cut.At = size.At
+	if err := o.chooseColumn(ctx, tx, full, size.Bytes); err != nil {
 		return err
 	}
 	o.scope.Keys, err = o.table.KeyForm()
@@ -224,21 +233,26 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 		return err
 	}
 	o.scope.Keys.Time = outboxsql.KeyColumn{} // rows are compared by their ids alone
-	if err := tx.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&o.cut.At); err != nil {
-		return err
-	}
+
+	highest, zeros := "NULL", "false"
 	if o.obstacle == "" {
-		if err := o.readHighest(ctx, tx); err != nil {
-			return err
+		highest = "(" + o.highestQuery() + ")"
+		if best := o.usable[0]; o.table.GrowthOf(best.Column).Sequence != "" {
+			zeros = "(" + o.rowQuery(best, " = '0'") + ") IS NOT NULL"
 		}
 	}
-	// An open transaction may have an id above the snapshot's xmax. age counts from the next id, and does not use it up.
-	const nextXID = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
-	return tx.QueryRow(ctx, nextXID).Scan(&o.cut.XID)
+	// An open transaction may have an id above the snapshot's xmax. age counts from the next id, and does not use it up. It reads that id after the
+	// snapshot that shows the highest value: see the package comment.
+	query := "SELECT " + highest + ", " + zeros + ", next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
+	return outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) (err error) {
+		o.highest, o.columns.Zeros = string(row[0].Data), outboxsql.IsTrue(row[1])
+		o.cut.XID, err = strconv.ParseUint(string(row[2].Data), 10, 64)
+		return err
+	})
 }
 
-// readHighest reads the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
-func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
+// highestQuery selects the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
+func (o *outbox) highestQuery() string {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)
 	where := column + " IS NOT NULL"
@@ -248,11 +262,7 @@ func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
 	case o.scope.Column == t.CreatedName():
 		where = t.Created("<=", o.cut.At.Add(o.clockError()))
 	}
-	query := "SELECT " + column + t.From() + " WHERE " + inScope(o.scope, where) + " ORDER BY 1" + o.usable[0].Descending() + " LIMIT 1"
-	return outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
-		o.highest = string(row[0].Data)
-		return nil
-	})
+	return "SELECT " + column + t.From() + " WHERE " + inScope(o.scope, where) + " ORDER BY 1" + o.usable[0].Descending() + " LIMIT 1"
 }
 
 // clockError returns by how much created_at may differ from the server's clock.

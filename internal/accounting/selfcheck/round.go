@@ -4,7 +4,8 @@
 //
 // A round has these steps:
 //
-//  1. It takes a cut: each stream's last sequence, each outbox's highest order value, and the next transaction id, in that order.
+//  1. It reads the catalog for all outboxes, and takes a cut: each stream's last sequence, each outbox's highest order value, and the next transaction id,
+//     in that order.
 //  2. It waits until the transactions before the cut have ended, because they may have rows below that value.
 //  3. It reads the ids of the rows between the last cut and this one, and waits until the slot has confirmed their commits.
 //  4. It looks for them among the parked rows, and then in the stream. If that is no longer the one that stored them, the round fails.
@@ -48,6 +49,7 @@ type Round struct {
 
 	// mostRows limits the rows of a pass. 0 means missing.MostKeys.
 	mostRows int
+	patience outboxsql.Patience
 	// confirmed is the checkpoint that covers the rows of the present pass.
 	confirmed *publish.Checkpoint
 }
@@ -219,12 +221,8 @@ func (r *Round) sleep(ctx context.Context, pause time.Duration) (err error) {
 func (r *Round) read(ctx context.Context, do func(context.Context, pgx.Tx) error) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	return outboxsql.Reading(ctx, r.SQL, func(tx pgx.Tx) error {
-		limits := outboxsql.SetLocal("statement_timeout = 20s", "lock_timeout = 1s", "jit = off", "enable_seqscan = off", "enable_bitmapscan = off",
-			outboxsql.WithoutSorting)
-		if _, err := tx.Exec(ctx, limits); err != nil {
-			return err
-		}
-		return do(ctx, tx)
-	})
+	err := outboxsql.Reading(ctx, r.SQL, func(tx pgx.Tx) error { return do(ctx, tx) },
+		"statement_timeout = 20s", r.patience.Setting(), "jit = off", "enable_seqscan = off", "enable_bitmapscan = off", outboxsql.WithoutSorting)
+	r.patience.Note(err)
+	return err
 }

@@ -3,7 +3,9 @@ package selfcheck
 import (
 	"context"
 	"errors"
+	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -82,34 +84,63 @@ func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error 
 
 // readOwnSubjects looks for the rows of each outbox under its subjects, which spares the messages of others. It concludes nothing from what
 // it does not get: the subjects may have changed or be mapped, and nats-server 2.9 refuses a filter that is wider than the stream's subjects.
+// Outboxes with the same subjects do not read them again.
 func (s *search) readOwnSubjects(ctx context.Context, outboxes []*outbox, earliest, likely, last uint64) error {
 	filtered, err := s.stream.Reopen(ctx)
 	if err != nil {
 		return err
 	}
 	var failed error
-	for _, o := range outboxes {
+	for _, sharing := range bySubjects(outboxes) {
+		o := sharing[0]
 		filtered.ReadOnly(o.source.Filters())
-		err := s.readUntilFound(ctx, filtered, &o.rows, likely, last)
+		err := s.readUntilFound(ctx, filtered, sharing, likely, last)
 		if err == nil {
-			err = s.readUntilFound(ctx, filtered, &o.rows, earliest, likely)
+			err = s.readUntilFound(ctx, filtered, sharing, earliest, likely)
+		}
+		if errors.Is(err, errUnfiltered) {
+			break
 		}
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-// readUntilFound matches the messages in (after, last], until the wanted rows are all found.
-func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, wanted *rows, after, last uint64) error {
-	if len(wanted.unmatched) == 0 || after >= last {
+// errUnfiltered means that the server sends the messages of other subjects too. Reading them once for all outboxes costs less then.
+var errUnfiltered = errors.New("the messages are not filtered")
+
+// bySubjects groups the outboxes that have the same subjects.
+func bySubjects(outboxes []*outbox) map[string][]*outbox {
+	groups := map[string][]*outbox{}
+	for _, o := range outboxes {
+		subjects := strings.Join(o.source.Filters(), " ")
+		groups[subjects] = append(groups[subjects], o)
+	}
+	return groups
+}
+
+// readUntilFound matches the messages in (after, last], until the rows of some outboxes with the same subjects are all found.
+func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, wanted []*outbox, after, last uint64) error {
+	subjects := wanted[0].source.Filters()
+	allFound := func() bool {
+		for len(wanted) > 0 && len(wanted[0].rows.unmatched) == 0 {
+			wanted = wanted[1:]
+		}
+		return len(wanted) == 0
+	}
+	if allFound() || after >= last {
 		return nil
 	}
+
 	for m, err := range filtered.Read(ctx, after, last) {
 		if err != nil {
 			return err
 		}
+		if !wildcard.AnyCovers(subjects, m.Subject) {
+			return errUnfiltered
+		}
 		s.match(m)
-		if len(wanted.unmatched) == 0 {
+		if allFound() {
 			break
 		}
 	}

@@ -29,7 +29,7 @@ func (r *Round) countUncompared(o *outbox) int64 {
 	if !o.done {
 		return 0
 	}
-	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone() // see readHighest
+	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone() // see highestQuery
 	return r.Tally.Shortfall(o.name, defersAhead)
 }
 
