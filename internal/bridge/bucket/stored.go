@@ -22,6 +22,8 @@ type StoredRows struct {
 	unread *sequences
 	// overtaken is set if the search has met a message that may belong to a later request of the same command.
 	overtaken bool
+	// earlier holds what the searches for the command's requests have read, by stream.
+	earlier map[string]*searched
 }
 
 // sequences holds the stream sequences in (after, last].
@@ -44,27 +46,47 @@ func (s *StoredRows) Find(ctx context.Context, res *instance.Resources, r *parki
 			return err
 		}
 		s.unread = unread
+		s.skipSearched(outbox.Stream.Name)
 	}
 	if s.isComplete() {
 		return nil
 	}
 
+	earlier := s.earlier[outbox.Stream.Name]
 	for m, err := range outbox.Stream.Read(ctx, s.unread.after, s.unread.last) {
 		if err != nil {
 			return err
 		}
-		s.take(m, res.Config.Source.Name)
+		s.take(m, res.Config.Source.Name, earlier)
 		s.unread.after = m.Seq
 	}
 	s.unread.after = s.unread.last
+	earlier.part.last = max(earlier.part.last, s.unread.last)
 	return nil
+}
+
+// skipSearched leaves out the beginning of s.unread if an earlier search shows that it has no row of the request.
+func (s *StoredRows) skipSearched(stream string) {
+	earlier := s.earlier[stream]
+	if earlier == nil || earlier.part.after != s.unread.after || earlier.part.last > s.unread.last {
+		earlier = newSearched(s.unread.after)
+		s.earlier[stream] = earlier
+	}
+	if earlier.rulesOut(s.request) {
+		s.unread.after = earlier.part.last
+	}
+	earlier.unlisted[s.request.Table] = true // the repair's own messages would fill the list
 }
 
 // begin replaces the request. If the search for the command's previous request has shown that no other process publishes its rows,
 // there is nothing to search. Otherwise each request of a large repair would read the messages of all earlier ones.
 func (s *StoredRows) begin(r *parking.Request) {
 	needless := s.isComplete() && !s.overtaken && r.Follows(s.request)
-	*s = StoredRows{request: r}
+	earlier := s.earlier
+	if s.request == nil || !s.request.More {
+		earlier = map[string]*searched{}
+	}
+	*s = StoredRows{request: r, earlier: earlier}
 	if needless {
 		s.unread = &sequences{}
 		return
@@ -96,19 +118,24 @@ func storedSince(ctx context.Context, conn *publish.Conn, stream *publish.Stream
 }
 
 // take counts a message as a comparison does: a redelivery is not the row's own message, nor is the one for the place that a feature has left.
-func (s *StoredRows) take(m *publish.Message, source string) {
+func (s *StoredRows) take(m *publish.Message, source string, earlier *searched) {
 	id, ours := m.ID(source)
 	isRowsOwn := id.Run == "" && !id.Left
-	if !ours || id.Table != s.request.Table || !isRowsOwn {
+	if !ours || !isRowsOwn {
 		return
-	}
-	if _, requested := s.stored[id.Key]; requested {
-		s.stored[id.Key] = true
 	}
 
 	// A message that is not late is a new event, and a repair's is from an earlier request.
 	late, compared := m.Header.Get(event.HeaderLate), s.request.Compared
 	isFromReplay := late != "" && late != event.LateRepair
+	earlier.add(&id, isFromReplay)
+	if id.Table != s.request.Table {
+		return
+	}
+
+	if _, requested := s.stored[id.Key]; requested {
+		s.stored[id.Key] = true
+	}
 	if isFromReplay && compared != nil && m.At.After(compared.StoredAt) {
 		s.overtaken = true
 	}

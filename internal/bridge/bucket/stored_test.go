@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,7 +38,7 @@ source: {name: app}
 postgres: {url: "postgres://127.0.0.1/unused"}
 nats: {url: "{{.NATS}}"}
 streams: [{name: OUTBOX}]
-outboxes: [{table: public.notes}]
+outboxes: [{table: public.notes}, {table: public.twin}, {table: public.third}]
 `, map[string]string{"NATS": server.URL()})})
 	s.must(err)
 	src, err := source.New(cfg, discard)
@@ -48,7 +49,9 @@ outboxes: [{table: public.notes}]
 	t.Cleanup(s.res.Conn.Close)
 	s.stream, err = s.res.Conn.OpenStream(t.Context(), "OUTBOX", []string{"outbox.>"})
 	s.must(err)
-	src.Outboxes[0].Stream = s.stream
+	for _, o := range src.Outboxes {
+		o.Stream = s.stream
+	}
 	return s
 }
 
@@ -73,7 +76,7 @@ func (s *storedScene) store(late string, msgIDs ...string) *parking.StreamEnd {
 
 func (s *storedScene) wantSkipped(what string, r parking.Request, want string) {
 	s.Helper()
-	r.Action, r.Table = parking.Publish, "public.notes"
+	r.Action, r.Table = parking.Publish, cmp.Or(r.Table, "public.notes")
 	if r.Keys == nil {
 		r.Keys = strings.Fields("1 2 3 4 5 6")
 	}
@@ -123,4 +126,22 @@ func TestLaterRequestsOfARepairSearchAgainOnlyAfterAReplay(t *testing.T) {
 	s.store(event.LateReplay, "app/public.notes/4")
 	s.wantSkipped("the first request after a replay", parking.Request{Compared: compared, Keys: []string{"2"}, More: true}, "")
 	s.wantSkipped("the second request after a replay", parking.Request{Compared: compared, Keys: []string{"3", "4"}}, "4")
+}
+
+func TestTheSearchForAnotherOutboxHidesNoStoredRow(t *testing.T) {
+	t.Parallel()
+	s := newStoredScene(t)
+	compared := s.store("", "app/public.notes/0")
+	request := func(table, keys string) parking.Request {
+		return parking.Request{Table: table, Keys: strings.Fields(keys), Compared: compared, More: true}
+	}
+	s.store("", "app/public.twin/1", "app/public.notes/9")
+	s.store(event.LateReplay, "app/public.third/4")
+	s.wantSkipped("the first outbox", request("public.notes", "1"), "")
+
+	s.store("", "app/public.twin/2")
+	s.wantSkipped("rows before and after the end of that search", request("public.twin", "1 2 3"), "1 2")
+	s.wantSkipped("the first request after a replay", request("public.third", "1"), "")
+	s.wantSkipped("the second request after a replay", request("public.third", "4"), "4")
+	s.wantSkipped("the first outbox again", request("public.notes", "9"), "9")
 }
