@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,6 +38,7 @@ type verifyFlags struct {
 	zones      []string        // sentences that name the zones in which --since and --until are compared
 	noLeft     []incident.Cost // of the outboxes whose left messages need the WAL
 	gap        func() *records.OpenGap
+	failures   verify.Failures // the outboxes that could not be compared
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {
@@ -57,6 +59,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			"if --all, --since or --from-id selects them, or if they belong to an open gap. It changes nothing, and reads only ids and headers.\n" +
 			"With source.kind: poll it does not wait, and counts rows that are not published yet separately.\n" +
 			"It says how many rows it has not compared, and why. Exit code 3 if something is found, or if such rows seem to be lost.\n" +
+			"If one of several outboxes cannot be read, it compares the others, names that one, and ends with the exit code of its error.\n" +
 			"\n" +
 			"With --repair it publishes the missing rows in table order, marked Tidegate-Late: repair, and compares again. The running bridge\n" +
 			"publishes them. If there is none, one runs in this process until the repair is done. If you stop the repair, rows that it has already\n" +
@@ -134,6 +137,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	window.Unordered = f.unordered
 
 	r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
+		o.Failures = &f.failures
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
@@ -143,7 +147,21 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	if err != nil {
 		return err
 	}
-	return f.settings.conclude(f.exitError(r))
+	return f.settings.conclude(f.withFailures(f.exitError(r)))
+}
+
+// withFailures returns the error of a result that lacks some outboxes. It has the exit code of the first. found is that of the others, or nil.
+func (f *verifyFlags) withFailures(found error) error {
+	if !f.failures.Any() {
+		return found
+	}
+	first := f.failures.All[0]
+	hints := []string{"for " + first.Table + ": " + cmp.Or(exitcode.Hint(first.Err), "run tidegate doctor")}
+	if found != nil {
+		hints = append(hints, "for the compared outboxes: "+exitcode.Hint(found))
+	}
+	failed := fmt.Errorf("verify: %s not compared: %w", units.Count(len(f.failures.All), "outbox was", "outboxes were"), first.Err)
+	return &exitcode.Error{Code: exitcode.Code(first.Err), Err: errors.Join(failed, found), Hint: strings.Join(hints, "; ")}
 }
 
 // compared returns the result of a comparison without a repair. Before and After are one pointer, by which printText knows that nothing was
@@ -309,6 +327,13 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 	out["not_compared"] = all.NotCompared()
 	if doubted := all.LeftOut > 0 || all.Suspect != ""; doubted && !r.ClosedGap {
 		out["clean"] = false
+	}
+	if f.failures.Any() {
+		failed := map[string]string{}
+		for _, one := range f.failures.All {
+			failed[one.Table] = one.Err.Error()
+		}
+		out["failed"], out["clean"] = failed, false
 	}
 	return printJSON(w, out)
 }

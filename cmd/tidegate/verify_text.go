@@ -61,7 +61,10 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired) {
 		out.Verdict(screen.Bad, "", "The streams lack "+describeDoubtful(all.LeftOut)+".")
 	}
 	printUnknownAge(out, r.After.Tables)
-	if r.After.Clean() && all.Suspect == "" {
+	for _, one := range f.failures.All {
+		out.Verdict(screen.Bad, "", "Outbox "+screen.Printable(one.Table)+" was not compared: "+screen.Printable(screen.Cause(one.Err.Error())))
+	}
+	if r.After.Clean() && all.Suspect == "" && !f.failures.Any() {
 		f.printClean(&all)
 	}
 	if n := all.NotCompared(); n > all.UnknownAge && all.Rows > 0 {

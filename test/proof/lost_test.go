@@ -71,7 +71,7 @@ func TestALossThatNobodyHasRecordedIsDismissed(t *testing.T) {
 	v, err := verify.New(s.config(), s.log())
 	s.must(err)
 	defer v.Close()
-	s.must(v.DismissLost(s.Context(), "public.outbox", 1))
+	s.must(v.DismissLost(s.Context(), map[string]int{"public.outbox": 1}))
 
 	s.countUnsent()
 	s.wantLost("public.outbox", "reported")

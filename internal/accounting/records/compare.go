@@ -14,30 +14,34 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// TablesAndStreams opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-func (s Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
+// TablesAndStreams opens the streams of some outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
+// failed gets the error of an outbox's stream or records. If it returns nil, that outbox is left out.
+func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, cp *publish.Checkpoint, absent []string, failed func(*source.Outbox, error) error) (sides []missing.TableAndStream, _ error) {
 	ids, err := s.ReadIDs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	streams := map[string]*publish.Stream{}
-	for _, o := range s.source.Kept() {
-		st := streams[o.StreamName]
-		gone := slices.Contains(absent, o.StreamName)
-		if gone {
-			st = &publish.Stream{Name: o.StreamName}
-		} else if st == nil {
-			if st, err = s.conn.OpenStream(ctx, o.StreamName, s.source.Subjects(o.StreamName)); err != nil {
-				return nil, err
-			}
-			streams[st.Name] = st
+	streams, unopened := map[string]*publish.Stream{}, map[string]error{}
+	for _, name := range absent {
+		streams[name] = &publish.Stream{Name: name}
+	}
+
+	for _, o := range outboxes {
+		name := o.StreamName
+		if _, tried := streams[name]; !tried {
+			streams[name], unopened[name] = s.conn.OpenStream(ctx, name, s.source.Subjects(name))
 		}
-		side, err := s.TableAndStream(ctx, ids, o, st, cp)
-		if err != nil {
+		var side missing.TableAndStream
+		err := unopened[name]
+		if err == nil {
+			side, err = s.TableAndStream(ctx, ids, o, streams[name], cp)
+		}
+		if err == nil {
+			side.Absent = slices.Contains(absent, name)
+			sides = append(sides, side)
+		} else if err := failed(o, err); err != nil {
 			return nil, err
 		}
-		side.Absent = gone
-		sides = append(sides, side)
 	}
 	return sides, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -50,7 +51,7 @@ func TestEachOutboxIsComparedWithItsOwnStream(t *testing.T) {
 	_, err := s.conn.JetStream().CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"other.>"}})
 	s.must(err)
 	cp := &publish.Checkpoint{AcceptedAt: hour(1), ForeignUpTo: map[string]uint64{"OUTBOX": 3, "OTHER": 5}}
-	sides, err := s.TablesAndStreams(t.Context(), cp, "OUTBOX")
+	sides, err := s.TablesAndStreams(t.Context(), s.source.Kept(), cp, []string{"OUTBOX"}, func(_ *source.Outbox, err error) error { return err })
 	s.must(err)
 
 	var got []string

@@ -24,17 +24,30 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	if err != nil {
 		return b, err
 	}
-	return c.applicable(ctx, sql, conn, o, t, b)
-}
-
-// applicable returns what still applies of a stored boundary, with the partitions that were attached since.
-func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (outboxsql.Boundary, error) {
-	b, err := t.Applicable(ctx, sql, stored)
-	if err != nil || b.Unproven.All {
+	if b, err = t.Applicable(ctx, sql, b); err != nil || b.Unproven.All {
 		return b, err
 	}
+	return c.withAttached(ctx, sql, conn, o, t, b)
+}
+
+// readBoundary is Counter.Boundary with what the round has read already.
+func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql.Table, verified records.Verified) (outboxsql.Boundary, error) {
+	b, err := records.Of(r.Source, r.conn).ReadBoundaryWith(ctx, o, verified)
+	if err != nil {
+		return b, err
+	}
+	surveyed := r.surveyed[t.Name]
+	b, err = t.ApplicableTo(ctx, r.sql, b, surveyed)
+	if concernsParts := surveyed.HasParts || len(b.Parts) > 0; err != nil || b.Unproven.All || !concernsParts {
+		return b, err
+	}
+	return r.withAttached(ctx, r.sql, r.conn, o, t, b)
+}
+
+// withAttached returns a boundary that applies, with the partitions that were attached since it was stored.
+func (c *Counter) withAttached(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, b outboxsql.Boundary) (outboxsql.Boundary, error) {
 	attached, err := t.Attachments(ctx, sql)
-	if err != nil || len(attached)+len(b.Parts) == 0 {
+	if err != nil || listsAllAsSent(b, attached) {
 		return b, err
 	}
 	return c.updateParts(ctx, sql, conn, o, t, b, attached)
@@ -44,12 +57,11 @@ func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.C
 // and also the unproven ones, of which no record shows whether they were sent. The result goes to last.found.
 //
 // It leaves last.found as it is if no boundary applies, or if the last count can be reused. It clears it if the boundary has no unsent rows. It
-// takes it from the boundary alone if the role may not read the table, or if a command would have to scan. Otherwise recount reads the rows.
-func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, verified records.Verified, last *counted) error {
-	b, err := records.Of(c.Source, conn).ReadBoundaryWith(ctx, o, verified)
-	if err == nil {
-		b, err = c.applicable(ctx, sql, conn, o, t, b)
-	}
+// takes it from the boundary alone if the role may not read the table, or if a command would have to scan. Otherwise recount reads the rows, and
+// the result is complete only at the end of the round.
+func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsql.Table, verified records.Verified, last *counted) error {
+	c, sql, conn := r.Counter, r.sql, r.conn
+	b, err := r.readBoundary(ctx, o, t, verified)
 	if err != nil || b.Unproven.All {
 		return err
 	}
@@ -65,12 +77,10 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return c.noteLost(ctx, losses, verified, &missing.Keys{}, last)
 	}
 
-	if may, err := t.MayRead(ctx, sql); err != nil || !may {
+	if !r.surveyed[t.Name].MayRead {
 		last.found = uncounted(t, b)
-		if err == nil {
-			c.noteUncounted(t.Name, "are not counted, because the role may not read the table")
-		}
-		return err
+		c.noteUncounted(t.Name, "are not counted, because the role may not read the table")
+		return nil
 	}
 	var activity outboxsql.Activity
 	err = c.read(ctx, sql, func(tx pgx.Tx) (err error) {
@@ -107,39 +117,44 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		c.noteUncounted(t.Name, "are counted only by an active bridge, because "+way.why())
 		return nil
 	}
-	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b, access: way}
-	return x.recount(ctx, last, activity, verified, searchUnproven)
+	x := examination{round: r, outbox: o, table: t, boundary: b, access: way, last: last}
+	x.recount(ctx, activity, verified, searchUnproven)
+	return nil
 }
 
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
-// With searchUnproven, it looks for the unproven rows too. It writes the result to last, and to NATS only with MayRecord. If the stream cannot be
+// With searchUnproven, it looks for the unproven rows too. It writes the result to e.last, and to NATS only with MayRecord. If the stream cannot be
 // read, last.found has every row that was not found by then. A failed attempt is timed too, so it is throttled like any other.
-func (e *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) error {
-	t := e.table
-	b := e.boundary
-	defer last.timed()()
+func (e *examination) recount(ctx context.Context, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) {
+	t, b, last := e.table, e.boundary, e.last
 	last.boundary = b
 	last.updates = unknownUpdates
-	read, lacking, err := e.compare(ctx, nil)
-	if lacking != nil {
-		last.found = bypassed(t, b, lacking)
-		last.updates = activity.Updates
-	}
-	if err == nil {
-		err = e.noteLost(ctx, Losses{Source: e.Source, SQL: e.sql, NATS: e.conn, Outbox: e.outbox}, verified, lacking, last)
-	}
-	listsUnsent := read > 0 || !b.AddedOutbox.IsZero() || hasUnsentPart(b)
-	outdated := listsUnsent || b.RewrittenBefore > 0
-	switch {
-	case err != nil || !e.MayRecord:
-		return err
-	case len(last.found) > 0:
-		return errors.Join(e.recordRequeued(ctx, lacking), e.dropFound(ctx, lacking))
-	case outdated || searchUnproven || !b.Missing.IsZero():
-		last.searched = t.Unproven(b)
-		return e.settle(ctx, searchUnproven)
-	}
-	return nil
+	last.took = 0
+
+	e.compare(ctx, nil, func(read int, lacking *missing.Keys, err error) error {
+		if lacking != nil {
+			last.found = bypassed(t, b, lacking)
+			last.updates = activity.Updates
+		}
+		if err == nil {
+			stop := last.timed()
+			err = e.noteLost(ctx, Losses{Source: e.Source, SQL: e.sql, NATS: e.conn, Outbox: e.outbox}, verified, lacking, last)
+			stop()
+		}
+
+		listsUnsent := read > 0 || !b.AddedOutbox.IsZero() || hasUnsentPart(b)
+		outdated := listsUnsent || b.RewrittenBefore > 0
+		switch {
+		case err != nil || !e.MayRecord:
+			return err
+		case len(last.found) > 0:
+			return errors.Join(e.recordRequeued(ctx, lacking), e.dropFound(ctx, lacking))
+		case outdated || searchUnproven || !b.Missing.IsZero():
+			last.searched = t.Unproven(b)
+			e.settle(ctx, searchUnproven)
+		}
+		return nil
+	})
 }
 
 func hasUnsentPart(b outboxsql.Boundary) bool {
@@ -151,6 +166,15 @@ func (c *counted) isReusable(b outboxsql.Boundary, now outboxsql.Activity) bool 
 	largeAndUnchanged := now.Bytes > outboxsql.SmallTable && now.Updates == c.updates
 	quiet := len(c.found) == 0 && largeAndUnchanged && time.Since(c.at) < recountAfter
 	return reflect.DeepEqual(b, c.boundary) && (quiet || c.isThrottled())
+}
+
+// listsAllAsSent reports whether a boundary lists exactly these attachments, and none of them has anything that a new look could change.
+func listsAllAsSent(b outboxsql.Boundary, attached []outboxsql.Attachment) bool {
+	needsLook := func(a outboxsql.Attachment) bool {
+		part := b.Parts[a.OID]
+		return part.Token != a.Token || part.Unsent || part.PassedOver || part.StaleUntil != 0
+	}
+	return len(attached) == len(b.Parts) && !slices.ContainsFunc(attached, needsLook)
 }
 
 // updateParts examines the partitions that were attached since the boundary was stored, and returns the boundary with them.

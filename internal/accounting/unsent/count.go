@@ -37,7 +37,8 @@ type Counter struct {
 	Verified []records.Verification
 
 	// last holds the last count of each table.
-	last map[string]*counted
+	last     map[string]*counted
+	patience outboxsql.Patience
 }
 
 // counted is the last count of an outbox, and what it depends on.
@@ -57,6 +58,8 @@ type counted struct {
 	lost records.Lost
 	// searched is the condition for the unproven rows that were last looked for in the stream.
 	searched string
+	// err is why the present round has failed to count, or nil.
+	err error
 }
 
 const (
@@ -99,49 +102,86 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	c.Skipped = nil
 	c.Uncounted = nil
 	c.Verified = nil
+	c.patience = outboxsql.Patience{}
+
+	r := c.beginRound(ctx, sql, conn)
+	for _, o := range c.Source.Outboxes {
+		if c.last[o.Table.Name] == nil {
+			c.last[o.Table.Name] = &counted{}
+		}
+		last := c.last[o.Table.Name]
+		last.err = nil
+		last.fail(r.count(ctx, o, last))
+	}
+	r.search.Finish(ctx)
 
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
-		if last == nil {
-			last = &counted{}
-			c.last[o.Table.Name] = last
-		}
-
-		var verified records.Verified
-		var recordErr error
-		if !c.Source.Polls() {
-			if o.Replayable() == nil {
-				verified, recordErr = records.Of(c.Source, conn).ReadVerified(ctx, o.Table.Name)
-			}
-			if recordErr == nil {
-				last.lost = verified.Lost
-			}
-			c.Verified = append(c.Verified, c.verification(o, verified, recordErr))
-		}
-
-		t, countErr := o.Fitting(ctx, sql)
-		switch {
-		case t == nil:
-			all = append(all, unknownValue(ctx, sql, o)...)
-		case c.Source.Polls():
-			countErr = c.countPolled(ctx, sql, conn, o, t, last)
-		case recordErr != nil:
-			countErr = recordErr
-		case o.Replayable() == nil:
-			countErr = c.countBypassed(ctx, sql, conn, o, t, verified, last)
-		}
-
 		found := slices.Concat(last.found, deleted(o.Table.Name, last.lost))
-		if countErr != nil {
+		_, unfit := r.described.Open(o)
+		switch {
+		case last.err != nil:
 			found = slotmonitor.Outdated(found)
 			if conn.Connected() { // an outage is reported as such
-				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(countErr))
+				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(last.err))
 			}
-			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, countErr))
+			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, last.err))
+		case unfit != nil:
+			found = slices.Concat(unknownValue(o, unfit), slotmonitor.Outdated(last.found), deleted(o.Table.Name, last.lost))
+			c.noteUncounted(o.Table.Name, "are not counted, because the table is missing or does not fit the configuration")
 		}
 		all = append(all, found...)
 	}
 	return all, err
+}
+
+// round is one call of Count.
+type round struct {
+	*Counter
+	sql    *pgx.Conn
+	conn   *publish.Conn
+	search Search
+
+	// described and surveyed are read once for all outboxes, unless unread is set.
+	described source.Described
+	surveyed  map[string]outboxsql.Surveyed
+	unread    error
+}
+
+func (c *Counter) beginRound(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) *round {
+	r := &round{Counter: c, sql: sql, conn: conn, search: Search{Source: c.Source, NATS: conn, Timeout: c.Timeout}}
+	r.described, r.unread = c.Source.Describe(ctx, sql)
+	if r.unread == nil && !c.Source.Polls() && len(c.Source.Outboxes) > 0 {
+		r.surveyed, r.unread = outboxsql.Survey(ctx, sql, c.Source.OutboxNames())
+	}
+	return r
+}
+
+// count begins the count of an outbox, whose result goes to last. It is complete once r.search has finished.
+func (r *round) count(ctx context.Context, o *source.Outbox, last *counted) error {
+	var verified records.Verified
+	var recordErr error
+	if !r.Source.Polls() {
+		if o.Replayable() == nil {
+			verified, recordErr = records.Of(r.Source, r.conn).ReadVerified(ctx, o.Table.Name)
+		}
+		if recordErr == nil {
+			last.lost = verified.Lost
+		}
+		r.Verified = append(r.Verified, r.verification(o, verified, recordErr))
+	}
+
+	switch t := r.described.Fitting(o); {
+	case r.unread != nil || t == nil:
+		return r.unread
+	case r.Source.Polls():
+		return r.countPolled(ctx, r.sql, r.conn, o, t, last)
+	case recordErr != nil:
+		return recordErr
+	case o.Replayable() == nil:
+		return r.countBypassed(ctx, o, t, verified, last)
+	}
+	return nil
 }
 
 func (c *Counter) noteUncounted(table, why string) {
@@ -150,16 +190,34 @@ func (c *Counter) noteUncounted(table, why string) {
 
 // read calls do in a transaction.
 func (c *Counter) read(ctx context.Context, sql *pgx.Conn, do func(pgx.Tx) error) error {
-	tx, err := beginRead(ctx, sql, "", c.Timeout)
+	tx, err := outboxsql.BeginReadWith(ctx, sql, c.limits(c.Timeout)...)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	return do(tx)
+	err = do(tx)
+	c.patience.Note(err)
+	return err
 }
 
-// timed returns a function that records when a count has ended, and how long it took.
+// limits returns the settings with which statements end after a time, and hardly wait for locks.
+func (c *Counter) limits(statement time.Duration) []string {
+	c.patience.First = time.Second
+	return []string{fmt.Sprint("statement_timeout = ", statement.Milliseconds()), c.patience.Setting(), "jit = off"}
+}
+
+// timed returns a function that adds the time since this call to the cost of the count. The time that other outboxes take is no part of that.
 func (c *counted) timed() func() {
 	began := time.Now()
-	return func() { c.at, c.took = time.Now(), time.Since(began) }
+	return func() { c.spend(time.Since(began)) }
+}
+
+// spend adds to the cost of the count, which has lasted until now.
+func (c *counted) spend(d time.Duration) { c.at, c.took = time.Now(), c.took+d }
+
+// fail adds an error, which may be nil, to those of the present round.
+func (c *counted) fail(err error) {
+	if err != nil {
+		c.err = errors.Join(c.err, err)
+	}
 }

@@ -2,7 +2,6 @@ package unsent
 
 import (
 	"context"
-	"maps"
 	"reflect"
 	"slices"
 
@@ -14,27 +13,30 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // examination compares the rows of a boundary with their stream.
 type examination struct {
-	*Counter
-	sql      *pgx.Conn
-	conn     *publish.Conn
+	*round
 	outbox   *source.Outbox
 	table    *outboxsql.Table
 	boundary outboxsql.Boundary
 	access   access
+	last     *counted
 }
 
-// compare reads the rows that the slot has not sent. It returns how many it has read, and those that are neither stored nor parked. If the table
-// cannot be read, the keys are nil. If NATS cannot, they hold the rows that were not found so far, and come with the error.
+// compared takes the result of a comparison: how many rows it has read, and those that are neither stored nor parked. If the table cannot be read,
+// the keys are nil. If NATS cannot, they hold the rows that were not found so far, and come with the error.
+type compared func(read int, lacking *missing.Keys, err error) error
+
+// compare reads the rows that the slot has not sent, and has them looked for in the stream. It calls then by the end of the round, and adds its
+// error to those of the outbox.
 //
 // It replaces e.boundary with what applies in its snapshot. also, which may be nil, reads more in that snapshot, and takes the place of
 // RequireCurrent.
-func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Keys) error) (int, *missing.Keys, error) {
+func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Keys) error, then compared) {
 	keys := &missing.Keys{}
+	stop := e.last.timed()
 	err := e.read(ctx, e.sql, func(tx pgx.Tx) (err error) {
 		if e.boundary, err = e.table.Applicable(ctx, tx, e.boundary); err != nil { // with the rewrites that this snapshot sees
 			return err
@@ -54,13 +56,17 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 		}
 		return e.table.RequireCurrent(ctx, tx)
 	})
+	stop()
 	if err != nil {
-		return 0, nil, err
+		e.last.fail(then(0, nil, err))
+		return
 	}
+
 	read := len(keys.Labels)
-	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
-	defer cancel()
-	return read, keys, DropStored(ctx, e.Source, e.conn, e.outbox, keys)
+	e.search.DropStored(ctx, e.outbox, keys, func(err error) {
+		e.last.spend(e.search.took)
+		e.last.fail(then(read, keys, err))
+	})
 }
 
 // readKeys reads the rows of a rule, and labels them with its reason.
@@ -112,23 +118,31 @@ func (e *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 // settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With searchUnproven, it also removes each
 // unproven row that the stream has. It compares again, because the settlement must be prepared in the snapshot of its comparison. It changes
 // nothing if an unsent row is lacking by then. The unproven rows all stay if they are too many to be read.
-func (e *examination) settle(ctx context.Context, searchUnproven bool) error {
+func (e *examination) settle(ctx context.Context, searchUnproven bool) {
 	s := outboxsql.Settlement{Unsent: true}
 	t := e.table
-	most := records.MostIDs(e.conn)
-	_, lacking, err := e.compare(ctx, func(tx pgx.Tx, keys *missing.Keys) error {
+	prepare := func(tx pgx.Tx, keys *missing.Keys) error {
 		s.Examined = e.boundary
 		if searchUnproven {
 			if err := keys.Read(ctx, tx, t, t.Unproven(e.boundary), rowstate.Unproven); err != nil {
 				return err
 			}
 		}
-		return s.Prepare(ctx, tx, t, most)
-	})
-	if err != nil || len(bypassed(t, e.boundary, lacking)) > 0 {
-		return err
+		return s.Prepare(ctx, tx, t, records.MostIDs(e.conn))
 	}
+	e.compare(ctx, prepare, func(_ int, lacking *missing.Keys, err error) error {
+		if err != nil || len(bypassed(t, e.boundary, lacking)) > 0 {
+			return err
+		}
+		return e.recordSettled(ctx, s, lacking, searchUnproven)
+	})
+}
 
+// recordSettled completes a settlement with the unproven rows that the stream lacks, and stores it.
+func (e *examination) recordSettled(ctx context.Context, s outboxsql.Settlement, lacking *missing.Keys, searchUnproven bool) error {
+	defer e.last.timed()()
+	t := e.table
+	most := records.MostIDs(e.conn)
 	switch ids := lacking.IDs(rowstate.Unproven); {
 	case !searchUnproven || lacking.Incomplete[rowstate.Unproven]:
 	case len(ids) == 0:
@@ -144,25 +158,4 @@ func (e *examination) settle(ctx context.Context, searchUnproven bool) error {
 	}
 	e.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])
 	return nil
-}
-
-// DropStored removes from keys the rows of an outbox that have a message, or that are parked or discarded.
-func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *source.Outbox, keys *missing.Keys) error {
-	if len(keys.Labels) == 0 {
-		return nil
-	}
-	parked, err := records.Of(src, conn).ParkedRows(ctx)
-	if err != nil {
-		return err
-	}
-	maps.DeleteFunc(keys.Labels, func(key, _ string) bool { return parked(o.Table.Name, key) })
-	st, err := conn.OpenStream(ctx, o.StreamName, src.Subjects(o.StreamName))
-	if err != nil {
-		return err
-	}
-	as, err := records.Of(src, conn).StoredIDs(ctx, o)
-	if err != nil {
-		return err
-	}
-	return keys.DropStored(ctx, st, src.Config.Source.Name, o.Table.Name, as)
 }

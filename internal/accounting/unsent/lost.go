@@ -2,7 +2,6 @@ package unsent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -29,24 +27,59 @@ type Losses struct {
 	SQL    *pgx.Conn
 	NATS   *publish.Conn
 	Outbox *source.Outbox
+
+	// limits holds further settings for the statements that read rows.
+	limits []string
 }
 
-// Read returns the recorded losses, with those of the missing and watched rows that are deleted by now. With save, it records them.
-func (l Losses) Read(ctx context.Context, save bool) (records.Lost, error) {
-	v, err := records.Of(l.Source, l.NATS).ReadVerified(ctx, l.Outbox.Table.Name)
-	if err != nil {
-		return records.Lost{}, kvrecord.UnlessDamaged(err) // the bridge reports the damage
+// ReadLosses returns the recorded losses of some outboxes by table, with those of the missing and watched rows that are deleted by now. With save, it
+// records them.
+func ReadLosses(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, outboxes []*source.Outbox, save bool) (map[string]records.Lost, error) {
+	recorded := map[*source.Outbox]records.Verified{}
+	gone := deletedRows{}
+	for _, o := range outboxes {
+		v, err := records.Of(src, conn).ReadVerified(ctx, o.Table.Name)
+		if err == nil {
+			recorded[o] = v
+			gone[o], err = Losses{Source: src, SQL: sql, NATS: conn, Outbox: o}.findDeleted(ctx, reportedIDs(v), v.Scope.Keys)
+		}
+		if kvrecord.UnlessDamaged(err) != nil { // the bridge reports the damage
+			return nil, err
+		}
 	}
-	return l.update(ctx, v, nil, save)
+	if err := dropPublished(ctx, src, conn, gone); err != nil {
+		return nil, err
+	}
+
+	all := map[string]records.Lost{}
+	for o, v := range recorded {
+		lost, err := Losses{Source: src, SQL: sql, NATS: conn, Outbox: o}.withGone(ctx, v, slices.Sorted(maps.Keys(gone[o])), save)
+		if err != nil {
+			return nil, err
+		}
+		all[o.Table.Name] = lost
+	}
+	return all, nil
 }
 
 // update returns the losses in v, with its missing and watched rows that are deleted by now. With save, it records them.
 // present holds ids of rows that are known to exist.
 func (l Losses) update(ctx context.Context, v records.Verified, present map[string]bool, save bool) (records.Lost, error) {
-	ids := slices.DeleteFunc(slices.Concat(v.Missing.IDs, v.Watched.IDs), func(id string) bool { return present[id] })
+	ids := slices.DeleteFunc(reportedIDs(v), func(id string) bool { return present[id] })
 	gone, err := l.findGone(ctx, ids, v.Scope.Keys)
-	if err != nil || len(gone) == 0 || !save {
-		return v.WithDeleted(gone).Lost, err
+	if err != nil {
+		return v.Lost, err
+	}
+	return l.withGone(ctx, v, gone, save)
+}
+
+// reportedIDs returns the ids of the rows that a record lists as not published.
+func reportedIDs(v records.Verified) []string { return slices.Concat(v.Missing.IDs, v.Watched.IDs) }
+
+// withGone returns the losses in v, with a result of findGone. With save, it records them.
+func (l Losses) withGone(ctx context.Context, v records.Verified, gone []string, save bool) (records.Lost, error) {
+	if len(gone) == 0 || !save {
+		return v.WithDeleted(gone).Lost, nil
 	}
 	return l.record(ctx, gone, func(stored records.Verified) records.Verified { return stored.WithDeleted(gone) })
 }
@@ -80,6 +113,18 @@ func (l Losses) record(ctx context.Context, gone []string, change func(records.V
 // A deleted row is not noticed if a new row has taken its id. The result is reported as lost, so it is empty in doubt: if the table does not fit,
 // if the role may not read it, or if its ids have changed.
 func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) ([]string, error) {
+	gone, err := l.findDeleted(ctx, ids, listedAs)
+	if err == nil {
+		err = dropPublished(ctx, l.Source, l.NATS, deletedRows{l.Outbox: gone})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return slices.Sorted(maps.Keys(gone)), nil
+}
+
+// findDeleted is the part of findGone that asks the table.
+func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) (map[string]bool, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -96,51 +141,7 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 		return nil, err
 	}
 
-	gone, err := t.AbsentIDs(ctx, l.SQL, ids)
-	if err != nil || len(gone) == 0 {
-		return nil, err
-	}
-
-	// A parked row is stored before it is released, so this order finds it in one of the two places.
-	parked, err := parking.List(ctx, l.NATS, l.Source.Config.Source.Name)
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range parked {
-		if row.Table == t.Name {
-			delete(gone, event.KeyID(row.Key))
-		}
-	}
-	if err := l.dropStored(ctx, gone); err != nil {
-		return nil, err
-	}
-	return slices.Sorted(maps.Keys(gone)), nil
-}
-
-// dropStored removes the ids that have a message. The rows are deleted, so only their ids are known, and not their keys.
-// It may read the whole stream. A stream that is gone has no message, and is no error.
-func (l Losses) dropStored(ctx context.Context, ids map[string]bool) error {
-	name := l.Outbox.StreamName
-	stream, err := l.NATS.OpenStream(ctx, name, l.Source.Subjects(name))
-	if errors.As(err, new(*publish.LostError)) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	state, err := stream.Info(ctx)
-	if err != nil {
-		return err
-	}
-	for m, err := range stream.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
-		if err != nil || len(ids) == 0 {
-			return err
-		}
-		if id, ok := missing.RowMessageID(m, l.Source.Config.Source.Name, l.Outbox.Table.Name); ok {
-			delete(ids, event.KeyID(id.Key))
-		}
-	}
-	return nil
+	return t.AbsentIDs(ctx, l.SQL, ids, l.limits...)
 }
 
 // noteLost finds out which of the rows that were reported before are deleted, and then watches the lacking ones. It must precede
@@ -161,7 +162,9 @@ func (c *Counter) noteLost(ctx context.Context, l Losses, v records.Verified, la
 			watched.More = true
 		}
 	}
+	l.limits = c.limits(c.Timeout * 2 / 3) // a statement that ctx ends would take the connection from the other outboxes
 	lost, err := l.update(ctx, v, present, c.MayRecord)
+	c.patience.Note(err)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		return err
 	}
 
+	last.took = 0
 	defer last.timed()()
 	return c.read(ctx, sql, func(tx pgx.Tx) error {
 		activity, err := t.Activity(ctx, tx)

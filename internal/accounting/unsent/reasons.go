@@ -1,7 +1,6 @@
 package unsent
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -97,8 +96,8 @@ func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slo
 }
 
 // unknownValue describes the rows that outboxes[].only passes over because its column can no longer hold the value, as after a rename in an enum.
-func unknownValue(ctx context.Context, sql outboxsql.Querier, o *source.Outbox) []slotmonitor.Unsent {
-	_, err := outboxsql.Open(ctx, sql, o.Spec())
+// err is why the table does not fit.
+func unknownValue(o *source.Outbox, err error) []slotmonitor.Unsent {
 	wrong, unfit := errors.AsType[*event.SchemaError](err)
 	if !unfit || o.Table.Only[wrong.Column] == nil {
 		return nil

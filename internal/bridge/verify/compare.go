@@ -40,6 +40,8 @@ type Options struct {
 	OnlyConfirmed bool
 	// Absent names streams that count as empty.
 	Absent []string
+	// Failures, if set, receives the outboxes that cannot be compared, and the result lacks them.
+	Failures *Failures
 
 	// Memory lets later comparisons read only the end of the streams. It may be nil.
 	Memory *missing.Memory
@@ -76,8 +78,21 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (*missing.Found, error
 	return v.verifyFor(ctx, purpose{}, o)
 }
 
-func (v *Verifier) verifyFor(ctx context.Context, why purpose, o Options) (found *missing.Found, err error) {
-	defer func() { err = errorpolicy.ToExit(err) }()
+// verifyFor compares, and begins again without a table that has failed, because the error has aborted the transaction.
+func (v *Verifier) verifyFor(ctx context.Context, why purpose, o Options) (*missing.Found, error) {
+	for {
+		found, err := v.verifyOnce(ctx, why, o)
+		failed, ofTable := errors.AsType[*missing.TableError](err)
+		if !ofTable || len(o.Failures.remaining(v.Source)) == 0 {
+			return found, errorpolicy.ToExit(err)
+		}
+		if err := o.Failures.leaveOut(v.Source, failed.Table, err); err != nil {
+			return nil, errorpolicy.ToExit(err)
+		}
+	}
+}
+
+func (v *Verifier) verifyOnce(ctx context.Context, why purpose, o Options) (found *missing.Found, err error) {
 	if !o.Window.Recovery { // a recovery goes on without rows
 		if err := v.Source.RequireKeptRows("verify"); err != nil {
 			return nil, err
@@ -152,6 +167,14 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err := v.readRecords(ctx, cp, &c); err != nil {
 		return nil, err
 	}
+	if err := v.o.Failures.limitWait(ctx, v.Source, tx); err != nil {
+		return nil, err
+	}
+	if v.o.Failures.Any() { // more may fail, as during a migration of all tenants, and the comparison must not begin again for each
+		if c.Sides, err = v.o.Failures.keepReadable(ctx, v.Source, tx, c.Sides, c.Window); err != nil {
+			return nil, err
+		}
+	}
 	if v.why.afterReplay {
 		return v.compareOlder(ctx, c)
 	}
@@ -214,8 +237,8 @@ func (v *verifying) readRecords(ctx context.Context, cp *publish.Checkpoint, c *
 	}
 	c.Parked = func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
 
-	if c.Sides, err = store.TablesAndStreams(ctx, cp, v.o.Absent...); err != nil {
-		return errorpolicy.FromNATS(v.explainAbsent(ctx, cp, err))
+	if c.Sides, err = v.readSides(ctx, cp); err != nil {
+		return err
 	}
 
 	if v.Source.Polls() {
@@ -231,6 +254,21 @@ func (v *verifying) readRecords(ctx context.Context, cp *publish.Checkpoint, c *
 	}
 	c.ParkedIDs, err = store.ParkedIDs(ctx)
 	return err
+}
+
+// readSides returns the outboxes that have not failed, with their streams and records.
+func (v *verifying) readSides(ctx context.Context, cp *publish.Checkpoint) ([]missing.TableAndStream, error) {
+	explained := map[string]error{} // by stream
+	failed := func(o *source.Outbox, err error) error {
+		if errorpolicy.IsLost(err) {
+			if explained[o.StreamName] == nil {
+				explained[o.StreamName] = v.explainAbsent(ctx, cp, err)
+			}
+			err = explained[o.StreamName]
+		}
+		return v.o.Failures.leaveOut(v.Source, o.Table.Name, errorpolicy.FromNATS(err))
+	}
+	return v.store().TablesAndStreams(ctx, v.o.Failures.remaining(v.Source), cp, v.o.Absent, failed)
 }
 
 // gapToCompare joins the gap of the options with the open gap, unless a replay has published that one. It may return nil.

@@ -10,9 +10,13 @@ import (
 
 // Lost returns the rows that were deleted before they were published, by table. With save, it records those that no bridge has yet.
 func (v *Verifier) Lost(ctx context.Context, save bool) (map[string]records.Lost, error) {
-	all := map[string]records.Lost{}
+	return v.lostOf(ctx, v.Source.Kept(), save)
+}
+
+// lostOf is Lost for some outboxes.
+func (v *Verifier) lostOf(ctx context.Context, outboxes []*source.Outbox, save bool) (map[string]records.Lost, error) {
 	if v.Source.Polls() {
-		return all, nil
+		return map[string]records.Lost{}, nil
 	}
 
 	if err := v.dialNATS(ctx); err != nil {
@@ -23,20 +27,18 @@ func (v *Verifier) Lost(ctx context.Context, save bool) (map[string]records.Lost
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
-
-	for _, o := range v.Source.Kept() {
-		all[o.Table.Name], err = unsent.Losses{Source: v.Source, SQL: sql, NATS: v.conn, Outbox: o}.Read(ctx, save)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
+	return unsent.ReadLosses(ctx, v.Source, sql, v.conn, outboxes, save)
 }
 
-// DismissLost ends the report of so many lost rows of a table.
-func (v *Verifier) DismissLost(ctx context.Context, table string, rows int) error {
+// DismissLost ends the report of so many lost rows, by table.
+func (v *Verifier) DismissLost(ctx context.Context, rows map[string]int) error {
 	if _, err := v.Lost(ctx, true); err != nil {
 		return err
 	}
-	return v.store().DismissLost(ctx, table, rows)
+	for table, n := range rows {
+		if err := v.store().DismissLost(ctx, table, n); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -33,7 +33,7 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 		return done, err
 	}
 
-	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false) }
+	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false, nil) }
 	p, err := v.publisher(ctx, publisherOptions{check: check})
 	if err != nil {
 		return done, err

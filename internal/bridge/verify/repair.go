@@ -11,7 +11,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // RepairOptions select what to repair, and how.
@@ -36,7 +38,7 @@ type Repaired struct {
 	ClosedGap bool
 
 	firstGap    *records.OpenGap       // the gap that Before has examined; the second comparison reads it again
-	settlements []outboxsql.Settlement // what Before has examined of the boundaries, for each of the Kept outboxes
+	settlements []outboxsql.Settlement // what Before has examined of the boundaries, for each of its Tables
 }
 
 // Close removes the temporary files of the comparisons.
@@ -55,7 +57,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 		return nil, err
 	}
 
-	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) }
+	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true, o.Failures) }
 	p, err := v.publisher(ctx, publisherOptions{check: check, progress: o.Progress})
 	if err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if err := v.settle(ctx, r, excused{}); err != nil {
 		return nil, err
 	}
-	if !v.endsGap(o.Window, r.After) {
+	if o.Failures.Any() || !v.endsGap(o.Window, r.After) { // the gap may concern an outbox that was left out
 		return r, nil
 	}
 	dismiss := r.After.LeftOut() > 0
@@ -154,16 +156,26 @@ type excused struct {
 
 // settle removes from the boundaries the rows that are stored now, or excused. After an error, r is closed.
 func (v *Verifier) settle(ctx context.Context, r *Repaired, excused excused) error {
-	if _, err := v.Lost(ctx, true); err != nil { // losses are saved first, because a settlement forgets the rows that are deleted
+	after := map[string]*missing.Counts{}
+	var compared []*source.Outbox
+	for i := range r.After.Tables {
+		counts := &r.After.Tables[i]
+		after[counts.Table] = counts
+		compared = append(compared, v.Source.Outbox(counts.Table))
+	}
+	if _, err := v.lostOf(ctx, compared, true); err != nil { // losses are saved first, because a settlement forgets the rows that are deleted
 		return errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
 
 	for i, s := range r.settlements {
-		left := &r.After.Tables[i]
+		left := after[r.Before.Tables[i].Table]
+		if left == nil { // the second comparison has failed for it
+			continue
+		}
 		s.Unsent = excused.unsent || left.Unsent == 0
 		s.Unproven = excused.unproven || left.Unproven == 0
 		s.Skipped = excused.unproven
-		if err := v.store().Settle(ctx, v.Source.Kept()[i], s); err != nil {
+		if err := v.store().Settle(ctx, v.Source.Outbox(left.Table), s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
@@ -213,7 +225,8 @@ func missingOf(f *missing.Found) iter.Seq2[wanted, error] {
 }
 
 // checkRows returns an error if the rows of a window cannot be selected in order or, with compare, compared with their streams.
-func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Window, unordered, compare bool) error {
+// failures is as in Options.
+func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Window, unordered, compare bool, failures *Failures) error {
 	if err := v.Source.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
@@ -224,14 +237,18 @@ func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Windo
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 
-	for _, o := range v.Source.Kept() {
-		side := missing.TableAndStream{Table: o.Spec()}
-		if compare {
-			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Source.Subjects(o.StreamName)) // the bridge may have to create it first
-		}
-		if err := missing.CheckWindow(ctx, tx, side, w); err != nil {
-			return err
-		}
+	if err := failures.limitWait(ctx, v.Source, tx); err != nil {
+		return err
 	}
-	return nil
+
+	var sides []missing.TableAndStream
+	streams := map[string]*publish.Stream{}
+	for _, o := range failures.remaining(v.Source) {
+		if _, tried := streams[o.StreamName]; compare && !tried {
+			streams[o.StreamName], _ = v.conn.OpenStream(ctx, o.StreamName, v.Source.Subjects(o.StreamName)) // the bridge may have to create it first
+		}
+		sides = append(sides, missing.TableAndStream{Table: o.Spec(), Stream: streams[o.StreamName]})
+	}
+	_, err = failures.keepReadable(ctx, v.Source, tx, sides, w)
+	return err
 }

@@ -18,7 +18,7 @@ type Verifier struct {
 	Source *source.Source
 	conn   *publish.Conn // nil until needed
 	gap    *records.OpenGap
-	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
+	// settlements holds, for each compared outbox, what the last comparison of a repair has examined.
 	settlements []outboxsql.Settlement
 	// inBridge means that this process is a bridge, and so must not start another one.
 	inBridge bool

@@ -2,7 +2,6 @@ package missing
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -94,7 +93,7 @@ func (r *run) makeSelections(ctx context.Context) (err error) {
 		s.stream.coveredBelow = r.Memory.sides[i].coveredBelow
 		if s.needsFirstRows() {
 			if s.stream.firstRows, err = s.readFirstRows(ctx, r.Tx, s.stream.firstMessages); err != nil {
-				return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+				return &TableError{s.Table.Name, err}
 			}
 		}
 		s.selection = selectRows(s.facts)

@@ -147,9 +147,15 @@ func (r *run) mayBeDeleted(late, key string) bool {
 	return late != "" && undated(key) == key
 }
 
-// RowMessageID returns the id of a message, and whether that stands for a row of a source's table. A redelivery does. The second message of a
-// row, for the place that a feature has left, does not.
-func RowMessageID(m *publish.Message, source, table string) (event.MsgID, bool) {
+// RowID returns the id of a message, and whether that stands for a row of a source. A redelivery does. The second message of a row, for the place
+// that a feature has left, does not.
+func RowID(m *publish.Message, source string) (event.MsgID, bool) {
 	id, ours := m.ID(source)
-	return id, ours && id.Table == table && !id.Left
+	return id, ours && !id.Left
+}
+
+// RowMessageID is RowID for the rows of one table.
+func RowMessageID(m *publish.Message, source, table string) (event.MsgID, bool) {
+	id, ofRow := RowID(m, source)
+	return id, ofRow && id.Table == table
 }

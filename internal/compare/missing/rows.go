@@ -2,7 +2,6 @@ package missing
 
 import (
 	"context"
-	"fmt"
 	"hash/maphash"
 	"strconv"
 
@@ -40,7 +39,7 @@ func (r *run) readTablesOnce(ctx context.Context) error {
 			err = s.sql.RequireCurrent(ctx, r.Tx)
 		}
 		if err != nil {
-			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+			return &TableError{s.Table.Name, err}
 		}
 	}
 	return nil

@@ -10,6 +10,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// TableError is a failure to read one table. The comparison has reported no finding by then, so it may be repeated without that table.
+type TableError struct {
+	Table string
+	Err   error
+}
+
+func (e *TableError) Error() string { return "compare table " + e.Table + ": " + e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *TableError) Unwrap() error { return e.Err }
+
 // step is a part of a comparison.
 type step func(context.Context) error
 
@@ -66,7 +77,7 @@ func (r *run) openSides(ctx context.Context) error {
 	for i, s := range r.Sides {
 		f, err := r.readTableFacts(ctx, s, r.states[i])
 		if err != nil {
-			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+			return &TableError{s.Table.Name, err}
 		}
 		r.found.sides = append(r.found.sides, &side{facts: f})
 		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})

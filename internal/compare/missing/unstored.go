@@ -57,30 +57,48 @@ func (k *Keys) Count(label string) (n int) {
 	return n
 }
 
-// DropStored removes the rows that have a message in a stream, also from before created_at was mapped. It stops reading when none is left.
-func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, tableName string, as PublishedAs) error {
-	if len(k.Labels) == 0 {
+// Sought holds the rows of a table that DropStored looks for, and the record of how their message ids were made.
+type Sought struct {
+	Keys *Keys
+	As   PublishedAs
+}
+
+// DropStored removes the rows that have a message in a stream, also from before created_at was mapped. It reads the stream once for all tables,
+// by whose names byTable is, and stops when no row is left.
+func DropStored(ctx context.Context, st *publish.Stream, source string, byTable map[string]Sought) error {
+	left := 0
+	redated := map[[2]string]string{} // the keys, by their table and by what they were without a time
+	for table, s := range byTable {
+		left += len(s.Keys.Labels)
+		for key := range s.Keys.Labels {
+			if s.As.isRedated(key) {
+				redated[[2]string{table, undated(key)}] = key
+			}
+		}
+	}
+	if left == 0 {
 		return nil
 	}
+
 	state, err := st.Info(ctx)
 	if err != nil {
 		return err
-	}
-	redated := map[string]string{} // the keys, by what they were without a time
-	for key := range k.Labels {
-		if as.isRedated(key) {
-			redated[undated(key)] = key
-		}
 	}
 	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
 		if err != nil {
 			return err
 		}
-		if id, ok := RowMessageID(m, source, tableName); ok {
-			delete(k.Labels, cmp.Or(redated[id.Key], id.Key))
-			if len(k.Labels) == 0 {
-				break
-			}
+		id, ofRow := RowID(m, source)
+		s, isSought := byTable[id.Table]
+		if !ofRow || !isSought {
+			continue
+		}
+		if key := cmp.Or(redated[[2]string{id.Table, id.Key}], id.Key); s.Keys.Labels[key] != "" {
+			delete(s.Keys.Labels, key)
+			left--
+		}
+		if left == 0 {
+			break
 		}
 	}
 	return nil

@@ -42,7 +42,8 @@ func TestAKeyIsDroppedOnlyForItsOwnMessage(t *testing.T) {
 	s.put(message(1), undated(2), undated(3), messageWith(4, event.LeftMark), messageIn("out.5", "other", 5), foreign, message(7))
 	stream, err := s.conn.OpenStream(t.Context(), "OUT", []string{"out.>"})
 	s.must(err)
-	s.must(keys.DropStored(t.Context(), stream, "app", "public.outbox", missing.PublishedAs{Redated: createdAt(2)}))
+	sought := missing.Sought{Keys: &keys, As: missing.PublishedAs{Redated: createdAt(2)}}
+	s.must(missing.DropStored(t.Context(), stream, "app", map[string]missing.Sought{"public.outbox": sought}))
 
 	got := fmt.Sprint(keys.IDs("first"), slices.Sorted(slices.Values(keys.IDs("second"))), keys.Count("second"))
 	if got != "[3] [4 5 6] 3" || len(keys.Incomplete) > 0 {

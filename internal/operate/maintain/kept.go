@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -69,8 +68,9 @@ func (t *outbox) countKept(reasons []int, rows []int64) {
 }
 
 // findKeepReasons sets t.reasons, the rules that keep an old row although the slot has passed it. It also sets t.boundary and t.attached.
-// After an error, t.reasons stays nil, and no row of the outbox is deleted.
-func (m *Maintainer) findKeepReasons(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (err error) {
+// The rules are set only once search has finished. After an error, which then goes to t.unproven, they stay nil, and no row of the outbox is deleted.
+func (m *Maintainer) findKeepReasons(ctx context.Context, search *unsent.Search, cp *publish.Checkpoint, t *outbox) (err error) {
+	conn := search.NATS
 	if t.boundary, err = m.readBoundary(ctx, conn, cp, t); err != nil {
 		return err
 	}
@@ -86,21 +86,33 @@ func (m *Maintainer) findKeepReasons(ctx context.Context, conn *publish.Conn, cp
 	if err != nil {
 		return err
 	}
-	recorded.Boundary.Missing.IDs = slices.Concat(recorded.Boundary.Missing.IDs, unverified.missing)
+	m.dropStored(ctx, search, t, &unverified.keys, func() error {
+		recorded.Boundary.Missing.IDs = slices.Concat(recorded.Boundary.Missing.IDs, unverified.keys.IDs(rowstate.Missing))
 
-	// A row that the slot may not have sent can go if the stream has its message.
-	rules := rowstate.Of(t.sql, recorded)
-	maybeUnsent := rules.Only(rowstate.NotSent, rowstate.Unknown)
-	notStored, err := m.notStored(ctx, conn, t, maybeUnsent.Any())
-	if err != nil {
-		return err
-	}
-	for i := range maybeUnsent {
-		maybeUnsent[i].Where = outboxsql.And(maybeUnsent[i].Where, notStored)
-	}
-
-	t.reasons = slices.Concat(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), maybeUnsent, unverified.waiting)
+		// A row that the slot may not have sent can go if the stream has its message.
+		rules := rowstate.Of(t.sql, recorded)
+		maybeUnsent := rules.Only(rowstate.NotSent, rowstate.Unknown)
+		return m.findNotStored(ctx, search, t, maybeUnsent.Any(), func(notStored string) {
+			for i := range maybeUnsent {
+				maybeUnsent[i].Where = outboxsql.And(maybeUnsent[i].Where, notStored)
+			}
+			t.reasons = slices.Concat(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), maybeUnsent, unverified.waiting)
+		})
+	})
 	return nil
+}
+
+// dropStored has search remove the rows that are stored or parked from keys, and calls then if that has succeeded.
+func (m *Maintainer) dropStored(ctx context.Context, search *unsent.Search, t *outbox, keys *missing.Keys, then func() error) {
+	if len(keys.Labels) > 0 {
+		m.showProgress("looking for old rows in stream "+t.source.StreamName, 0)
+	}
+	search.DropStored(ctx, t.source, keys, func(err error) {
+		if err == nil {
+			err = then()
+		}
+		m.giveUp(ctx, t, err)
+	})
 }
 
 // readBoundary returns the boundary that applies to an outbox. The bridge that runs may be of a release that stores none.
@@ -117,11 +129,13 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 	return t.sql.Applicable(ctx, m.read, stored)
 }
 
-// notStored looks in the stream for the old rows that meet a condition. It returns a condition that is true for those of them that it has
-// not found, and for those that have changed since. If the rows are too many to be searched or listed, it returns "true", which keeps them all.
-func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbox, where string) (string, error) {
+// findNotStored looks in the stream for the old rows that meet a condition. then gets a condition that is true for those of them that it has
+// not found, and for those that have changed since. If the rows are too many to be searched or listed, it gets "true", which keeps them all.
+// After an error, then is not called.
+func (m *Maintainer) findNotStored(ctx context.Context, search *unsent.Search, t *outbox, where string, then func(notStored string)) error {
 	if where == "false" {
-		return "true", nil
+		then("true")
+		return nil
 	}
 
 	var keys missing.Keys
@@ -132,18 +146,23 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 		}
 		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Created("<", m.cutoff())), rowstate.Unproven)
 	})
-	if err != nil || len(keys.Incomplete) > 0 {
-		return "true", err
+	if err != nil {
+		return err
+	}
+	if len(keys.Incomplete) > 0 {
+		then("true")
+		return nil
 	}
 
-	m.showProgress("looking for rows of "+t.Table+" in stream "+t.source.StreamName, 0)
-	if err := unsent.DropStored(ctx, m.Source, conn, t.source, &keys); err != nil {
-		return "", errorpolicy.FromNATS(err)
-	}
-	if len(keys.Labels) > maxListedIDs {
-		return "true", nil
-	}
-	return outboxsql.Or(t.sql.HasID(keys.IDs(rowstate.Unproven)), fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
+	m.dropStored(ctx, search, t, &keys, func() error {
+		if len(keys.Labels) > maxListedIDs {
+			then("true")
+		} else {
+			then(outboxsql.Or(t.sql.HasID(keys.IDs(rowstate.Unproven)), fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)))
+		}
+		return nil
+	})
+	return nil
 }
 
 // maxListedIDs limits the rows without a message, because every statement lists their ids. If there are more, the rows with a message stay too.

@@ -15,7 +15,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -29,6 +31,8 @@ type Maintainer struct {
 	change *pgx.Conn // deletes rows, creates and drops partitions
 	read   *pgx.Conn // proves what is published, also while change has an open transaction
 	now    time.Time // the server's time at the beginning of the run
+
+	patience outboxsql.Patience
 }
 
 // Result is what a run has done with one outbox, or would do, and what the outbox looks like afterwards.
@@ -50,7 +54,7 @@ type Result struct {
 	SizeUnknown bool `json:"size_unknown,omitempty"`
 }
 
-// Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
+// Run maintains every outbox once. If one of them cannot be read, or stays locked, the others are maintained. Errors are *exitcode.Error.
 // The results are valid together with an error, and lack the outboxes that could not be opened. Run may be called again.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	defer func() { err = errorpolicy.ToExit(m.adviseRole(err)) }()
@@ -58,11 +62,16 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 		return []*Result{}, nil
 	}
 
-	if m.change, err = m.Source.ConnectSQL(ctx, "maintain"); err != nil {
+	m.patience = outboxsql.Patience{}
+	connecting := ctx
+	if len(m.Source.Outboxes) > 1 { // a single outbox may wait for its lock, because no other waits behind it
+		connecting = waitlimit.OrLong(ctx).With(ctx)
+	}
+	if m.change, err = m.Source.ConnectSQL(connecting, "maintain"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.change)
-	if m.read, err = m.Source.ConnectSQL(ctx, "maintain_look"); err != nil {
+	if m.read, err = m.Source.ConnectSQL(connecting, "maintain_look"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.read)
@@ -70,11 +79,16 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 		return nil, fmt.Errorf("read the server's time: %w", err)
 	}
 
+	described, err := m.Source.Describe(ctx, m.read)
+	if err != nil {
+		return nil, err
+	}
+
 	var tables []*outbox
 	var failed []error
 	for _, o := range m.Source.Outboxes {
-		t, err := m.open(ctx, o)
-		if err == nil {
+		t, err := m.open(ctx, described, o)
+		if err = m.noteWait(ctx, err); err == nil {
 			tables, results = append(tables, t), append(results, &t.Result)
 			err = m.createAhead(ctx, t) // needs no proof, and must not wait for one
 		}
@@ -83,9 +97,18 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 
 	failed = append(failed, m.clean(ctx, tables))
 	for _, t := range tables {
-		failed = append(failed, m.measure(ctx, t))
+		failed = append(failed, m.noteWait(ctx, m.measure(ctx, t)))
 	}
 	return results, errors.Join(failed...)
+}
+
+// noteWait returns the error of an outbox. After the first that has waited for a lock in vain, it shortens the waits of the others.
+func (m *Maintainer) noteWait(ctx context.Context, err error) error {
+	if !m.patience.Note(err) {
+		return err
+	}
+	limit := pgsession.Setting{Name: "lock_timeout", Value: fmt.Sprint(m.patience.Limit().Milliseconds())}
+	return errors.Join(err, pgsession.Set(ctx, m.change.PgConn(), limit), pgsession.Set(ctx, m.read.PgConn(), limit))
 }
 
 // clean deletes what is published and old enough. A partition with a range of created_at is dropped as a whole, or not at all. Any other loses
@@ -105,9 +128,10 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 	if err != nil {
 		return fmt.Errorf("no row is deleted: %w", err)
 	}
-	failed := p.failed
+	var failed []error
 	for _, t := range due {
 		if t.reasons == nil {
+			failed = append(failed, t.unproven)
 			continue
 		}
 		var expired []string
@@ -118,11 +142,11 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 			}
 			switch err := m.requireSent(ctx, t, part.Name); {
 			case err != nil:
-				failed = append(failed, err)
+				failed = append(failed, m.noteWait(ctx, err))
 			case part.To != nil:
 				expired = append(expired, part.Name)
 			default:
-				failed = append(failed, m.deleteRows(ctx, t, part.Name, p))
+				failed = append(failed, m.noteWait(ctx, m.deleteRows(ctx, t, part.Name, p)))
 			}
 		}
 		for names := range slices.Chunk(expired, droppedAtOnce) {
@@ -154,6 +178,7 @@ type outbox struct {
 	boundary outboxsql.Boundary
 	attached []outboxsql.Attachment
 	reasons  rowstate.Rules // why a row may have to stay; nil until prove has found them, and no row is deleted then
+	unproven error          // why prove has not found them
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.
@@ -163,10 +188,10 @@ type partition struct {
 	Options  string     // storage parameters
 }
 
-// open reads the columns and partitions of an outbox. It sets Kept if no row may be deleted. Such an outbox needs no created_at, and still gets
+// open reads the partitions of an outbox. It sets Kept if no row may be deleted. Such an outbox needs no created_at, and still gets
 // new partitions.
-func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error) {
-	sql, err := outboxsql.Open(ctx, m.read, o.Spec())
+func (m *Maintainer) open(ctx context.Context, described source.Described, o *source.Outbox) (*outbox, error) {
+	sql, err := described.Open(o)
 	if errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, or correct outboxes[].table"}
 	}

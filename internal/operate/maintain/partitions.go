@@ -169,6 +169,9 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		quick := *m // writers of old rows wait for this
 		quick.Timeout = min(m.Timeout, lockedFor)
 		p, err := quick.prove(ctx, nil)
+		if err == nil {
+			err = p.obstacles[t.Table]
+		}
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
@@ -33,13 +34,13 @@ type proof struct {
 	missing string
 	// parked holds the ids of the rows that are still to be published from the bucket of parked rows, by table.
 	parked map[string][]string
-	// failed holds the errors of outboxes whose reasons could not be found.
-	failed []error
+	// obstacles holds why the proof does not hold for an outbox, by table.
+	obstacles map[string]error
 }
 
 // prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
 // longer than m.Timeout. It sets outbox.reasons for each of tables, which may be nil.
-// If that fails for an outbox, its reasons stay nil, and the error goes into proof.failed.
+// If that fails for an outbox, its reasons stay nil, and the error goes into outbox.unproven.
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Source.Polls() {
 		for _, t := range tables {
@@ -83,13 +84,32 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		return nil, err
 	}
 
+	if p.obstacles, err = m.findObstacles(cp); err != nil {
+		return nil, err
+	}
+
+	search := &unsent.Search{Source: m.Source, NATS: conn}
 	for _, t := range tables {
-		if err := m.findKeepReasons(ctx, conn, cp, t); err != nil {
-			p.failed = append(p.failed, fmt.Errorf("no row of %s is deleted: %w", t.Table, err))
+		if p.obstacles[t.Table] == nil {
+			m.giveUp(ctx, t, m.findKeepReasons(ctx, search, cp, t))
 		}
 	}
-	p.parked, err = m.readParked(ctx, conn, cp) // after the streams, which count a parked row as stored
-	return p, err
+	search.Finish(ctx)
+	if err := m.readParked(ctx, conn, cp, p); err != nil { // after the streams, which count a parked row as stored
+		return nil, err
+	}
+	for _, t := range tables {
+		m.giveUp(ctx, t, p.obstacles[t.Table])
+	}
+	return p, nil
+}
+
+// giveUp keeps all rows of an outbox for this run, unless err is nil.
+func (m *Maintainer) giveUp(ctx context.Context, t *outbox, err error) {
+	if err != nil {
+		t.reasons = nil
+		t.unproven = m.noteWait(ctx, fmt.Errorf("no row of %s is deleted: %w", t.Table, err))
+	}
 }
 
 // proofBelow returns the proof for the rows of the transactions below horizon. It holds only on the server that was started at the given time:
@@ -150,8 +170,8 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 }
 
 // readCheckpoint checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
-// rows before it may not be published yet. It also refuses while rows may be needed for a repair or a comparison: after an accepted loss, with an
-// open gap, or if retention.keep is too short for a stream. Every error keeps the rows of all outboxes. Without one, the checkpoint is not nil.
+// rows before it may not be published yet. It also refuses while rows may be needed for a repair or a comparison: after an accepted loss, or with an
+// open gap. Every error keeps the rows of all outboxes. Without one, the checkpoint is not nil.
 func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (*publish.Checkpoint, error) {
 	name := m.Source.Config.Source.Name
 	cp, err := conn.ReadCheckpoint(ctx, name)
@@ -182,50 +202,59 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	} else if gap != nil {
 		return nil, m.unproven("a gap is open: "+gap.String(), records.GapHint)
 	}
+	return cp, nil
+}
 
+// findObstacles returns, by table, why a checkpoint proves nothing about an outbox, or why its rows are still needed for a comparison.
+func (m *Maintainer) findObstacles(cp *publish.Checkpoint) (map[string]error, error) {
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
 		return nil, m.unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
 	}
+	published := verified.Names()
+
+	obstacles := map[string]error{}
 	for _, o := range m.Source.Outboxes {
-		if !slices.Contains(verified.Names(), o.Table.Name) {
-			return nil, m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
+		if !slices.Contains(published, o.Table.Name) {
+			obstacles[o.Table.Name] = m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
+			continue
 		}
 		const margin = 24 * time.Hour // as in the configuration, which may name another max_age than an existing stream has
 		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Source.Config.Retention.Keep < age+margin {
-			return nil, &exitcode.Error{
+			obstacles[o.Table.Name] = &exitcode.Error{
 				Code: exitcode.Usage, Err: fmt.Errorf("retention.keep is %v, but stream %s keeps messages for %v", m.Source.Config.Retention.Keep, o.StreamName, age),
 				Hint: fmt.Sprintf("set retention.keep to at least %v: rows are needed to compare them with the stream", age+margin),
 			}
 		}
 	}
-	return cp, nil
+	return obstacles, nil
 }
 
 func (m *Maintainer) unproven(why, hint string) error {
 	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", m.Source.Config.Source.Name, why), Hint: hint}
 }
 
-// readParked returns the ids of unresolved parked rows, by table. These rows stay in their tables. If one has an id that is too long to be
-// matched, it returns an error, so that all rows stay.
-func (m *Maintainer) readParked(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (map[string][]string, error) {
+// readParked sets p.parked to the ids of unresolved parked rows. These rows stay in their tables. One whose id is too long to be matched is an
+// obstacle, so that all rows of its table stay.
+func (m *Maintainer) readParked(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, p *proof) error {
 	rows, err := parkedRows(ctx, conn, m.Source.Config.Source.Name, cp)
 	if err != nil {
-		return nil, errorpolicy.FromNATS(err)
+		return errorpolicy.FromNATS(err)
 	}
 	parked := map[string][]string{}
 	for _, r := range rows {
 		switch {
 		case !r.State.Unresolved():
 		case r.Key == "" && r.ID != "":
-			return nil, m.unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
+			p.obstacles[r.Table] = m.unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
 		default:
 			if id := event.KeyID(r.Key); !stray.In([]byte(id)) { // no retry can publish such a row, and the bucket has all of it
 				parked[r.Table] = append(parked[r.Table], id)
 			}
 		}
 	}
-	return parked, nil
+	p.parked = parked
+	return nil
 }
 
 // parkedRows returns the rows in the bucket. It fails if the bucket lacks rows that the checkpoint counts.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
-	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -20,13 +19,13 @@ import (
 // uncompared says which of the old rows that the bridge has not verified yet have to stay. There are such rows if retention.keep is short,
 // or if a long transaction delays verification.
 type uncompared struct {
-	// missing holds the ids of those that the bridge will find missing.
-	missing []string
+	// keys holds those that the bridge will find missing, unless the stream has them.
+	keys missing.Keys
 	// waiting keeps all of them if they are too many to be looked for in the stream. Otherwise it is empty.
 	waiting rowstate.Rules
 }
 
-// readUncompared looks in the stream for the old rows that the bridge has not verified yet.
+// readUncompared reads the old rows that the bridge has not verified yet.
 // keptAnyway is the condition for the rows that stay for other reasons.
 // The zero result keeps no further row. It is also returned if verification could not call any row missing.
 func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, keptAnyway string) (uncompared, error) {
@@ -64,9 +63,7 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 			Next: "a later run deletes them; tidegate status shows how far the bridge has verified",
 		}}}, nil
 	}
-
-	err = unsent.DropStored(ctx, m.Source, conn, t.source, &keys)
-	return uncompared{missing: keys.IDs(rowstate.Missing)}, err
+	return uncompared{keys: keys}, nil
 }
 
 // provenFrom returns the transaction id from which on verification calls a row without a message missing. It returns selfcheck.NoProof if there is

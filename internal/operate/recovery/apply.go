@@ -127,16 +127,13 @@ func (r *Recovery) unlock() {
 
 // dismissDeleted ends the report of the deleted rows that the plan has shown.
 func (r *Recovery) dismissDeleted(ctx context.Context) error {
+	rows := map[string]int{}
 	for i := range r.State.Outboxes {
-		o := &r.State.Outboxes[i]
-		if o.Deleted == 0 {
-			continue
-		}
-		if err := r.verifier.DismissLost(ctx, o.Table, o.Deleted); err != nil {
-			return err
+		if o := &r.State.Outboxes[i]; o.Deleted > 0 {
+			rows[o.Table] = o.Deleted
 		}
 	}
-	return nil
+	return r.verifier.DismissLost(ctx, rows)
 }
 
 // requestCopies has the tables copied if rows are missing for an unknown reason, as after a restore that a bridge has passed. After other

@@ -196,23 +196,28 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
+	described, err := r.verifier.Source.Describe(ctx, sql)
+	if err != nil {
+		return err
+	}
+
 	for _, o := range r.verifier.Source.Outboxes {
+		t := described.Fitting(o)
 		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil, LeftNeedsWAL: o.LeftNeedsWAL()}
 		if out.Kept {
 			grants, err := grantsToRead(ctx, sql, o)
 			if err != nil {
 				return err
 			}
-			if r.State.Grants = append(r.State.Grants, grants...); len(grants) == 0 {
-				if err := readColumns(ctx, sql, o, &out); err != nil {
-					return err
-				}
+			if r.State.Grants = append(r.State.Grants, grants...); len(grants) == 0 && t != nil {
+				_, unordered := t.Order()
+				out.Unordered, out.ReusesIDs = unordered != nil, t.ReusesIDs()
 			}
 		}
 		mayHaveLostAll := r.State.Unused && r.State.Phase != incident.FirstStart
 		skipsRest := !r.State.Unused && r.State.Phase == incident.FirstStart && r.verifier.Source.Config.Slot.Snapshot == "skip"
-		if out.Kept && (mayHaveLostAll || skipsRest) && len(r.State.Grants) == 0 {
-			if out.Older, out.DoneBefore, err = countPendingAndDone(ctx, sql, o); err != nil {
+		if out.Kept && t != nil && (mayHaveLostAll || skipsRest) && len(r.State.Grants) == 0 {
+			if out.Older, out.DoneBefore, err = countPendingAndDone(ctx, sql, t); err != nil {
 				return err
 			}
 		}
@@ -236,30 +241,14 @@ func (r *Recovery) readLost(ctx context.Context) error {
 	return err
 }
 
-// countPendingAndDone counts the rows that are not marked as published, and those that are. Both are 0 if the table is missing or does not fit.
-func countPendingAndDone(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (pending, done int64, err error) {
-	t, err := o.Fitting(ctx, sql)
-	if t == nil {
-		return 0, 0, err
-	}
+// countPendingAndDone counts the rows that are not marked as published, and those that are.
+func countPendingAndDone(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (pending, done int64, err error) {
 	count := "SELECT count(*)" + t.From() + " WHERE "
 	if pending, err = source.CountAll(ctx, sql, count+t.Unpublished()); err != nil || t.MarkColumn() == "" {
 		return pending, 0, err
 	}
 	done, err = source.CountAll(ctx, sql, count+outboxsql.And(t.Ours(), t.NotPending()))
 	return pending, done, err
-}
-
-// readColumns notes whether an outbox lacks a column for the order of its rows, and whether its message ids can be reused.
-// If the table is missing or does not fit, it notes nothing and returns nil.
-func readColumns(ctx context.Context, sql *pgx.Conn, o *source.Outbox, out *incident.Outbox) error {
-	t, err := o.Fitting(ctx, sql)
-	if t == nil {
-		return err
-	}
-	_, unordered := t.Order()
-	out.Unordered, out.ReusesIDs = unordered != nil, t.ReusesIDs()
-	return nil
 }
 
 func grantsToRead(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (grants []string, err error) {

@@ -1,0 +1,79 @@
+package unsent
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// deletedRows holds the ids of deleted rows, by outbox. Their keys are not known any more.
+type deletedRows map[*source.Outbox]map[string]bool
+
+// dropPublished removes the ids that have a message or a parked row. It reads each stream once, and only if an id may be in it.
+func dropPublished(ctx context.Context, src *source.Source, conn *publish.Conn, deleted deletedRows) error {
+	byStream := map[string]map[string]map[string]bool{} // and then by table
+	for o, ids := range deleted {
+		if len(ids) == 0 {
+			continue
+		}
+		if byStream[o.StreamName] == nil {
+			byStream[o.StreamName] = map[string]map[string]bool{}
+		}
+		byStream[o.StreamName][o.Table.Name] = ids
+	}
+	if len(byStream) == 0 {
+		return nil
+	}
+
+	// A parked row is stored before it is released, so this order finds it in one of the two places.
+	parked, err := parking.List(ctx, conn, src.Config.Source.Name)
+	if err != nil {
+		return err
+	}
+	for name, byTable := range byStream {
+		for _, row := range parked {
+			dropID(byTable, row.Table, row.Key)
+		}
+		if err := dropStoredIDs(ctx, src, conn, name, byTable); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropStoredIDs removes the ids that have a message in a stream. It may read all of it. A stream that is gone has no message, and is no error.
+func dropStoredIDs(ctx context.Context, src *source.Source, conn *publish.Conn, name string, byTable map[string]map[string]bool) error {
+	stream, err := conn.OpenStream(ctx, name, src.Subjects(name))
+	if errors.As(err, new(*publish.LostError)) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	state, err := stream.Info(ctx)
+	if err != nil {
+		return err
+	}
+	for m, err := range stream.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
+		if err != nil || len(byTable) == 0 {
+			return err
+		}
+		if id, ok := missing.RowID(m, src.Config.Source.Name); ok {
+			dropID(byTable, id.Table, id.Key)
+		}
+	}
+	return nil
+}
+
+// dropID removes the id in a key from those of a table, and then the table if it has no other.
+func dropID(byTable map[string]map[string]bool, table, key string) {
+	delete(byTable[table], event.KeyID(key))
+	if len(byTable[table]) == 0 {
+		delete(byTable, table)
+	}
+}

@@ -1,0 +1,137 @@
+package unsent
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Search looks for the rows of many outboxes in their streams. It collects them first, so that outboxes which share a stream do not each read all
+// of it. Only one goroutine may use it.
+type Search struct {
+	Source *source.Source
+	NATS   *publish.Conn
+	// Timeout bounds the reading of the records, and that of each stream. 0 is unlimited.
+	Timeout time.Duration
+
+	waiting []wanted
+	// rows counts the keys in waiting.
+	rows int
+	// took is how long the stream was read for the outbox whose result is being passed on.
+	took time.Duration
+}
+
+// wanted is a call of DropStored that waits for its result.
+type wanted struct {
+	outbox *source.Outbox
+	keys   *missing.Keys
+	then   func(error)
+	// err is that of the outbox's own record.
+	err error
+}
+
+// mostWaiting is how many keys may wait in memory before the streams are read for them.
+const mostWaiting = 2 * missing.MostKeys
+
+// DropStored removes from keys the rows of an outbox that have a message, or that are parked or discarded, and calls then. That happens by the end
+// of Finish, and perhaps at once. After an error, keys has the rows that were not found so far.
+//
+// An outbox may have one call open at a time, so its next one belongs into then. The caller must have no transaction open.
+func (s *Search) DropStored(ctx context.Context, o *source.Outbox, keys *missing.Keys, then func(error)) {
+	if len(keys.Labels) == 0 {
+		s.took = 0
+		then(nil)
+		return
+	}
+	s.waiting = append(s.waiting, wanted{outbox: o, keys: keys, then: then})
+	if s.rows += len(keys.Labels); s.rows > mostWaiting {
+		s.readStreams(ctx)
+	}
+}
+
+// Finish completes all calls of DropStored, also those that are made meanwhile.
+func (s *Search) Finish(ctx context.Context) {
+	for len(s.waiting) > 0 {
+		s.readStreams(ctx)
+	}
+}
+
+// readStreams completes the calls that are waiting. It reads the records and the streams only now: a message can be absent from a part of the
+// stream that was read before its row.
+func (s *Search) readStreams(ctx context.Context) {
+	all := s.waiting
+	s.waiting, s.rows = nil, 0
+	byStream, unread := s.dropParked(ctx, all)
+
+	failed, took := map[string]error{}, map[string]time.Duration{}
+	for name, byTable := range byStream {
+		began := time.Now()
+		failed[name] = s.readStream(ctx, name, byTable)
+		took[name] = time.Since(began)
+	}
+
+	for _, w := range all {
+		err := cmp.Or(unread, w.err)
+		if len(w.keys.Labels) > 0 { // otherwise the stream has failed only after all of these rows were found
+			err = cmp.Or(err, failed[w.outbox.StreamName])
+		}
+		s.took = took[w.outbox.StreamName]
+		w.then(errorpolicy.FromNATS(err))
+	}
+}
+
+// dropParked removes the parked and discarded rows, and returns the others by stream and table. It sets err for each outbox that it leaves out.
+// A parked row is stored before it is released, so reading the streams after this finds it in one of the two places.
+func (s *Search) dropParked(ctx context.Context, all []wanted) (map[string]map[string]missing.Sought, error) {
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	store := records.Of(s.Source, s.NATS)
+	parked, err := store.ParkedRows(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ids, err := store.ReadIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	byStream := map[string]map[string]missing.Sought{}
+	for i := range all {
+		w := &all[i]
+		table, stream := w.outbox.Table.Name, w.outbox.StreamName
+		maps.DeleteFunc(w.keys.Labels, func(key, _ string) bool { return parked(table, key) })
+		as, damaged := ids.Of(table)
+		if w.err = damaged; damaged != nil {
+			continue
+		}
+		if byStream[stream] == nil {
+			byStream[stream] = map[string]missing.Sought{}
+		}
+		byStream[stream][table] = missing.Sought{Keys: w.keys, As: as}
+	}
+	return byStream, nil
+}
+
+func (s *Search) readStream(ctx context.Context, name string, byTable map[string]missing.Sought) error {
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	st, err := s.NATS.OpenStream(ctx, name, s.Source.Subjects(name))
+	if err != nil {
+		return err
+	}
+	return missing.DropStored(ctx, st, s.Source.Config.Source.Name, byTable)
+}
+
+func (s *Search) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if s.Timeout == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, s.Timeout)
+}
