@@ -19,7 +19,7 @@ const (
 	readsAtOnce = 16
 )
 
-// Resume is Begin for a restart. A cut takes a dozen statements and waits for the table's lock, so it takes none of an outbox whose record still
+// Resume is Begin for a restart. A cut takes several statements and waits for the table's lock, so it takes none of an outbox whose record still
 // applies: the first round compares the rows from where that record ends.
 func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described source.Described) {
 	kept := r.Source.Kept()

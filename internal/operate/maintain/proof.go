@@ -205,7 +205,8 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	return cp, nil
 }
 
-// findObstacles returns, by table, why a checkpoint proves nothing about an outbox, or why its rows are still needed for a comparison.
+// findObstacles returns, by table, why the rows of an outbox are still needed for a comparison. It fails if the bridge does not publish every outbox:
+// it then has another configuration, which may also differ for the others.
 func (m *Maintainer) findObstacles(cp *publish.Checkpoint) (map[string]error, error) {
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
@@ -216,8 +217,7 @@ func (m *Maintainer) findObstacles(cp *publish.Checkpoint) (map[string]error, er
 	obstacles := map[string]error{}
 	for _, o := range m.Source.Outboxes {
 		if !slices.Contains(published, o.Table.Name) {
-			obstacles[o.Table.Name] = m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
-			continue
+			return nil, m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
 		}
 		const margin = 24 * time.Hour // as in the configuration, which may name another max_age than an existing stream has
 		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Source.Config.Retention.Keep < age+margin {
