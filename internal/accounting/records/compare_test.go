@@ -51,7 +51,7 @@ func TestEachOutboxIsComparedWithItsOwnStream(t *testing.T) {
 	_, err := s.conn.JetStream().CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"other.>"}})
 	s.must(err)
 	cp := &publish.Checkpoint{AcceptedAt: hour(1), ForeignUpTo: map[string]uint64{"OUTBOX": 3, "OTHER": 5}}
-	sides, err := s.TablesAndStreams(t.Context(), s.source.Kept(), cp, []string{"OUTBOX"}, func(_ *source.Outbox, err error) error { return err })
+	sides, err := s.TablesAndStreams(t.Context(), []*source.Outbox{s.outbox, s.other}, cp, []string{"OUTBOX"}, func(_ *source.Outbox, err error) error { return err })
 	s.must(err)
 
 	var got []string
