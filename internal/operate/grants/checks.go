@@ -31,15 +31,41 @@ const ownerHint = `(SELECT CASE
 // privileged is do for a block that needs the tables' owner. Any other role is told who that is.
 // The block must end with END, and have no EXCEPTION clause.
 func (s *script) privileged(format string, args ...any) {
-	s.refusable(fmt.Sprintf(format, args...), s.ownerHint())
+	s.refusable(fmt.Sprintf(format, args...), s.ownerHint(s.published()))
 }
+
+// tablesSetting holds the result of published in the session that runs the script.
+const tablesSetting = "tidegate.script_tables"
+
+// privilegedFor is privileged for a block that each table has. Its hint takes the other tables from tablesSetting, or the script would grow with
+// the square of their number. If a pooler has moved the script to another session, the hint names only the owner of this table.
+func (s *script) privilegedFor(table, format string, args ...any) {
+	tables := "ARRAY[" + pgquote.Literal(pgquote.Table(table)) + "]::text[]"
+	if s.hasSeveralTables() {
+		tables = "coalesce(nullif(current_setting('" + tablesSetting + "', true), '')::text[], " + tables + ")"
+	}
+	s.refusable(fmt.Sprintf(format, args...), s.ownerHint(tables))
+}
+
+// rememberTables sets tablesSetting for the calls of privilegedFor that follow.
+func (s *script) rememberTables() {
+	if s.hasSeveralTables() {
+		s.comment("If one of the next blocks lacks a privilege, its hint names the owners of these tables. The setting ends with the session.")
+		s.do("BEGIN\n  PERFORM set_config('%s', %s::text, false);\nEND", tablesSetting, s.published())
+	}
+}
+
+func (s *script) hasSeveralTables() bool { return len(s.cfg.Outboxes)+len(s.cfg.Tables) > 1 }
 
 // refusable writes a block that stops the script with a hint, an SQL expression, if a privilege is missing.
 func (s *script) refusable(block, hint string) {
 	s.do("%s"+refusal, strings.TrimSuffix(block, "END"), hint)
 }
 
-func (s *script) ownerHint() string { return fmt.Sprintf(ownerHint, !s.cfg.Polls(), s.published()) }
+// ownerHint returns the hint for an SQL array of tables.
+func (s *script) ownerHint(tables string) string {
+	return fmt.Sprintf(ownerHint, !s.cfg.Polls(), tables)
+}
 
 // published returns the outboxes and tables as an SQL array.
 func (s *script) published() string {
@@ -56,7 +82,7 @@ func (s *script) published() string {
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
 	further := slices.Concat(s.toPublish(), s.beyondOwners(s.role, s.bridgeNeeds()), s.beyondOwners(s.maintainer(), privilege.ToDelete(s.maintained()...)))
-	hint := joinLines([]string{s.ownerHint(), furtherGrants(further)})
+	hint := joinLines([]string{s.ownerHint(s.published()), furtherGrants(further)})
 
 	s.refusable(fmt.Sprintf(`DECLARE
   other text;

@@ -35,8 +35,9 @@ func (s *script) polling() {
 		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.",
 		"Such an index can make a change of the type of the mark or the aggregate id fail, as when an enum is replaced. Drop the index before",
 		"that migration, and run this again afterwards. The bridge can keep running.")
+	s.rememberTables()
 	for i := range s.cfg.Outboxes {
-		s.privileged("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
+		s.privilegedFor(s.cfg.Outboxes[i].Table, "%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
 	}
 }
 

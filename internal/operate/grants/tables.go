@@ -29,8 +29,9 @@ func (s *script) tables() {
   END IF;
 END`, pgquote.Literal(name), pgquote.Ident(name))
 	s.usePostGIS()
+	s.rememberTables()
 	for _, t := range s.cfg.Tables {
-		s.privileged(publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
+		s.privilegedFor(t.Table, publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
 			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
 			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"),
 			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"))
