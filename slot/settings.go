@@ -67,7 +67,8 @@ func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) er
 	// A command's limits are in the context, so that they reach all of its connections without becoming public API.
 	limits, limited := waitlimit.Of(ctx)
 	if limited && !replication {
-		pgsession.Watch(ctx, pg, pc, limits.Answer)
+		received := pgsession.Watch(ctx, pg, pc, limits.Answer)
+		waitlimit.Count(ctx, received)
 	}
 
 	if !replication { // no pooler shares a walsender

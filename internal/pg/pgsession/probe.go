@@ -38,13 +38,7 @@ func newProbe(pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) pro
 // shows which process that is, without the address that PgBouncer may append. A session that only queues for the lock is named if no holder blocks the process directly.
 // Every role may read pg_locks. The state and the age of another role's session need pg_monitor.
 const lockSQL = `
-	SELECT coalesce(n.nspname || '.' || c.relname, 'a ' || wanted.locktype) ||
-		CASE WHEN other.granted THEN ' is locked by ' ELSE ' is about to be locked by ' END ||
-		coalesce('pid ' || other.pid, 'a prepared transaction') ||
-		' (' || pg_catalog.concat_ws(', ', other.mode, 'user ' || holder.usename, 'application ' || nullif(holder.application_name, ''),
-			holder.state, 'open for ' || pg_catalog.floor(extract(epoch FROM pg_catalog.now() - holder.xact_start)) || 's') || ')' ||
-		CASE WHEN other.granted THEN ''
-			ELSE ', which waits for pid ' || pg_catalog.array_to_string(pg_catalog.pg_blocking_pids(other.pid), ', ') END
+	SELECT coalesce(n.nspname || '.' || c.relname, 'a ' || wanted.locktype) || ` + byHolderSQL + `
 	FROM pg_catalog.pg_locks AS wanted
 	JOIN pg_catalog.pg_stat_activity AS own ON own.pid = wanted.pid
 	JOIN pg_catalog.pg_locks AS other ON other.locktype = wanted.locktype AND other.pid IS DISTINCT FROM wanted.pid
@@ -59,6 +53,15 @@ const lockSQL = `
 		AND coalesce(other.pid, 0) = ANY (pg_catalog.pg_blocking_pids(wanted.pid))
 	ORDER BY other.granted DESC, other.mode = 'AccessExclusiveLock' DESC, other.pid
 	LIMIT 1`
+
+// byHolderSQL ends a sentence that begins with what is locked. other is a row of pg_locks, and holder its row of pg_stat_activity.
+const byHolderSQL = `
+		CASE WHEN other.granted THEN ' is locked by ' ELSE ' is about to be locked by ' END ||
+		coalesce('pid ' || other.pid, 'a prepared transaction') ||
+		' (' || pg_catalog.concat_ws(', ', other.mode, 'user ' || holder.usename, 'application ' || nullif(holder.application_name, ''),
+			holder.state, 'open for ' || pg_catalog.floor(extract(epoch FROM pg_catalog.now() - holder.xact_start)) || 's') || ')' ||
+		CASE WHEN other.granted THEN ''
+			ELSE ', which waits for pid ' || pg_catalog.array_to_string(pg_catalog.pg_blocking_pids(other.pid), ', ') END`
 
 // ask returns the lock that a process waits for, or "". silent means that the server has not answered in time. A refusal is an answer.
 func (p probe) ask(ctx context.Context, pid uint32) (lock string, silent bool) {

@@ -36,6 +36,8 @@ type watch struct {
 
 	// steps counts the beginnings and the ends of reads and writes, so it is odd during one.
 	steps atomic.Uint64
+	// received counts the server's messages.
+	received atomic.Uint64
 	// pid is the server's process, or 0 behind a pooler.
 	pid atomic.Uint32
 	// lock describes the lock that the present statement was seen waiting for.
@@ -50,7 +52,8 @@ const watchKey = "tidegate.watch"
 // Watch examines each long wait of a new connection, on a second one that it opens with config. If that gets no answer within limit
 // either, the first one fails with a timeout. So a statement may take any time while the server works. If a statement times out behind
 // a lock, the server's error also names the lock and its holder. Call Watch before Detect. It ends when the connection is closed.
-func Watch(ctx context.Context, pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) {
+// received returns how many messages the connection has received.
+func Watch(ctx context.Context, pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) (received func() uint64) {
 	w := &watch{pg: pg, server: *pg.Frontend(), probe: newProbe(pg, config, limit)}
 	*pg.Frontend() = *pgproto3.NewFrontend(w, w)
 	pg.CustomData()[watchKey] = w
@@ -61,6 +64,7 @@ func Watch(ctx context.Context, pg *pgconn.PgConn, config *pgconn.Config, limit 
 		cancel()
 	}()
 	go w.run(ctx)
+	return w.received.Load
 }
 
 // run probes the server while a read or a write does not end.
@@ -162,6 +166,10 @@ func (w *watch) receive() (m pgproto3.BackendMessage, err error) {
 		m, err = w.server.Receive()
 		return err
 	})
+
+	if err == nil {
+		w.received.Add(1)
+	}
 
 	switch m := m.(type) {
 	case *pgproto3.ReadyForQuery:

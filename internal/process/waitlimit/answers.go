@@ -1,0 +1,105 @@
+package waitlimit
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// answers adds up what the connections of one task have received.
+type answers struct {
+	mu       sync.Mutex
+	counters []func() uint64
+}
+
+type answersKey struct{}
+
+func (a *answers) total() (n uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, received := range a.counters {
+		n += received()
+	}
+	return n
+}
+
+// Listen returns a context in which WhileAnswered sees the answers on each connection to PostgreSQL that is opened with it. It is for one task,
+// because it remembers these connections. If ctx has no limits, it gets those of Brief.
+func Listen(ctx context.Context) context.Context {
+	if _, limited := Of(ctx); !limited {
+		ctx = Brief().With(ctx)
+	}
+	if ctx.Value(answersKey{}) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, answersKey{}, new(answers))
+}
+
+// Count adds a connection to those that WhileAnswered sees. received returns how many messages it has received, and must not block.
+// Count does nothing without Listen.
+func Count(ctx context.Context, received func() uint64) {
+	if a, listens := ctx.Value(answersKey{}).(*answers); listens {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.counters = append(a.counters, received)
+	}
+}
+
+// WhileAnswered is context.WithTimeout, but the time begins again with each answer. It includes Listen.
+//
+// Use it for work that grows with the number of tables. A limit on the total would take a distant server for one that does not answer.
+func WhileAnswered(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	parent, cancel := context.WithCancel(Listen(ctx))
+	c := &answered{Context: parent, done: make(chan struct{})}
+	go func() {
+		c.err = awaitSilence(parent, limit)
+		close(c.done)
+	}()
+
+	return c, func() {
+		cancel()
+		<-c.done
+	}
+}
+
+// awaitSilence returns context.DeadlineExceeded once nothing was received for limit, or the error of ctx.
+func awaitSilence(ctx context.Context, limit time.Duration) error {
+	const looks = 10
+	tick := time.NewTicker(limit / looks)
+	defer tick.Stop()
+
+	a, _ := ctx.Value(answersKey{}).(*answers)
+	seen := a.total()
+	for silent := 0; silent < looks; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+
+		silent++
+		if now := a.total(); now != seen {
+			seen, silent = now, 0
+		}
+	}
+	return context.DeadlineExceeded
+}
+
+// answered is the context of WhileAnswered. One of context.WithCancel would end as cancelled, which callers do not take for a timeout.
+type answered struct {
+	context.Context
+
+	done chan struct{}
+	err  error // is set before done is closed
+}
+
+func (c *answered) Done() <-chan struct{} { return c.done }
+
+func (c *answered) Err() error {
+	select {
+	case <-c.done:
+		return c.err
+	default:
+		return nil
+	}
+}
