@@ -20,7 +20,7 @@ func dueDecides(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) bool {
 		return true
 	}
 
-	table, err := evidence.Open(ctx, conn, t.Name)
+	table, err := evidence.Of(ctx, conn, t)
 	if err != nil {
 		return false
 	}

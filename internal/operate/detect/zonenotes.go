@@ -40,7 +40,7 @@ func ZoneNotes(ctx context.Context, src *source.Source) (notes []string) {
 		if err != nil {
 			continue
 		}
-		columns := columnsWithoutZone(t)
+		columns := ColumnsWithoutZone(t)
 		if len(columns) == 0 {
 			continue
 		}
@@ -57,8 +57,8 @@ func ZoneNotes(ctx context.Context, src *source.Source) (notes []string) {
 	return notes
 }
 
-// columnsWithoutZone returns the columns that give a row its age, and whose zone has to be assumed.
-func columnsWithoutZone(t *outboxsql.Table) (names []string) {
+// ColumnsWithoutZone returns the columns that give a row its age, and whose zone has to be assumed.
+func ColumnsWithoutZone(t *outboxsql.Table) (names []string) {
 	if t.CreatedWithoutZone() {
 		names = append(names, t.CreatedName())
 	}

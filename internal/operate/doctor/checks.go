@@ -9,12 +9,16 @@ func checks() []check {
 	return slices.Concat(serverChecks(), slotChecks(), tableChecks(), natsChecks())
 }
 
+func connectionCheck() check {
+	return check{
+		"postgres-connection", "whether the bridge can connect: role, password, TLS, `pg_hba.conf`, database", "the bridge needs SQL access, and so do most other checks", nil, checkConnection,
+	}
+}
+
 func serverChecks() []check {
 	sql, server, writable := connected(), inspected(), primary()
 	return []check{
-		{
-			"postgres-connection", "whether the bridge can connect: role, password, TLS, `pg_hba.conf`, database", "the bridge needs SQL access, and so do most other checks", nil, checkConnection,
-		},
+		connectionCheck(),
 		{
 			"postgres-provider", "which service runs the server, detected from its settings, roles and host name, or given by `--provider`", "managed services have their own settings for logical decoding, and some allow no logical slots",
 			[]need{sql},

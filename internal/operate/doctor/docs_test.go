@@ -80,8 +80,12 @@ If a fix can lock a table, or change what the application sees, a line "caution"
 
 Advice that applies to nearly every new set-up gets one line, or none if it is unknown. Add ` + "`--all`" + ` to see it in full.
 
-The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer,
-or if a table is locked. Its level is ` + "`unknown`" + `, the summary counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
+The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer
+for 10 s, or if a table stays locked for 2 s. The finding then names that table and the holder of the lock, and the other outboxes are still checked.
+The total time has no limit: it grows with the number of outboxes, and with the distance to the server. From 20 outboxes on, the doctor
+uses up to four connections, if at least 20 are free and it sees no pooler.
+
+A check that has timed out has the level ` + "`unknown`" + `. The summary counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
 finding leaves the exit code at 0. It also stays 0 if counting or sampling rows is cut short because the table is large.
 
 ` + "`--json`" + ` prints

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 )
 
@@ -67,6 +68,7 @@ type Finding struct {
 
 	notable    bool // it is printed although it is ok
 	skipped    bool // the check was not made, because another has to pass first
+	locked     bool // it has timed out behind a lock
 	bridgeRuns bool // a bridge holds the slot
 }
 
@@ -111,23 +113,31 @@ func (o Options) maxSubjects() float64 {
 }
 
 // Run runs all checks, even after some have failed. If neither server answers, it returns after about half a minute.
-// Its error is that of an invalid configuration.
+// It limits each wait, by the waitlimit of ctx or else the brief one, and not the total. Its error is that of an invalid configuration.
 func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) {
 	f, err := readFacts(ctx, cfg, o)
 	if err != nil {
 		return nil, err
 	}
 	defer f.close()
+
 	var all []Finding
+	wasConnected := f.reconnect()
 	for _, c := range checks() {
-		all = append(all, c.runIfReady(ctx, f)...)
+		all = append(all, c.runIfReady(f)...)
+		if wasConnected && !f.reconnect() {
+			wasConnected = false
+			lost := f.lostConnection()
+			connectionCheck().complete(f, &lost)
+			all = append(all, lost)
+		}
 	}
 	return all, nil
 }
 
-// runIfReady runs the check within checkTimeout. The first need that is not met ends it: with a finding that names the need, or with none if its
+// runIfReady runs the check. The first need that is not met ends it: with a finding that names the need, or with none if its
 // what is "".
-func (c check) runIfReady(ctx context.Context, f *Facts) []Finding {
+func (c check) runIfReady(f *Facts) []Finding {
 	for _, n := range c.needs {
 		if n.met(f) {
 			continue
@@ -140,12 +150,10 @@ func (c check) runIfReady(ctx context.Context, f *Facts) []Finding {
 		return one(finding)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := f.whileAnswered()
 	defer cancel()
 	all := c.run(ctx, f)
-	if isTimeout(ctx.Err()) && TimedOut(all)+Failed(all) == 0 { // the check has passed over the error
-		all = append(all, couldNotCheck("all of it", ctx.Err()))
-	}
+	all = append(all, passedOver(ctx, all)...)
 
 	for i := range all {
 		c.complete(f, &all[i])
@@ -181,8 +189,6 @@ func cautionOf(steps []Step) string {
 	return sqlcaution.Of(text.String())
 }
 
-const checkTimeout = 8 * time.Second
-
 // Failed counts the findings of level fail.
 func Failed(all []Finding) (n int) {
 	for _, f := range all {
@@ -209,6 +215,9 @@ func notChecked(why string) Finding {
 func couldNotCheck(what string, err error, right ...Step) Finding {
 	if err != nil {
 		what += " (" + oneLine(err) + ")"
+	}
+	if pgsession.IsLockTimeout(err) {
+		return lockedOut(what)
 	}
 	if isTimeout(err) {
 		return timedOut(what)

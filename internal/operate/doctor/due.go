@@ -7,19 +7,23 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // checkDue warns about a column that delays rows, and that the configuration does not wait for.
-func checkDue(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil || t.outbox.Due != "" {
-			continue
+func checkDue(_ context.Context, f *Facts) []Finding { return f.eachOutbox(dueOf) }
+
+func dueOf(ctx context.Context, f *Facts, i int, o *source.Outbox) (all []Finding) {
+	t := f.tables[o.Table.Name]
+	if t == nil || t.outbox == nil || t.outbox.Due != "" {
+		return nil
+	}
+	for _, column := range firststart.Delays(t.outbox) {
+		if locked := f.lockOn(o); locked != nil {
+			return locked
 		}
-		for _, column := range firststart.Delays(t.outbox) {
-			all = append(all, f.unusedDue(ctx, i, t.outbox, column).of(o.Table.Name))
-		}
+		all = append(all, f.unusedDue(ctx, i, t.outbox, column))
 	}
 	return all
 }
@@ -44,10 +48,7 @@ func (f *Facts) unusedDue(ctx context.Context, outbox int, t *outboxsql.Table, c
 }
 
 func (f *Facts) delays(ctx context.Context, t *outboxsql.Table, column string) (evidence.Delays, error) {
-	if !hasTime(ctx) {
-		return evidence.Delays{}, context.DeadlineExceeded
-	}
-	table, err := evidence.Open(ctx, f.sql, t.Name)
+	table, err := evidence.Of(ctx, f.sql, t)
 	if err != nil {
 		return evidence.Delays{}, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // mappingCheck is an outbox whose mapping is checked against its table.
@@ -24,29 +25,25 @@ type mappingCheck struct {
 }
 
 // checkEvidence applies to an existing file the checks that init applies to its guesses.
-func checkEvidence(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if !t.readable() || t.outbox == nil {
-			continue // other checks report these
-		}
-		m := &mappingCheck{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
-		for _, finding := range m.findings(ctx) {
-			all = append(all, finding.of(o.Table.Name))
-		}
-	}
-	return all
+func checkEvidence(_ context.Context, f *Facts) []Finding {
+	return f.eachOutbox(unlessLocked(evidenceOf))
 }
 
-// findings opens m.evidence, and runs the checks. An error or a lack of time ends them: the findings so far stay, and an unknown one follows.
+func evidenceOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if !t.readable() || t.outbox == nil {
+		return nil // other checks report these
+	}
+	m := &mappingCheck{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
+	return m.findings(ctx)
+}
+
+// findings opens m.evidence, and runs the checks. An error ends them: the findings so far stay, and an unknown one follows.
 func (m *mappingCheck) findings(ctx context.Context) (all []Finding) {
 	unknown := func(err error) []Finding { return append(all, couldNotSample("whether its rows fit the mapping", err)) }
-	if !hasTime(ctx) {
-		return unknown(context.DeadlineExceeded)
-	}
 
 	var err error
-	if m.evidence, err = evidence.Open(ctx, m.sql, m.table.Name); err != nil {
+	if m.evidence, err = evidence.Of(ctx, m.sql, m.table); err != nil {
 		return unknown(err)
 	}
 
@@ -60,9 +57,6 @@ func (m *mappingCheck) findings(ctx context.Context) (all []Finding) {
 	}
 
 	for _, check := range []func(context.Context) ([]Finding, error){m.payload, m.version, m.order, m.referrers, m.turnover} {
-		if !hasTime(ctx) {
-			return unknown(context.DeadlineExceeded)
-		}
 		findings, err := check(ctx)
 		if err != nil {
 			return unknown(err)
@@ -162,7 +156,7 @@ func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
 	if !m.polls() {
 		return nil, nil
 	}
-	if m.table.Deletes && m.mayHavePublished(ctx) { // polling then leaves the same statistics
+	if m.table.Deletes && m.mayHavePublished() { // polling then leaves the same statistics
 		return nil, nil
 	}
 
@@ -177,7 +171,7 @@ func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
 }
 
 // mayHavePublished reports whether the source has started, and its stream is not known to have stayed empty.
-func (m *mappingCheck) mayHavePublished(ctx context.Context) bool {
+func (m *mappingCheck) mayHavePublished() bool {
 	stayedEmpty := func(s *stream) bool { return s.name == m.stream && s.info != nil && s.info.State.LastSeq == 0 }
-	return !m.isBeforeFirstStart(ctx) && !slices.ContainsFunc(m.streams, stayedEmpty)
+	return !m.unstarted && !slices.ContainsFunc(m.streams, stayedEmpty)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -27,9 +29,16 @@ type Facts struct {
 	slot     slot.Config
 	provider string
 
-	sql         *pgx.Conn // nil if sqlErr is set
+	// limit returns a context that ends with the run, or when no server has answered for a time.
+	limit func(time.Duration) (context.Context, context.CancelFunc)
+	// silence is that time for a check.
+	silence time.Duration
+	// helpers are copies with connections of their own, which take a share of the outboxes.
+	helpers []*Facts
+
+	sql         *pgx.Conn // nil or closed if sqlErr is set
 	sqlErr      error
-	sqlLate     error        // the time ended while the facts were read
+	sqlLate     error        // an answer did not come while the facts were read
 	server      *slot.Server // nil if it could not be read; its Slot is nil if there is none, and with polling
 	serverErr   error
 	database    database
@@ -39,6 +48,10 @@ type Facts struct {
 	pubErr      error
 	tables      map[string]*tableFacts // outboxes, feature tables and tables[]; may be incomplete if tablesErr is set
 	tablesErr   error
+	described   source.Described
+	locks       pgsession.TableLocks // on outboxes
+	yieldErr    error                // why the publication does not yield all outboxes
+	unstarted   bool                 // see isBeforeFirstStart
 
 	replicationErr error
 	walsender      *history.Server // nil if replicationErr is set, and with polling
@@ -46,7 +59,7 @@ type Facts struct {
 	nats          *publish.Conn // nil if natsErr is set
 	natsErr       error
 	asOperator    bool // the NATS user is not the bridge's, so a refusal says nothing about the bridge
-	refusals      refusals
+	refusals      *refusals
 	grants        *publish.Grants // nil if grantsErr is set
 	grantsErr     error
 	checkpoint    *publish.Checkpoint // nil if there is none, if it cannot be read, and with polling
@@ -80,7 +93,14 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 		return nil, err
 	}
 
-	f := &Facts{config: cfg, options: o, source: src, outboxes: src.Outboxes, slot: src.Slot, provider: o.Provider}
+	f := &Facts{config: cfg, options: o, source: src, outboxes: src.Outboxes, slot: src.Slot, provider: o.Provider, refusals: new(refusals)}
+	ctx = waitlimit.Listen(ctx)
+	limits, _ := waitlimit.Of(ctx)
+	f.silence = limits.Answer
+	f.limit = func(silence time.Duration) (context.Context, context.CancelFunc) {
+		return waitlimit.WhileAnswered(ctx, silence)
+	}
+
 	f.readPostgresFacts(ctx)
 	f.awaitPatroni(ctx)
 	f.readNATSFacts(ctx)
@@ -90,8 +110,13 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 	if f.provider == "" {
 		f.provider = selfHosted
 	}
+	f.unstarted = f.server != nil && f.isBeforeFirstStart(ctx)
+	f.addHelpers()
 	return f, nil
 }
+
+// whileAnswered returns the context for one check, or for one outbox in it.
+func (f *Facts) whileAnswered() (context.Context, context.CancelFunc) { return f.limit(f.silence) }
 
 // polls reports whether rows are read from their tables and not from a slot.
 func (f *Facts) polls() bool { return f.config.Polls() }
@@ -100,11 +125,7 @@ func (f *Facts) polls() bool { return f.config.Polls() }
 func (f *Facts) lacksCheckpoint() bool { return f.checkpoint == nil && f.checkpointErr == nil }
 
 func (f *Facts) close() {
-	if f.sql != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = f.sql.Close(ctx)
-	}
+	f.closeSQL()
 	if f.nats != nil {
 		f.nats.Close()
 	}
@@ -146,7 +167,7 @@ func withSlot() need    { return need{"", func(f *Facts) bool { return !f.polls(
 func withPolling() need { return need{"", func(f *Facts) bool { return f.polls() }} }
 
 func connected() need {
-	return need{"no connection to PostgreSQL (postgres-connection)", func(f *Facts) bool { return f.sql != nil }}
+	return need{"no connection to PostgreSQL (postgres-connection)", func(f *Facts) bool { return f.sqlErr == nil }}
 }
 
 func inspected() need {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -31,6 +32,9 @@ type stream struct {
 
 // refusals ends a request as soon as the server reports a permission error, because no other reply follows.
 type refusals struct {
+	// turn is held during a request.
+	turn sync.Mutex
+
 	mu      sync.Mutex
 	asking  context.CancelCauseFunc
 	refused []error
@@ -54,9 +58,12 @@ func (r *refusals) all() []error {
 }
 
 // ask makes one request. It returns the permission error if the server reports one instead of an answer.
-// The request gets at most gatherTimeout. Calls must not overlap: any permission error that arrives meanwhile is taken for this request's.
+// It waits gatherTimeout for each answer. Calls take turns, because any permission error that arrives meanwhile is taken for this request's.
 func (r *refusals) ask(ctx context.Context, question func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	r.turn.Lock()
+	defer r.turn.Unlock()
+
+	ctx, cancel := waitlimit.WhileAnswered(ctx, gatherTimeout)
 	defer cancel()
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
@@ -85,6 +92,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
 	}
+	source.CountAnswers(ctx, f.nats)
 
 	f.grantsErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
 		f.grants, err = f.nats.Grants(ctx)
@@ -95,7 +103,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
-	if f.checkpoint != nil && f.tablesErr == nil {
+	if f.checkpoint != nil && f.tablesErr == nil && f.reconnect() {
 		f.tablesErr = f.source.DescribeTablesOf(ctx, f.sql, f.checkpoint)
 	}
 

@@ -1,20 +1,17 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
-	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -60,14 +57,10 @@ func (f *Facts) otherReaders() []string {
 	return slices.DeleteFunc(f.pluginSlots(), func(name string) bool { return name == f.slot.Slot && f.ownsSlot() })
 }
 
-// readPostgresFacts connects, and reads all facts of PostgreSQL within one time limit, which does not include the password command. A read that
-// fails stores its error in f, and the others go on.
+// readPostgresFacts connects, and reads all facts of PostgreSQL. A read that fails stores its error in f, and the others go on.
 func (f *Facts) readPostgresFacts(ctx context.Context) {
 	f.config.AwaitPassword(ctx)
-	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
-	defer cancel()
-
-	f.sql, f.sqlErr = slot.ConnectSQL(ctx, f.slot, "doctor")
+	f.connect()
 	if f.sqlErr != nil {
 		f.databaseErr = f.sqlErr
 		f.serverErr = f.sqlErr
@@ -76,12 +69,26 @@ func (f *Facts) readPostgresFacts(ctx context.Context) {
 		return
 	}
 
-	f.server, f.serverErr = f.readServer(ctx)
-	f.databaseErr = f.readDatabase(ctx)
-	f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication)
-	f.tablesErr = f.readTables(ctx)
-	f.readClock(ctx)
-	f.sqlLate = ctx.Err()
+	for _, read := range []func(context.Context){
+		func(ctx context.Context) { f.server, f.serverErr = f.readServer(ctx) },
+		func(ctx context.Context) { f.databaseErr = f.readDatabase(ctx) },
+		func(ctx context.Context) { f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication) },
+		func(ctx context.Context) { f.tablesErr = f.readTables(ctx) },
+		f.readYield, f.readLocks, f.readClock,
+	} {
+		f.reconnect() // without a connection, each read fails at once
+		ctx, cancel := f.whileAnswered()
+		read(ctx)
+		f.sqlLate = cmp.Or(f.sqlLate, ctx.Err())
+		cancel()
+	}
+}
+
+// readYield sets f.yieldErr with run's own code. Only if that finds a fault do the checks ask about each outbox.
+func (f *Facts) readYield(ctx context.Context) {
+	if !f.polls() {
+		_, f.yieldErr = slot.EnsurePublication(ctx, f.sql, f.slot.Publication, f.slot.Tables, false)
+	}
 }
 
 // readServer is slot.Inspect. For polling it leaves out the slot and the WAL, whose functions a server without logical replication may refuse.
@@ -173,10 +180,11 @@ func clockOf(before, there, after time.Time) clock {
 // publication is a row of pg_publication with the tables it publishes, by the names that the replication stream uses.
 type publication struct {
 	exists, all, update, delete, truncate bool
-	tables                                map[string][]string // columns by table; empty before PostgreSQL 15 added column lists
+	tables                                map[string][]string // the column list of each table, which is empty if it has none
 }
 
-// readPublication reads a publication. A missing one is no error: exists is then false.
+// readPublication reads a publication. A missing one is no error: exists is then false. It avoids pg_publication_tables, which would wait
+// for a lock on any of the tables.
 func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publication, err error) {
 	const query = `SELECT puballtables, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = $1`
 	rows, err := sql.Query(ctx, query, name)
@@ -191,121 +199,19 @@ func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publica
 		return p, err
 	}
 
-	rows, err = sql.Query(ctx, `SELECT schemaname || '.' || tablename, coalesce(to_jsonb(t) ->> 'attnames', '[]')
-		FROM pg_publication_tables t WHERE pubname = $1`, name)
+	rows, err = sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, ARRAY(SELECT attname::text FROM pg_publication_rel r JOIN pg_attribute ON attrelid = prrelid
+			WHERE prpubid = p.oid AND prrelid = c.oid AND to_jsonb(r) -> 'prattrs' @> to_jsonb(attnum))
+		FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, pg_class c, pg_namespace n
+		WHERE p.pubname = $1 AND c.oid = t.id AND n.oid = c.relnamespace`, name)
 	if err != nil {
 		return p, err
 	}
 	p.tables = map[string][]string{}
-	var member, columns string
+	var member string
+	var columns []string
 	_, err = pgx.ForEachRow(rows, []any{&member, &columns}, func() error {
-		var list []string
-		err := json.Unmarshal([]byte(columns), &list)
-		p.tables[member] = list
-		return err
-	})
-	return p, err
-}
-
-// tableFacts describes a table of the configuration. exists is false if the database does not have it.
-type tableFacts struct {
-	exists, partitioned bool
-	identity            string // relreplident
-	primaryKey          bool
-	rowSecurity         bool // row security applies to the role
-	read, usage, owner  bool // the role has SELECT, USAGE on the schema, and the owner's privileges
-	ownerName           string
-	missing             []privilege.Grant // what the role lacks to read the table
-	rows                float64           // the planner's estimate; -1 before the first ANALYZE
-	columns             []event.Column
-	indexes             outboxsql.Indexes
-
-	outbox    *outboxsql.Table // nil for a table that is no outbox, and if outboxErr is set
-	outboxErr error
-}
-
-// readable reports whether the role may read every row of the table. t may be nil.
-func (t *tableFacts) readable() bool {
-	return t != nil && t.granted() && !t.rowSecurity
-}
-
-// granted reports whether the role has the privileges to select from the table.
-func (t *tableFacts) granted() bool { return t.read && t.usage }
-
-// lacksIdentity reports whether the table's replica identity is NOTHING, or DEFAULT without a primary key.
-func (t *tableFacts) lacksIdentity() bool {
-	return t.identity == "n" || (t.identity == "d" && !t.primaryKey)
-}
-
-func (t *tableFacts) has(column string) bool {
-	return slices.ContainsFunc(t.columns, func(c event.Column) bool { return c.Name == column })
-}
-
-// readTables fills in f.tables, and then has the source describe those of tables[]. After an error, f.tables may lack entries. An outbox that is
-// missing, or does not fit its mapping, is no error here: it has outboxErr.
-func (f *Facts) readTables(ctx context.Context) error {
-	f.tables = map[string]*tableFacts{}
-	for _, o := range f.outboxes {
-		names := []string{o.Table.Name}
-		if o.Features != nil {
-			names = append(names, o.Features.Table)
-		}
-		for _, name := range names {
-			t, err := readTable(ctx, f.sql, name)
-			if err != nil {
-				return err
-			}
-			f.tables[name] = t
-		}
-	}
-
-	for _, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		t.outbox, t.outboxErr = outboxsql.Open(ctx, f.sql, o.Spec())
-	}
-
-	for _, c := range f.config.Tables {
-		t, err := readTable(ctx, f.sql, c.Table)
-		if err != nil {
-			return err
-		}
-		f.tables[c.Table] = t
-	}
-	return f.source.DescribeTables(ctx, f.sql)
-}
-
-// readTable reads the facts of schema.table, except outbox and outboxErr. exists is true only for an ordinary or partitioned table.
-func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, error) {
-	const query = `SELECT c.relkind = 'p', c.relreplident::text,
-		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
-		row_security_active(c.oid), has_table_privilege(c.oid, 'SELECT'), has_schema_privilege(n.oid, 'USAGE'),
-		pg_has_role(c.relowner, 'USAGE'), pg_get_userbyid(c.relowner)::text, c.reltuples::float8
-		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')`
-	schema, relation, _ := strings.Cut(name, ".")
-	rows, err := sql.Query(ctx, query, schema, relation)
-	if err != nil {
-		return nil, err
-	}
-
-	t := &tableFacts{}
-	into := []any{&t.partitioned, &t.identity, &t.primaryKey, &t.rowSecurity, &t.read, &t.usage, &t.owner, &t.ownerName, &t.rows}
-	_, err = pgx.ForEachRow(rows, into, func() error {
-		t.exists = true
+		p.tables[member] = slices.Clone(columns)
 		return nil
 	})
-	if err == nil {
-		t.indexes, err = outboxsql.ReadIndexes(ctx, sql, name, "")
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	if !t.granted() {
-		if t.missing, err = privilege.Missing(ctx, sql.PgConn(), privilege.ToRead(name)); err != nil {
-			return nil, err
-		}
-	}
-
-	t.columns, err = outboxsql.Columns(ctx, sql, name)
-	return t, err
+	return p, err
 }

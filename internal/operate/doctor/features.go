@@ -16,14 +16,13 @@ import (
 )
 
 // checkFeatures looks up feature 0, which need not exist, and some real features, in the same way as run looks up features.
-func checkFeatures(ctx context.Context, f *Facts) []Finding {
-	var all []Finding
-	for i, o := range f.outboxes {
-		if o.Features != nil {
-			trial := f.features(ctx, i, o).of(o.Features.Table)
-			all = append(all, f.withRealGeometries(ctx, o, trial)...)
+func checkFeatures(_ context.Context, f *Facts) []Finding {
+	all := f.eachOutbox(func(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+		if o.Features == nil {
+			return nil
 		}
-	}
+		return f.withRealGeometries(ctx, o, f.features(ctx, i, o).of(o.Features.Table))
+	})
 	if len(all) == 0 {
 		return one(ok("no outbox uses geometry look-ups"))
 	}

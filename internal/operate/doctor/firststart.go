@@ -8,23 +8,27 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // checkFirstStart repeats the plan that init has shown, until the first start.
-func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
-	if !f.isBeforeFirstStart(ctx) {
+func checkFirstStart(_ context.Context, f *Facts) []Finding {
+	if !f.unstarted {
 		return nil
 	}
-	for i, o := range f.source.Outboxes {
-		p, err := f.plan(ctx, o.Table.Name)
-		if err != nil {
-			all = append(all, couldNotSample("what the first start does with its rows", err).of(o.Table.Name))
-		} else if p != nil {
-			own, _ := outboxsql.MadeByMigrate(ctx, f.sql, o.Table.Name) // if that is unknown, the finding says more
-			all = append(all, planFinding(p, i, own).of(o.Table.Name))
-		}
+	return f.eachOutbox(unlessLocked(firstStartOf))
+}
+
+func firstStartOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	p, err := f.plan(ctx, o.Table.Name)
+	if err != nil {
+		return one(couldNotSample("what the first start does with its rows", err))
 	}
-	return all
+	if p == nil {
+		return nil
+	}
+	own, _ := outboxsql.MadeByMigrate(ctx, f.sql, o.Table.Name) // if that is unknown, the finding says more
+	return one(planFinding(p, i, own))
 }
 
 // planFinding returns the plan of an outbox. own is set if tidegate migrate has created it, so that it has had no other relay.
@@ -49,7 +53,7 @@ func planFinding(p *firststart.Plan, outbox int, own bool) Finding {
 }
 
 // isBeforeFirstStart reports whether nothing shows that the source has been published.
-// So it is true in doubt, as when NATS cannot be read. With polling, each call asks NATS.
+// So it is true in doubt, as when NATS cannot be read.
 func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	if !f.polls() {
 		return f.checkpoint == nil && f.server.Slot == nil
@@ -77,26 +81,28 @@ func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error)
 }
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.
-func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil {
-			continue
-		}
+func checkTimeZone(_ context.Context, f *Facts) []Finding { return f.eachOutbox(timeZoneOf) }
 
-		times := detect.Times{Table: o.Table.Name, Due: t.outbox.Due, Created: t.outbox.CreatedName(), Zone: t.outbox.TimeZone}
-		switch d, err := times.Doubt(ctx, f.sql); {
-		case err != nil:
-			all = append(all, couldNotCheck("the zone of its times", err).of(o.Table.Name))
-		case d == nil:
-			continue
-		case d.Minor:
-			all = append(all, ok("%s", d.Seen).of(o.Table.Name))
-		case d.Zone != "":
-			all = append(all, found(Warn, d.Seen, step(Config, "outboxes[%d].time_zone: %s", i, d.Zone)).of(o.Table.Name))
-		default:
-			all = append(all, found(Warn, d.Seen, step(Do, "set outboxes[%d].time_zone to %s", i, d.Value())).of(o.Table.Name))
-		}
+func timeZoneOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if t == nil || t.outbox == nil || len(detect.ColumnsWithoutZone(t.outbox)) == 0 {
+		return nil
 	}
-	return all
+	if locked := f.lockOn(o); locked != nil {
+		return locked
+	}
+
+	times := detect.Times{Table: o.Table.Name, Due: t.outbox.Due, Created: t.outbox.CreatedName(), Zone: t.outbox.TimeZone}
+	switch d, err := times.Doubt(ctx, f.sql); {
+	case err != nil:
+		return one(couldNotCheck("the zone of its times", err))
+	case d == nil:
+		return nil
+	case d.Minor:
+		return one(ok("%s", d.Seen))
+	case d.Zone != "":
+		return one(found(Warn, d.Seen, step(Config, "outboxes[%d].time_zone: %s", i, d.Zone)))
+	default:
+		return one(found(Warn, d.Seen, step(Do, "set outboxes[%d].time_zone to %s", i, d.Value())))
+	}
 }

@@ -35,25 +35,27 @@ type growth struct {
 }
 
 // checkGrowth finds outboxes from which nothing removes rows, or for which tidegate maintain lacks something. It reads no table.
-func checkGrowth(ctx context.Context, f *Facts) []Finding {
+func checkGrowth(_ context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
 		return one(couldNotCheck("the tables", f.tablesErr))
 	}
-	var all []Finding
-	for _, o := range f.source.Kept() {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil { // the check "columns" reports that
-			continue
-		}
-		g, err := readGrowth(ctx, f.sql, t.outbox)
-		if err != nil {
-			all = append(all, couldNotCheck("the table's statistics", err).of(o.Table.Name))
-			continue
-		}
-		all = append(all, f.growthFinding(o, t.outbox, g).of(o.Table.Name))
-		all = append(all, f.retention(ctx, o, t)...)
+	return f.eachOutbox(growthOf)
+}
+
+func growthOf(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if o.Replayable() != nil || t.outbox == nil { // the check "columns" reports the latter
+		return nil
 	}
-	return all
+	if locked := f.lockOn(o); locked != nil {
+		return locked
+	}
+
+	g, err := readGrowth(ctx, f.sql, t.outbox)
+	if err != nil {
+		return one(couldNotCheck("the table's statistics", err))
+	}
+	return append(one(f.growthFinding(o, t.outbox, g)), f.retention(ctx, o, t)...)
 }
 
 // readGrowth sums the statistics of a table. Of its partitions, it follows only those that stay: the default one, and those by hash.

@@ -7,7 +7,7 @@ import (
 )
 
 // withInboxes is met if the source's database may have an inbox.
-func withInboxes() need { return need{"", func(f *Facts) bool { return f.sql != nil }} }
+func withInboxes() need { return need{"", func(f *Facts) bool { return f.sqlErr == nil }} }
 
 // checkInboxes checks whether the bridge can watch the inboxes of its database. Without their tables, there is no finding.
 func checkInboxes(ctx context.Context, f *Facts) []Finding {

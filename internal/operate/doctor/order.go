@@ -4,27 +4,25 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // checkOrder says for each outbox what its table allows, and prints the fix for what it lacks.
-func checkOrder(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || t.outbox == nil { // the checks of table and columns report it
-			continue
-		}
-		if f.polls() && !t.outbox.Pollable() {
-			all = append(all, notChecked("the table cannot be polled (polling)").of(o.Table.Name))
-			continue
-		}
-		r, err := capability.Read(ctx, f.sql, o, t.outbox)
-		if err != nil {
-			all = append(all, couldNotCheck("what its table allows", err).of(o.Table.Name))
-			continue
-		}
-		all = append(all, orderFinding(r, i).of(o.Table.Name))
+func checkOrder(_ context.Context, f *Facts) []Finding { return f.eachOutbox(unlessLocked(orderOf)) }
+
+func orderOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if t == nil || t.outbox == nil { // the checks of table and columns report it
+		return nil
 	}
-	return all
+	if f.polls() && !t.outbox.Pollable() {
+		return one(notChecked("the table cannot be polled (polling)"))
+	}
+	r, err := capability.Read(ctx, f.sql, o, t.outbox)
+	if err != nil {
+		return one(couldNotCheck("what its table allows", err))
+	}
+	return one(orderFinding(r, i))
 }
 
 // setColumns returns the steps that write lines of YAML under the columns of an outbox.

@@ -16,17 +16,19 @@ import (
 )
 
 // checkPreviousPlace warns about an outbox of features whose events do not say where a feature was.
-func checkPreviousPlace(ctx context.Context, f *Facts) (all []Finding) {
+func checkPreviousPlace(ctx context.Context, f *Facts) []Finding {
 	captures, _ := capture.List(ctx, f.sql) // checkCapture reports the error
-	for i, o := range f.source.Outboxes {
+	return f.eachOutbox(func(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 		t := f.tables[o.Table.Name]
 		if o.Features == nil || t == nil || t.outbox == nil {
-			continue
+			return nil
+		}
+		if locked := f.lockOn(o); locked != nil {
+			return locked
 		}
 		captured := slices.ContainsFunc(captures, func(c capture.Installed) bool { return c.Outbox == o.Table.Name })
-		all = append(all, f.previousPlace(ctx, i, o, captured).of(o.Table.Name))
-	}
-	return all
+		return one(f.previousPlace(ctx, i, o, captured))
+	})
 }
 
 // previousPlace returns the finding for outbox i. captured is set if capture triggers write it.

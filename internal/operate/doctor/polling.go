@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -17,17 +18,18 @@ import (
 
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
 func checkPolling(ctx context.Context, f *Facts) []Finding {
-	var all []Finding
-	for i, o := range f.source.Outboxes {
-		for _, finding := range f.polling(ctx, i, o) {
-			all = append(all, finding.of(o.Table.Name))
-		}
+	publications, err := f.readableBySlots(ctx)
+	all := f.eachOutbox(unlessLocked(func(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+		return f.polling(ctx, i, o, publications[o.Table.Name])
+	}))
+	if err != nil {
+		all = append(all, couldNotCheck("publications", err))
 	}
 	return all
 }
 
-// polling returns the findings for outbox i, at least one. The caller sets their object.
-func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding {
+// polling returns the findings for outbox i, at least one. publications are those that a slot may read it through.
+func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox, publications []string) []Finding {
 	name := o.Table.Name
 	t := f.tables[name]
 	if t == nil || !t.exists {
@@ -59,7 +61,7 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox) []Finding 
 	if Failed(all) == 0 {
 		all = append(all, f.foreignTables(ctx, described)...)
 	}
-	all = append(all, f.publishedToo(ctx, name)...)
+	all = append(all, f.publishedToo(publications)...)
 	if len(all) > 0 {
 		return all
 	}
@@ -153,27 +155,31 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 	return nil
 }
 
-// publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
-// and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
-func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
-	slots := f.pluginSlots()
-	if len(slots) == 0 {
-		return nil
+// readableBySlots returns the publications of each table, if the database has a slot. Which publication a slot's reader uses cannot be seen.
+func (f *Facts) readableBySlots(ctx context.Context) (map[string][]string, error) {
+	if len(f.pluginSlots()) == 0 {
+		return nil, nil
 	}
 
-	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", name)
-	if err != nil {
-		return one(couldNotCheck("publications", err))
-	}
-	publications, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return one(couldNotCheck("publications", err))
-	}
+	query := `SELECT n.nspname || '.' || c.relname, p.pubname::text FROM pg_publication p, LATERAL (` + pgcatalog.Streamed("p") + `) t, pg_class c, pg_namespace n
+		WHERE c.oid = t.id AND n.oid = c.relnamespace ORDER BY 2`
+	all := map[string][]string{}
+	var table, publication string
+	rows, _ := f.sql.Query(ctx, query) // ForEachRow returns its error
+	_, err := pgx.ForEachRow(rows, []any{&table, &publication}, func() error {
+		all[table] = append(all[table], publication)
+		return nil
+	})
+	return all, err
+}
+
+// publishedToo returns a finding if a slot may send an outbox's rows to another program through some publications.
+func (f *Facts) publishedToo(publications []string) []Finding {
 	if len(publications) == 0 {
 		return nil
 	}
 
-	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(slots, ", ")),
+	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(f.pluginSlots(), ", ")),
 		step(Do, "if another tidegate reads that slot, stop one of the two; if polling stays, drop the slot. Another program's slot does no harm"))
 	finding.Why = "if a slot and polling publish the same outbox to one stream, each row is stored twice"
 	return one(finding)

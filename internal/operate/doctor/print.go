@@ -13,7 +13,7 @@ import (
 var general = []string{"postgres-messages", "role-monitor", "nats-login", "stream-puback"}
 
 // Print prints the verdict, and each finding that needs the user, with why it matters and its best fix. With everything, it also prints
-// the routine findings, the fixes of general and of ok ones, and alternatives. Checks that were skipped for the same reason share one line.
+// the routine findings, the fixes of general and of ok ones, and alternatives. Checks that were skipped, or have timed out, for the same reason share one line.
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count := map[Level]int{}
 	for _, f := range all {
@@ -29,7 +29,7 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		out.Break()
 	}
 	var advised []Finding
-	for _, f := range mergeSkipped(shown) {
+	for _, f := range mergeUnchecked(shown) {
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
 		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), f.name()+"  "+screen.Cause(f.Seen))
 
@@ -67,17 +67,17 @@ func (f Finding) hasSameFix(other Finding) bool {
 	return len(f.bestFix()) > 1 && slices.Equal(f.Fix, other.Fix)
 }
 
-// mergeSkipped keeps only the first of the checks that were skipped for the same reason, and names it after their number.
-func mergeSkipped(all []Finding) (merged []Finding) {
+// mergeUnchecked keeps only the first of the checks that were skipped or have timed out for the same reason, and names it after their number.
+func mergeUnchecked(all []Finding) (merged []Finding) {
 	byReason := map[string]int{}
 	for _, f := range all {
-		if f.skipped {
+		if f.skipped || f.TimedOut {
 			byReason[f.Seen]++
 		}
 	}
 
 	for _, f := range all {
-		if !f.skipped {
+		if !f.skipped && !f.TimedOut {
 			merged = append(merged, f)
 			continue
 		}
@@ -105,8 +105,10 @@ func printVerdict(out *screen.Screen, all []Finding, count map[Level]int) {
 		out.Verdict(screen.Bad, "", "A check has failed. Fix it before you rely on the bridge.")
 	case count[Fail] > 1:
 		out.Verdict(screen.Bad, "", fmt.Sprintf("%d checks have failed. Fix them before you rely on the bridge.", count[Fail]))
-	case TimedOut(all) > 0:
+	case slices.ContainsFunc(all, Finding.isUnanswered):
 		out.Verdict(screen.Bad, "", "A server did not answer in time, so it is not known whether the bridge can run.")
+	case TimedOut(all) > 0:
+		out.Verdict(screen.Bad, "", "A table is locked, so not all checks could be made.")
 	case count[Warn] > 0:
 		out.Verdict(screen.Good, "", can+" The warnings do not stop it, but matter in production.")
 	default:

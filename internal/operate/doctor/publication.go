@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -27,14 +28,12 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 		return one(f.noPublication())
 	}
 
-	var all []Finding
-	for _, table := range f.slot.Tables {
-		if t := f.tables[table]; t == nil || !t.exists {
-			all = append(all, notChecked("the table does not exist (table)").of(table))
-			continue
+	all := f.eachOutbox(func(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
+		if t := f.tables[o.Table.Name]; t == nil || !t.exists {
+			return one(notChecked("the table does not exist (table)"))
 		}
-		all = append(all, f.insertsFinding(ctx, table).of(table))
-	}
+		return one(f.insertsFinding(ctx, o.Table.Name))
+	})
 	return append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
 }
 
@@ -95,7 +94,10 @@ func (f *Facts) whyCannotPublish(tables []string) string {
 // insertsFinding checks with run's own code that every insert into the table reaches the replication stream under the table's
 // name. It then checks that every needed column does.
 func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
-	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{table}, false)
+	err := f.yieldErr
+	if err != nil {
+		_, err = slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{table}, false)
+	}
 	if drift, is := errors.AsType[*slot.DriftError](err); is {
 		if errkind.Excepted.Is(err) {
 			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)

@@ -8,17 +8,22 @@ import (
 )
 
 // checkStatusIndex offers the index with which the bridge finds rows that were set to pending again.
-func checkStatusIndex(ctx context.Context, f *Facts) []Finding {
-	var all []Finding
-	for _, o := range f.source.Outboxes {
-		if o.Spec().MarkColumn() != "" && o.Replayable() == nil {
-			all = append(all, f.statusIndex(ctx, o).of(o.Table.Name))
-		}
-	}
+func checkStatusIndex(_ context.Context, f *Facts) []Finding {
+	all := f.eachOutbox(statusIndexOf)
 	if len(all) == 0 {
 		return one(ok("no outbox keeps rows with a status column"))
 	}
 	return all
+}
+
+func statusIndexOf(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
+	if o.Spec().MarkColumn() == "" || o.Replayable() != nil {
+		return nil
+	}
+	if locked := f.lockOn(o); locked != nil {
+		return locked
+	}
+	return one(f.statusIndex(ctx, o))
 }
 
 func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
@@ -26,9 +31,9 @@ func (f *Facts) statusIndex(ctx context.Context, o *source.Outbox) Finding {
 		return ok("none is needed before the first start")
 	}
 
-	t, err := o.Fitting(ctx, f.sql)
+	t := f.described.Fitting(o)
 	if t == nil {
-		return couldNotCheck("its indexes", err)
+		return couldNotCheck("its indexes", f.tablesErr)
 	}
 	counter := unsent.Counter{Source: f.source, Timeout: gatherTimeout}
 	create, err := counter.LackingIndexes(ctx, f.sql, f.nats, o, t)

@@ -33,24 +33,22 @@ type sample struct {
 }
 
 // checkRows makes the messages of each outbox's newest rows, with run's own code.
-func checkRows(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.source.Outboxes {
-		t := f.tables[o.Table.Name]
-		if !t.readable() || t.outbox == nil {
-			continue // other checks report these
-		}
+func checkRows(_ context.Context, f *Facts) []Finding { return f.eachOutbox(unlessLocked(rowsOf)) }
 
-		s, err := f.sample(ctx, o, t.outbox, true)
-		if pgerr.Is(err, pgerr.QueryCanceled) { // no index has the order
-			s, err = f.sample(ctx, o, t.outbox, false)
-		}
-		if err != nil {
-			all = append(all, couldNotSample("its rows", err).of(o.Table.Name))
-			continue
-		}
-		all = append(all, s.finding(i, t.outbox).of(o.Table.Name))
+func rowsOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if !t.readable() || t.outbox == nil {
+		return nil // other checks report these
 	}
-	return all
+
+	s, err := f.sample(ctx, o, t.outbox, true)
+	if pgerr.Is(err, pgerr.QueryCanceled) { // no index has the order
+		s, err = f.sample(ctx, o, t.outbox, false)
+	}
+	if err != nil {
+		return one(couldNotSample("its rows", err))
+	}
+	return one(s.finding(i, t.outbox))
 }
 
 // finding returns the worst problem of the sample. outbox is the index in outboxes[]. Only a sample of the newest rows can fail the check.
@@ -81,13 +79,8 @@ func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 
 func (s sample) reasonText() string { return parking.Readable(oneLine(s.reason)) }
 
-// sample makes the messages of up to sampleRows rows: the newest, or any if newest is false. It publishes nothing. It returns
-// context.DeadlineExceeded without a query if the check has too little time left.
+// sample makes the messages of up to sampleRows rows: the newest, or any if newest is false. It publishes nothing.
 func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table, newest bool) (s sample, err error) {
-	if !hasTime(ctx) {
-		return s, context.DeadlineExceeded
-	}
-
 	s.newest = newest
 	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, evidence.SampleLimits); err != nil {

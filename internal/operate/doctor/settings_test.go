@@ -85,9 +85,9 @@ func TestAdvisedStandbysCanConfirmACommit(t *testing.T) {
 func TestFailedReadDoesNotPass(t *testing.T) {
 	f := &Facts{
 		sql: testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t)), server: &slot.Server{},
-		database: database{slots: []pgcatalog.SlotRow{{Plugin: slot.Plugin}}}, databaseErr: context.Canceled,
+		database: database{slots: []pgcatalog.SlotRow{{Plugin: slot.Plugin}}}, databaseErr: context.Canceled, yieldErr: context.Canceled,
 	}
-	if _, err := f.sql.Exec(t.Context(), "REVOKE SELECT ON pg_publication_tables FROM PUBLIC; SET ROLE pg_monitor"); err != nil {
+	if _, err := f.sql.Exec(t.Context(), "REVOKE SELECT ON pg_publication FROM PUBLIC; SET ROLE pg_monitor"); err != nil {
 		t.Fatal(err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
@@ -96,7 +96,7 @@ func TestFailedReadDoesNotPass(t *testing.T) {
 		"plug-ins":     checkPlugins(t.Context(), f),
 		"idle timeout": checkIdleTimeout(t.Context(), f),
 		"failover":     checkFailover(t.Context(), f),
-		"publications": f.publishedToo(t.Context(), "public.outbox"),
+		"publications": checkPolling(t.Context(), f),
 		"table":        one(f.publishable(ended, "public.outbox")),
 	} {
 		if len(all) != 1 || all[0].Level != Unknown {

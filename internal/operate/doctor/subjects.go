@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
@@ -27,7 +29,7 @@ const advisedPartitions = 16
 const tooManySubjects = ": above a million, the server no longer saves its subject index, and reads the whole stream when it restarts"
 
 // checkSubjects counts the subjects of each stream, and estimates how many each outbox's rows produce.
-func checkSubjects(ctx context.Context, f *Facts) []Finding {
+func checkSubjects(_ context.Context, f *Facts) []Finding {
 	var all []Finding
 	for _, s := range f.streams {
 		if s.err == nil && s.review.Exists { // checkStream reports the others
@@ -35,19 +37,18 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 		}
 	}
 
-	for i, o := range f.outboxes {
-		t := f.tables[o.Table.Name]
-		if t == nil || !t.exists {
-			all = append(all, notChecked("the table does not exist (table)").of(o.Table.Name))
-			continue
-		}
-		if t.outbox == nil {
-			all = append(all, notChecked("the mapping does not fit the table (columns)").of(o.Table.Name))
-			continue
-		}
-		all = append(all, f.subjects(ctx, i, o, t).of(o.Table.Name))
+	return append(all, f.eachOutbox(unlessLocked(subjectsOf))...)
+}
+
+func subjectsOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
+	t := f.tables[o.Table.Name]
+	if t == nil || !t.exists {
+		return one(notChecked("the table does not exist (table)"))
 	}
-	return all
+	if t.outbox == nil {
+		return one(notChecked("the mapping does not fit the table (columns)"))
+	}
+	return one(f.subjects(ctx, i, o, t))
 }
 
 // storedSubjects judges the subjects that a stream has, including those of deleted rows and of other writers.
@@ -164,22 +165,16 @@ func (f *Facts) countDistinct(ctx context.Context, name string, columns []string
 		return planned, err
 	}
 
-	if !hasTime(ctx) {
-		return 0, context.DeadlineExceeded
-	}
 	quoted := make([]string, len(columns))
 	for i, c := range columns {
 		quoted[i] = pgquote.Ident(c) + "::text" // json has no equality
 	}
 
-	tx, err := f.sql.Begin(ctx)
+	tx, err := f.sql.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + evidence.SampleLimits + "; SET LOCAL row_security = off"})
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
-	if _, err := tx.Exec(ctx, evidence.SampleLimits+"; SET LOCAL row_security = off"); err != nil {
-		return 0, err
-	}
 
 	var n float64
 	err = tx.QueryRow(ctx, fmt.Sprintf("SELECT count(*)::float8 FROM (SELECT DISTINCT %s FROM %s) d", strings.Join(quoted, ", "), pgquote.Table(name))).Scan(&n)

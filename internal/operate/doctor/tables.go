@@ -23,21 +23,22 @@ import (
 )
 
 // checkTables checks with run's own code whether each outbox can be published at all.
-func checkTables(ctx context.Context, f *Facts) []Finding {
+func checkTables(_ context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
 		return one(couldNotCheck("the tables", f.tablesErr))
 	}
-	var all []Finding
-	for _, o := range f.outboxes {
-		all = append(all, f.publishable(ctx, o.Table.Name).of(o.Table.Name))
-	}
-	return all
+	return f.eachOutbox(func(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
+		return one(f.publishable(ctx, o.Table.Name))
+	})
 }
 
 // publishable fails only if run would refuse the table itself. A wrong or missing publication is left to checkPublication.
 func (f *Facts) publishable(ctx context.Context, name string) Finding {
-	_, err := slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{name}, false)
 	var drift *slot.DriftError
+	err := f.yieldErr
+	if err != nil && !errors.As(err, &drift) { // the publication is checked only after all tables have passed
+		_, err = slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{name}, false)
+	}
 	if err == nil || errors.As(err, &drift) {
 		return ok("its rows reach the WAL")
 	}
@@ -64,27 +65,27 @@ func noTable(name, seen, key string) Finding {
 }
 
 // checkColumns binds the configured columns to those in the catalog, as run binds them to those in the replication stream.
-func checkColumns(ctx context.Context, f *Facts) []Finding {
+func checkColumns(_ context.Context, f *Facts) []Finding {
 	if f.tablesErr != nil {
 		return one(couldNotCheck("the tables", f.tablesErr))
 	}
-	var all []Finding
-	for i, o := range f.outboxes {
+	return f.eachOutbox(func(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 		t := f.tables[o.Table.Name]
-		if t == nil || len(t.columns) == 0 {
-			all = append(all, notChecked("the table does not exist (table)").of(o.Table.Name))
-			continue
+		if len(t.columns) == 0 {
+			return one(notChecked("the table does not exist (table)"))
 		}
-		all = append(all, f.columnsFinding(ctx, i, o, t).of(o.Table.Name))
-		all = append(all, f.generated(ctx, i, o.Table)...)
-	}
-	return all
+		return append(one(f.columnsFinding(ctx, i, o, t)), f.generated(ctx, i, o.Table)...)
+	})
 }
 
 // columnsFinding judges the mapping of outbox i by t.outboxErr, and by the table's constraints if the role may use its schema.
 func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	err := t.outboxErr
-	if err == nil && t.usage {
+	hasValues := len(o.Table.Only) > 0 || o.Spec().Published.Column != ""
+	if err == nil && t.usage && hasValues {
+		if locked := f.lockOn(o); locked != nil {
+			return locked[0]
+		}
 		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
 	}
 

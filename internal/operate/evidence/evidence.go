@@ -46,9 +46,18 @@ func Open(ctx context.Context, conn *pgx.Conn, name string) (*Table, error) {
 		return nil, err
 	}
 
+	return open(ctx, conn, name, columns, func(column string) outboxsql.Growth { return growth[column] })
+}
+
+// Of is Open for an outbox that is described already.
+func Of(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (*Table, error) {
+	return open(ctx, conn, t.Name, t.Binding.Columns(), t.GrowthOf)
+}
+
+func open(ctx context.Context, conn *pgx.Conn, name string, columns []event.Column, growthOf func(string) outboxsql.Growth) (*Table, error) {
 	t := &Table{conn: conn, name: name, columns: columns}
 	for _, c := range columns {
-		if g := growth[c.Name]; g.Filler != outboxsql.BySequence || g.Nullable {
+		if g := growthOf(c.Name); g.Filler != outboxsql.BySequence || g.Nullable {
 			continue
 		}
 		unique, err := outboxsql.IsUnique(ctx, conn, name, []string{c.Name})
@@ -82,10 +91,8 @@ func (t *Table) sample(values string, rows int) string {
 
 // ReadRows runs a query in a transaction that cannot write. settings are the SET LOCAL statements that limit its time.
 func ReadRows(ctx context.Context, conn *pgx.Conn, settings, sql string, each func(decoder.Tuple)) error {
-	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, settings); err != nil {
-			return err
-		}
+	begin := pgx.TxOptions{BeginQuery: "BEGIN READ ONLY; " + settings} // one round trip
+	return pgx.BeginTxFunc(ctx, conn, begin, func(tx pgx.Tx) error {
 		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			each(row)
 			return nil

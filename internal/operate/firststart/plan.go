@@ -91,16 +91,9 @@ func Read(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, skips bool) (
 	return p, nil
 }
 
-// reading runs up to three statements in a read-only transaction. They time out a second before ctx ends, which would close the connection.
+// reading runs statements in a read-only transaction, each within statementTimeout.
 func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
-	limit := statementTimeout
-	if end, ok := ctx.Deadline(); ok {
-		limit = min(limit, (time.Until(end)-time.Second)/3)
-	}
-	if limit < time.Millisecond {
-		return context.DeadlineExceeded
-	}
-	return outboxsql.Reading(ctx, conn, pgsession.Within(ctx, limit, read))
+	return outboxsql.Reading(ctx, conn, pgsession.Within(ctx, statementTimeout, read))
 }
 
 // sample is the part of a table that is counted.
