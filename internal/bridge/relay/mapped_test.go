@@ -282,7 +282,7 @@ func TestExplainFindsTheOutboxOfAnID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if x, err := explain.Newest(t.Context(), src, "public.sent"); err != nil || x.ID != "urn:2" || string(x.Message.Body) != `["xx"]` {
+	if x, err := explainNewest(t, src, "public.sent"); err != nil || x.ID != "urn:2" || string(x.Message.Body) != `["xx"]` {
 		t.Errorf("the newest row: %+v, %v", x, err)
 	}
 }

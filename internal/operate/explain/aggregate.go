@@ -84,7 +84,7 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 	if _, id, _ := strings.Cut(name, "/"); id == "" {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("explain aggregate %q: not of the form type/id", name), Hint: "write it as order/1001"}
 	}
-	sql, err := connect(ctx, src)
+	sql, err := Connect(ctx, src)
 	if err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ type explaining struct {
 // It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error.
 // A row that is found nowhere is not an error. inboxes are the URLs of consumers' databases.
 func Row(ctx context.Context, src *source.Source, ref string, inboxes ...string) (*Explanation, error) {
-	sql, err := connect(ctx, src)
+	sql, err := Connect(ctx, src)
 	if err != nil {
 		return nil, err
 	}
@@ -130,17 +130,12 @@ func Row(ctx context.Context, src *source.Source, ref string, inboxes ...string)
 }
 
 // Newest returns the message that the newest row of an outbox would become, without a State. It returns nil if the outbox has no row.
-// It needs only SELECT on the table, and no NATS server.
-func Newest(ctx context.Context, src *source.Source, name string) (*Explanation, error) {
+// It needs only SELECT on the table, and no NATS server. sql must come from Connect.
+func Newest(ctx context.Context, src *source.Source, sql *pgx.Conn, name string) (*Explanation, error) {
 	o := src.Outbox(name)
 	if o == nil {
 		return nil, fmt.Errorf("read the newest row of %s: not configured as an outbox", name)
 	}
-	sql, err := connect(ctx, src)
-	if err != nil {
-		return nil, err
-	}
-	defer source.CloseSQL(ctx, sql)
 	if o.Changes != nil {
 		return newExplaining(src, sql, o).sample(ctx)
 	}
@@ -152,7 +147,8 @@ func Newest(ctx context.Context, src *source.Source, name string) (*Explanation,
 	return x.out, errorpolicy.ToExit(x.build(ctx, row))
 }
 
-func connect(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
+// Connect opens a connection to the database, and reads the time zone of the source there.
+func Connect(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
 	sql, err := src.ConnectSQL(ctx, "explain")
 	if err != nil {
 		return nil, errorpolicy.ToExit(err)

@@ -18,16 +18,18 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
 // A table that a pattern has chosen gets no message. An outbox with open questions gets neither.
 func (r *Result) Preview(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := waitlimit.WhileAnswered(ctx, readSilence)
 	defer cancel()
 
 	src, invalid := r.load()
+	previews := previewer{src: src}
 	for _, list := range [][]Found{r.Report.Outboxes, r.Report.Tables} {
 		for i := range list {
 			found := &list[i]
@@ -37,13 +39,15 @@ func (r *Result) Preview(ctx context.Context) {
 			case invalid != nil:
 				found.Problem = "the file is not valid yet: " + pgsession.OneLine(invalid).Error()
 			case found.Summary == nil:
-				found.readNewest(ctx, src)
+				found.readNewest(ctx, &previews)
 			}
 			if found.Denied {
 				r.Report.Next = r.nextIfDenied
 			}
 		}
 	}
+
+	previews.close(ctx)
 
 	if invalid == nil && len(r.Report.Outboxes) > 0 {
 		r.readPlans(ctx, src)
@@ -78,9 +82,30 @@ func (r *Result) load() (*source.Source, error) {
 	return src, nil
 }
 
+// previewer reads the newest rows of all tables on one connection, which it opens when it is needed.
+type previewer struct {
+	src *source.Source
+	sql *pgx.Conn
+}
+
+func (p *previewer) newest(ctx context.Context, table string) (_ *explain.Explanation, err error) {
+	if p.sql == nil || p.sql.IsClosed() {
+		if p.sql, err = explain.Connect(ctx, p.src); err != nil {
+			return nil, err
+		}
+	}
+	return explain.Newest(ctx, p.src, p.sql, table)
+}
+
+func (p *previewer) close(ctx context.Context) {
+	if p.sql != nil {
+		source.CloseSQL(ctx, p.sql)
+	}
+}
+
 // readNewest sets Message, Problem and Empty from the table's newest row. A row that would be parked can have both a Message and a Problem.
-func (f *Found) readNewest(ctx context.Context, src *source.Source) {
-	newest, err := explain.Newest(ctx, src, f.Table)
+func (f *Found) readNewest(ctx context.Context, previews *previewer) {
+	newest, err := previews.newest(ctx, f.Table)
 	if err != nil {
 		f.Problem = "cannot be shown: " + pgsession.OneLine(err).Error()
 		f.Denied = pgerr.Is(err, pgerr.InsufficientPrivilege)

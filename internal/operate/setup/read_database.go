@@ -16,14 +16,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// readTimeout bounds the search of a database, and the preview.
-const readTimeout = 30 * time.Second
+// readSilence is how long the search of a database and the preview wait for an answer. Each table takes further round trips.
+const readSilence = 30 * time.Second
 
-// connectTimeout is the part of readTimeout that a database gets to wake from a pause.
+// connectTimeout is the part of readSilence that a database gets to wake from a pause.
 const connectTimeout = 20 * time.Second
 
 // Database is what the search has found.
@@ -51,11 +52,7 @@ func readDatabase(ctx context.Context, o Options) (*Database, error) {
 		return nil, err
 	}
 
-	timeout := readTimeout
-	if slices.ContainsFunc(o.Tables, detect.IsPattern) {
-		timeout *= 10 // each table takes a few round trips
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := waitlimit.WhileAnswered(ctx, readSilence)
 	defer cancel()
 
 	db, err := search(ctx, o)
