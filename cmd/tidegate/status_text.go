@@ -72,6 +72,11 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	addBridge(&facts, f, listen)
 	addConsumers(&facts, readers)
 
+	if !f.Config.Polls() { // with polling, each is a finding
+		for _, lock := range f.Locks {
+			facts.Add("locked", "%s", screen.Printable(lock.Text))
+		}
+	}
 	for _, v := range st.Verified {
 		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
 	}
@@ -127,6 +132,9 @@ func addBacklog(facts *screen.Facts, f *condition.Facts) {
 	}
 	if b.Rows > 0 && b.Age > 0 {
 		text += ", the oldest for " + b.LongestWait().Span("")
+	}
+	if b.Why != "" {
+		text += ", in the outboxes that are not locked"
 	}
 	facts.Add("unpublished", "%s", text)
 	if b.MoreNotDue {

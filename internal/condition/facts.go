@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -25,7 +26,8 @@ type Facts struct {
 	Server        *slotmonitor.Server  // nil if it was not read
 	Backlog       *slotmonitor.Backlog // only with polling
 	PostgresErr   error
-	Undecodable   string // why PostgreSQL cannot decode the slot, if a trial has shown that
+	Locks         pgsession.TableLocks // on outboxes. Backlog leaves out those that cannot be read
+	Undecodable   string               // why PostgreSQL cannot decode the slot, if a trial has shown that
 	Tables        []changes.Status
 	TablesUnknown string
 	Captures      []string // what is wrong with each capture that has ended or fails

@@ -38,8 +38,13 @@ func (f *Facts) servers() (all []Finding) {
 		all = append(all, down)
 	}
 
+	for _, lock := range f.Locks {
+		if f.Config.Polls() { // a slot sends the rows of a locked table too
+			all = append(all, f.locked(lock.Table, lock.Text))
+		}
+	}
 	if pgsession.IsLockTimeout(f.PostgresErr) {
-		return append(all, f.locked())
+		return append(all, f.locked("", f.PostgresErr.Error()))
 	}
 	if f.PostgresErr != nil {
 		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
@@ -55,10 +60,10 @@ func (f *Facts) servers() (all []Finding) {
 	return all
 }
 
-// locked returns the finding for a table that cannot be read because of a lock. The lock hides the age of the backlog. So the time for
-// which the bridge has waited takes its place.
-func (f *Facts) locked() Finding {
-	found := finding(Locked, slotmonitor.Warn, "a table in PostgreSQL is locked, so its rows wait", f.PostgresErr.Error(), "")
+// locked returns the finding for a locked table, which is "" if only why names it. The lock may hide the age of the backlog. So the time
+// for which the bridge has waited takes its place.
+func (f *Facts) locked(table, why string) Finding {
+	found := finding(Locked, slotmonitor.Warn, "a table in PostgreSQL is locked, so its rows wait", why, "")
 	found.Hint = pgsession.UnlockAdvice
 	if f.Bridge == nil {
 		found.Level = slotmonitor.Critical
@@ -68,7 +73,8 @@ func (f *Facts) locked() Finding {
 	limit := f.Config.Monitor.Critical.Age
 	for _, p := range f.Bridge.Degraded {
 		name, _ := nameOf(p)
-		if name == health.ProblemLock && limit > 0 && f.Now.Sub(p.Since) >= limit {
+		isThisLock := name == health.ProblemLock && (table == "" || p.What == health.LockOn(table))
+		if isThisLock && limit > 0 && f.Now.Sub(p.Since) >= limit {
 			found.Level = slotmonitor.Critical
 		}
 	}

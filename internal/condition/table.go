@@ -11,7 +11,7 @@ type Kind string
 const (
 	NATSDown          Kind = "nats down"
 	PostgresDown      Kind = "postgres down"
-	Locked            Kind = "locked" // a lock keeps this process from reading an outbox
+	Locked            Kind = "locked" // a lock keeps an outbox from being polled, or this process from reading a table
 	CaptureFails      Kind = "capture fails"
 	GapOpen           Kind = "gap open"
 	SlotLost          Kind = "slot lost"

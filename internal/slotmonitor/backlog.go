@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // Backlog is the number and age of outbox rows that are not published. It is empty while the reader of the slot keeps up. Otherwise rows
@@ -24,7 +25,7 @@ type Backlog struct {
 	Age Number `json:"oldest_age_seconds"`
 	// Waited is the longest time for which a polled row can have waited. It is 0 unless that is less than Age, as with backdated rows.
 	Waited Number `json:"longest_wait_seconds,omitempty"`
-	// Why says why Rows is unknown.
+	// Why says why Rows is unknown. If Rows is known, it names the lock on an outbox that is left out.
 	Why string `json:"unknown,omitempty"`
 	// SlowedBy names an old transaction that slows polling down.
 	SlowedBy string `json:"slowed_by,omitempty"`
@@ -133,6 +134,7 @@ func (s *Snapshots) Confirm(lsn decoder.LSN) (all bool) {
 // backlogCounter counts the unpublished rows of outboxes.
 type backlogCounter struct {
 	outboxes  []outboxsql.Spec
+	locks     pgsession.TableLocks
 	snapshots Snapshots
 	// once means that a command looks only briefly, and so cannot measure how long a snapshot stays unconfirmed.
 	once   bool
@@ -164,7 +166,7 @@ func (b *backlogCounter) count(ctx context.Context, conn *pgx.Conn, v *View, s *
 		return &Backlog{}, nil
 	}
 
-	all, err := present.countUnproven(ctx, conn, v, s)
+	all, err := present.countUnlocked(ctx, conn, v, s)
 	if err != nil || all.Rows == 0 || !all.Rows.Known() {
 		return all, err
 	}

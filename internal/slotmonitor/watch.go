@@ -33,6 +33,8 @@ type Options struct {
 	Again    <-chan struct{}
 	Limits   Limits
 	Outboxes []outboxsql.Spec
+	// Locks are known to last. The backlog leaves out the outboxes that they keep from being read.
+	Locks pgsession.TableLocks
 	// Publication is the one through which the bridge reads the outboxes. It is checked if the slot exists.
 	Publication string
 	// Bridge returns what the bridge that reads Slot reports about itself. If Bridge or its result is nil, no bridge answers.
@@ -158,7 +160,7 @@ func newWatcher(o Options) *watcher {
 	return &watcher{
 		sql:     sql,
 		Options: o, began: time.Now(), history: map[string]*History{}, opened: map[string]time.Time{}, levels: map[string]Level{},
-		counter: backlogCounter{outboxes: o.Outboxes},
+		counter: backlogCounter{outboxes: o.Outboxes, locks: o.Locks},
 	}
 }
 

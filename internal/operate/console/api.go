@@ -32,6 +32,13 @@ const (
 	requestTimeout = time.Minute
 )
 
+// respondInTime is respond within requestTimeout.
+func respondInTime(w http.ResponseWriter, r *http.Request, answer func(*http.Request) (any, error)) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	respond(w, r.WithContext(ctx), answer)
+}
+
 // respond answers a request with JSON.
 func respond(w http.ResponseWriter, r *http.Request, answer func(*http.Request) (any, error)) {
 	if r.Method == http.MethodPost {
@@ -41,9 +48,7 @@ func respond(w http.ResponseWriter, r *http.Request, answer func(*http.Request) 
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-	defer cancel()
-	value, err := answer(r.WithContext(ctx))
+	value, err := answer(r)
 	code := http.StatusOK
 	if err != nil {
 		code = statusOf(err)
@@ -308,10 +313,15 @@ func (s *Server) resolve(r *http.Request) (any, error) {
 	return map[string]any{"answered": outcome.Answered, "done": done, "refused": outcome.Refused}, nil
 }
 
-// checks runs the checks of tidegate doctor.
-func (s *Server) checks(r *http.Request) (any, error) {
-	findings, err := doctor.Run(r.Context(), s.config, doctor.Options{})
-	return map[string]any{"findings": findings}, err
+// checks runs the checks of tidegate doctor. They limit their own waits, and with many outboxes they take longer than other requests may.
+func (s *Server) checks(w http.ResponseWriter, r *http.Request) {
+	respond(w, r, func(r *http.Request) (any, error) {
+		connection := http.NewResponseController(w)
+		_ = connection.SetWriteDeadline(time.Time{}) // it fails only if the client has gone
+		findings, err := doctor.Run(r.Context(), s.config, doctor.Options{})
+		_ = connection.SetWriteDeadline(time.Now().Add(writeTimeout))
+		return map[string]any{"findings": findings}, err
+	})
 }
 
 // area returns the subject filters that follow an area. Without the name of an outbox, it takes the first of kind feature.

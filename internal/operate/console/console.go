@@ -130,10 +130,10 @@ func (s *Server) routes() http.Handler {
 		"GET /api/parked":      s.parked,
 		"GET /api/parked/{id}": s.parkedRow,
 		"POST /api/parked":     s.resolve,
-		"POST /api/checks":     s.checks,
 		"POST /api/area":       s.area,
 	} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { respond(w, r, answer) })
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { respondInTime(w, r, answer) })
 	}
+	mux.HandleFunc("POST /api/checks", s.checks)
 	return mux
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/condition"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -51,7 +52,7 @@ func (s *Server) sampleIdle(ctx context.Context) {
 	if s.pages.anyOpen() {
 		return
 	}
-	reading, cancel := context.WithTimeout(ctx, statusTimeout)
+	reading, cancel := waitlimit.WhileAnswered(ctx, statusSilence)
 	defer cancel()
 	f, _, _ := s.readSource(reading)
 	s.pages.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -102,12 +103,12 @@ type backlogJSON struct {
 	MoreNotDue bool `json:"more_not_due,omitempty"`
 }
 
-// statusTimeout is how long it may take to read the status of all parts.
-const statusTimeout = 8 * time.Second
+// statusSilence is how long the reading of the status waits for an answer. With many outboxes, all of it takes longer.
+const statusSilence = 8 * time.Second
 
 // status reads the state of all parts.
 func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := waitlimit.WhileAnswered(ctx, statusSilence)
 	defer cancel()
 	var (
 		f, nats condition.Facts

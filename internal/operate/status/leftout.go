@@ -2,19 +2,19 @@ package status
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"time"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
-
-const leftOutTimeout = 3 * time.Second
 
 // LeftOut counts the newest rows of an outbox that its filter does not select.
 type LeftOut struct {
@@ -44,30 +44,38 @@ func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 		return
 	}
 
+	src.Outboxes = slices.DeleteFunc(src.Outboxes, func(o *source.Outbox) bool { return len(o.Table.Only) == 0 })
+	if len(src.Outboxes) == 0 {
+		return
+	}
+
+	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
+	defer cancel()
+	var described source.Described
+	db, unread := src.ConnectSQL(ctx, "status")
+	if unread == nil {
+		defer source.CloseSQL(ctx, db)
+		described, unread = src.Describe(ctx, db)
+	}
+
 	for _, o := range src.Outboxes {
-		if len(o.Table.Only) == 0 {
-			continue
+		found, err := LeftOut{Table: o.Table.Name}, unread
+		if err == nil {
+			found.LeftOut, err = s.readLeftOut(ctx, db, described, o)
 		}
-		count, err := readLeftOut(ctx, src, o)
 		if err != nil {
 			s.LeftOut = append(s.LeftOut, LeftOut{Table: o.Table.Name, Unknown: err.Error()})
-		} else if count.Rows > 0 {
-			s.LeftOut = append(s.LeftOut, LeftOut{Table: o.Table.Name, LeftOut: count})
+		} else if found.Rows > 0 {
+			s.LeftOut = append(s.LeftOut, found)
 		}
 	}
 }
 
-func readLeftOut(ctx context.Context, src *source.Source, o *source.Outbox) (count outboxsql.LeftOut, err error) {
-	ctx, cancel := context.WithTimeout(ctx, leftOutTimeout)
-	defer cancel()
-
-	db, err := src.ConnectSQL(ctx, "status")
-	if err != nil {
-		return count, err
+func (s *Summary) readLeftOut(ctx context.Context, db *pgx.Conn, described source.Described, o *source.Outbox) (count outboxsql.LeftOut, err error) {
+	if lock, locked := s.Facts.Locks.OnReads(o.Table.Name); locked {
+		return count, errors.New(lock.Text)
 	}
-	defer source.CloseSQL(ctx, db)
-
-	t, err := outboxsql.Open(ctx, db, o.Spec())
+	t, err := described.Open(o)
 	if err != nil {
 		return count, err
 	}

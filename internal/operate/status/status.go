@@ -8,13 +8,16 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -34,6 +37,9 @@ type Status struct {
 	TablesUnknown string           `json:"tables_unknown,omitempty"`
 }
 
+// silenceLimit is how long a part of the status waits for an answer. The part may take longer, because it asks about each outbox.
+const silenceLimit = 3 * time.Second
+
 // BetweenReads is the time between the two measurements that a single report needs to compute growth.
 const BetweenReads = time.Second
 
@@ -41,7 +47,7 @@ const BetweenReads = time.Second
 // It never fails: what cannot be read is noted in the result.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
-	st.addCaptures(ctx, cfg)
+	st.addObstacles(ctx, cfg)
 
 	answer := st.askBridge(ctx, cfg, listen)
 	st.BridgeUnknown = st.Facts.BridgeUnknown
@@ -103,6 +109,7 @@ func recentSlot(answer *bridgestatus.Status, interval time.Duration) *slotmonito
 func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
 	o := bridgestatus.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
+	o.Locks = st.Facts.Locks
 	o.SeenServer = func(server *slotmonitor.Server) { st.Server = server }
 
 	reports, err := slotmonitor.Once(ctx, o, BetweenReads)
@@ -175,15 +182,15 @@ type Polled struct {
 	Summary
 	Bridge         *slotmonitor.Bridge  `json:"bridge"` // null if no bridge answers
 	BridgeUnknown  string               `json:"bridge_unknown,omitempty"`
-	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read
+	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read. It leaves out those that are locked
 	BacklogUnknown string               `json:"backlog_unknown,omitempty"`
-	Err            error                `json:"-"` // the error behind BacklogUnknown
+	Err            error                `json:"-"` // the error behind BacklogUnknown, unless that names only locks
 }
 
 // ReadPolled returns the status of a source without a slot.
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
 	st := &Polled{}
-	st.addCaptures(ctx, src.Config)
+	st.addObstacles(ctx, src.Config)
 
 	var reported *slotmonitor.Backlog
 	answer := st.askBridge(ctx, src.Config, listen)
@@ -210,9 +217,16 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 // readBacklog reads the backlog from PostgreSQL. What that leaves open is taken from the one that a bridge has reported, if any,
 // because the bridge has watched for longer.
 func (p *Polled) readBacklog(ctx context.Context, src *source.Source, reported *slotmonitor.Backlog) {
-	backlog, err := polled.Unpublished(ctx, src)
+	backlog, counted, err := p.countUnlocked(ctx, src)
+	if pgsession.IsLockTimeout(err) { // the lock is newer than Facts.Locks
+		p.readLocksAgain(ctx, src)
+		backlog, counted, err = p.countUnlocked(ctx, src)
+	}
 	if err != nil {
 		p.BacklogUnknown, p.Err = err.Error(), err
+		return
+	}
+	if !counted {
 		return
 	}
 
@@ -229,6 +243,39 @@ func (p *Polled) readBacklog(ctx context.Context, src *source.Source, reported *
 		}
 	}
 	p.Backlog = &backlog
+}
+
+// countUnlocked counts the rows of the outboxes that can be read, and names the others in BacklogUnknown. counted is false if all are locked.
+func (p *Polled) countUnlocked(ctx context.Context, src *source.Source) (backlog slotmonitor.Backlog, counted bool, err error) {
+	var locks []string
+	unlocked := *src
+	unlocked.Outboxes = nil
+	for _, o := range src.Outboxes {
+		if lock, locked := p.Facts.Locks.OnReads(o.Table.Name); locked {
+			locks = append(locks, lock.Text)
+		} else {
+			unlocked.Outboxes = append(unlocked.Outboxes, o)
+		}
+	}
+
+	p.BacklogUnknown = strings.Join(locks, "; ")
+	if len(unlocked.Outboxes) == 0 {
+		return backlog, false, nil
+	}
+	backlog, err = polled.Unpublished(ctx, &unlocked)
+	if len(locks) > 0 {
+		backlog.Why = cmp.Or(backlog.Why, locks[0])
+	}
+	return backlog, true, err
+}
+
+func (p *Polled) readLocksAgain(ctx context.Context, src *source.Source) {
+	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
+	defer cancel()
+	if db, err := src.ConnectSQL(ctx, "status"); err == nil { // the next count reports the error
+		defer source.CloseSQL(ctx, db)
+		p.readLocks(ctx, db, src.Config)
+	}
 }
 
 // readServer returns what retains WAL on the server of a polled source, or nil if the server does not show that.

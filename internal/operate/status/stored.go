@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -19,12 +20,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-const storedTimeout = 3 * time.Second
-
 // readStored calls read with a connection to NATS, to learn what no bridge has reported.
-// The connection is closed when read returns, and storedTimeout covers both. What read returns is passed on even with an error.
+// The connection is closed when read returns, and silenceLimit applies to both. What read returns is passed on even with an error.
 func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
+	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
 	defer cancel()
 
 	own := *cfg
@@ -39,6 +38,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 		return none, err
 	}
 	defer conn.Close()
+	source.CountAnswers(ctx, conn)
 	return read(ctx, src, conn)
 }
 

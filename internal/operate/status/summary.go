@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -21,6 +22,8 @@ type Summary struct {
 	Uncounted []string `json:"uncounted,omitempty"`
 	// LeftOut lists the outboxes whose filter leaves rows out. It does not affect Level.
 	LeftOut []LeftOut `json:"left_out,omitempty"`
+	// Locks lists the lasting locks on outboxes. They affect Level only with polling.
+	Locks pgsession.TableLocks `json:"locks,omitempty"`
 	// Verified is the evidence of continuous verification. Its absence is no finding.
 	Verified []records.Verification `json:"verified,omitempty"`
 	// Consumers is what an active bridge last saw of them. It does not affect Level.
@@ -42,6 +45,7 @@ func (s *Summary) summarize() {
 	s.Facts.Limits = bridgestatus.MonitorOptions(s.Facts.Config, nil).Limits
 	s.Facts.Server = s.Server
 	s.Unsent = s.Facts.Unsent
+	s.Locks = s.Facts.Locks
 	s.ParkedUnknown = s.Facts.ParkedUnknown
 
 	levels := slotmonitor.Levels()

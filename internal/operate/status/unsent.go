@@ -5,12 +5,13 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// countUnsent counts the rows that nothing will publish, when no bridge has reported them. It adds what it can read within storedTimeout.
+// countUnsent counts the rows that nothing will publish, when no bridge has reported them. It adds what it can read.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 	var err error
 	s.Facts.Unsent, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
@@ -20,7 +21,13 @@ func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 		}
 		defer source.CloseSQL(ctx, sql)
 
-		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3} // one slow statement leaves time for the others
+		if len(s.Facts.Locks) > 0 { // they have been waited for already
+			if err := pgsession.Set(ctx, sql.PgConn(), pgsession.Setting{Name: "lock_timeout", Value: "20ms"}); err != nil {
+				return nil, err
+			}
+		}
+
+		counter := unsent.Counter{Source: src, Timeout: silenceLimit / 3} // a slow statement ends before it counts as silence
 		found, err := counter.Count(ctx, sql, conn)
 		s.Skipped = counter.Skipped
 		s.Uncounted = counter.Uncounted

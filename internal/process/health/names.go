@@ -39,3 +39,6 @@ const (
 	ProblemActive     = "active" // a standby sees no progress of the active bridge
 	ProblemShared     = "shared" // a standby has a fault that the active bridge has too
 )
+
+// LockOn returns the name of ProblemLock for one table.
+func LockOn(table string) string { return ProblemLock + " on " + table }
