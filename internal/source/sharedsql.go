@@ -6,13 +6,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// BorrowSQL returns a connection that has answered lately: the shared one, or that of an idle poller, or else a new one that is named after purpose.
+// BorrowSQL returns a connection that has just answered: the shared one if there is one, and otherwise a new one that is named after purpose.
 // The caller passes it to ReturnSQL. If the shared connection does not answer, it is closed and replaced, once.
 func (s *Source) BorrowSQL(ctx context.Context, purpose string) (*pgx.Conn, error) {
-	if sql := s.Loans.Borrow(); sql != nil {
-		return sql, nil
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	if s.Shared == nil {
@@ -31,7 +27,6 @@ func (s *Source) BorrowSQL(ctx context.Context, purpose string) (*pgx.Conn, erro
 func (s *Source) ReturnSQL(ctx context.Context, sql *pgx.Conn) {
 	switch {
 	case sql == nil:
-	case s.Loans.Return(ctx, sql):
 	case s.Shared == nil:
 		CloseSQL(ctx, sql)
 	default:

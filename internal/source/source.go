@@ -33,8 +33,6 @@ import (
 type Source struct {
 	// Shared is the connection of the recurring checks. It is nil except in a running bridge with a slot.
 	Shared *pgsession.Shared
-	// Loans leads those checks to the connections of idle pollers. It is nil except in a running bridge that polls.
-	Loans pgsession.Loans
 	// OnlyReads lets ConnectSQL accept a standby. A command sets it if nothing is changed because of what it reads.
 	OnlyReads bool
 

@@ -22,10 +22,10 @@ func endsEarly(err error) bool {
 }
 
 // allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches. A change replaces the publisher.
-func (p *Poller) allowAtomic(allowed bool) {
-	if p.single == allowed {
-		p.single = !allowed
-		p.resetPublisher()
+func (w *worker) allowAtomic(allowed bool) {
+	if w.single == allowed {
+		w.single = !allowed
+		w.resetPublisher()
 	}
 }
 

@@ -11,22 +11,22 @@ import (
 )
 
 // showBacklog updates the number of unpublished rows and the age of the oldest, every monitor.interval.
-func (p *Poller) showBacklog(ctx context.Context) error {
-	if time.Since(p.countedAt) < p.res.Config.Monitor.Interval {
+func (c *chores) showBacklog(ctx context.Context) error {
+	if time.Since(c.countedAt) < c.res.Config.Monitor.Interval {
 		return nil
 	}
-	p.countedAt = time.Now()
+	c.countedAt = time.Now()
 
 	// A count that waited for a locked outbox would stop the others, and leave its last numbers standing.
-	if err := p.setPolling(ctx, true); err != nil {
+	if err := c.setPolling(ctx, true); err != nil {
 		return err
 	}
-	all, err := p.counter.Count(ctx, p.sql, p.countedTables())
+	all, err := c.counter.Count(ctx, c.sql, c.countedTables())
 	if err == nil {
-		p.res.Metrics.Slot.ShowBacklog(all)
+		c.res.Metrics.Slot.ShowBacklog(all)
 		return nil
 	}
-	p.res.Metrics.Slot.ShowUncounted(err)
+	c.res.Metrics.Slot.ShowUncounted(err)
 	if pgsession.IsLockTimeout(err) { // the next batch reports the lock
 		return nil
 	}
@@ -34,20 +34,20 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 }
 
 // countedTables returns the tables with the statements that the batches use now.
-func (p *Poller) countedTables() (all []polled.Table) {
-	for _, t := range p.tables {
-		all = append(all, polled.Table{Name: t.Table.Name, Described: t.described, SQL: t.sql, FindsPending: t.findsPending, Behind: p.timeBehind(t)})
+func (c *chores) countedTables() (all []polled.Table) {
+	for _, t := range c.tables {
+		all = append(all, polled.Table{Name: t.Table.Name, Described: t.described, SQL: t.sql, FindsPending: t.findsPending, Behind: c.timeBehind(t)})
 	}
 	return all
 }
 
 // timeBehind returns for how many seconds rows of the table have been left unpublished.
-func (p *Poller) timeBehind(t *table) slotmonitor.Number {
+func (c *chores) timeBehind(t *table) slotmonitor.Number {
 	var longest time.Duration
 	if since := t.behindSince.Load(); since != nil {
 		longest = time.Since(*since)
 	}
-	for _, r := range p.parked.rows {
+	for _, r := range c.parked.rows {
 		if r.Table == t.Table.Name && r.State == parking.Parked {
 			longest = max(longest, time.Since(r.ParkedAt))
 		}

@@ -151,22 +151,22 @@ func ownerOf(in *inflight.Row) *row {
 // Everything happens in one transaction: partitions are locked, their unpublished rows are read, published, and marked or deleted. The
 // commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
 // messages cannot show them later. The others are published by a later batch, unless the stream has them.
-func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit *timeLimit) (n int, again bool, err error) {
+func (w *worker) publishBatch(ctx context.Context, t *table, due []int32, limit *timeLimit) (n int, again bool, err error) {
 	// 1. Lock partitions that have work, and read their rows.
 	most := min(batchPartitions, t.limit)
 	claim := outboxsql.ClaimFirst(t.Table.Name, due, most)
 	if t.sql.Whole {
 		claim = outboxsql.ClaimAll(t.Table.Name)
 	}
-	parts, locked, err := p.takeLocks(ctx, t, t.beginBatch(), claim)
+	parts, locked, err := w.takeLocks(ctx, t, t.beginBatch(), claim)
 	if !locked {
 		return 0, false, inPostgres(ctx, err)
 	}
-	if intact, err := p.checkMarks(ctx, t); !intact {
+	if intact, err := w.checkMarks(ctx, t); !intact {
 		return 0, false, inPostgres(ctx, err)
 	}
 	if len(parts) > 0 {
-		recorded, err := p.getMapping(ctx, t)
+		recorded, err := w.getMapping(ctx, t)
 		if err != nil {
 			return 0, false, err
 		}
@@ -176,19 +176,19 @@ func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit 
 	}
 	// Read which rows are parked only now: a poller that had the partitions locked until now may have parked some.
 	var released bool
-	if len(parts) > 0 || p.parked.isDue() {
-		if released, err = p.readParked(ctx); err != nil {
+	if len(parts) > 0 || w.parked.isDue() {
+		if released, err = w.readParked(ctx); err != nil {
 			return 0, false, err
 		}
 	}
 	b := &batch{table: t, timeLimit: limit, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
-	defer func() { p.free(b.rows) }()
+	defer func() { w.free(b.rows) }()
 	if len(parts) > 0 && t.agreed {
-		p.shareRecords(t, parts)
-		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
+		w.shareRecords(t, parts)
+		if err := w.fill(ctx, b, parts, w.parked.blocked(t)); err != nil {
 			return 0, false, inPostgres(ctx, err)
 		}
-		safe, err := p.checkForeignRows(ctx, t, b.rows)
+		safe, err := w.checkForeignRows(ctx, t, b.rows)
 		if !safe {
 			return 0, false, inPostgres(ctx, err)
 		}
@@ -196,12 +196,12 @@ func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit 
 	// 2. Publish them, and wait for all acknowledgements.
 	var failed error
 	if len(b.rows) > 0 {
-		p.lull.end(time.Now(), len(b.rows))
-		p.recordMarking(ctx, t)
-		failed = p.publish(ctx, b)
+		w.lull.end(time.Now(), len(b.rows))
+		w.recordMarking(ctx, t)
+		failed = w.publish(ctx, b)
 	}
 	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the stream record knows the range
-		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
+		if ranged := w.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
 			failed = ranged
 		}
 	}
@@ -225,21 +225,21 @@ func (p *Poller) publishBatch(ctx context.Context, t *table, due []int32, limit 
 		t.refusedAt = time.Now()
 	case result.streamFull || result.timeIsUp || failed == nil:
 		// Every message was answered, so it is known which rows are not stored.
-		failed = p.narrowRecords(ctx, b)
+		failed = w.narrowRecords(ctx, b)
 	}
-	p.shareRecords(t, parts)
+	w.shareRecords(t, parts)
 	if len(parts) > 0 && t.agreed {
 		b.noteProgress()
 	}
 	// 3. Mark the rows that are stored, also after a failure.
-	result.finished, err = p.commit(ctx, b)
+	result.finished, err = w.commit(ctx, b)
 	if failed != nil {
 		return 0, false, failed
 	}
 	if err != nil {
 		return 0, false, err
 	}
-	p.full.record(t, result.finished, result.streamFull)
+	w.full.record(t, result.finished, result.streamFull)
 	if result.streamFull {
 		// The next batch reads little more than the stream has taken.
 		t.limit = min(t.limit, 2*max(result.finished, batchPartitions))
@@ -259,12 +259,12 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // commit marks or deletes the finished rows, ends the transaction, and returns their number. With errUpdated it has still committed the marks of
 // the unchanged rows. After any other error the transaction may be open, and the session must end. The number is valid only without an error.
-func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
+func (w *worker) commit(ctx context.Context, b *batch) (int, error) {
 	longer, cancel := withGrace(ctx)
 	defer cancel()
-	n, err := p.finish(longer, b)
+	n, err := w.finish(longer, b)
 	if err == nil || errors.Is(err, errUpdated) {
-		if _, failed := p.sql.Exec(longer, "commit"); failed != nil {
+		if _, failed := w.sql.Exec(longer, "commit"); failed != nil {
 			err = failed
 		}
 	}
@@ -276,16 +276,16 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 
 // fill reads the due rows of the locked partitions into b, until b.limit or the memory budget is reached. It then sets the limit of the table's
 // next batch. The caller frees b.rows, also after an error.
-func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
+func (w *worker) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
 	if b.sql.ByID { // a batch record must have room for all ids
-		b.limit = min(b.limit, max(len(parts), p.res.Conn.MaxPayload()/100))
+		b.limit = min(b.limit, max(len(parts), w.res.Conn.MaxPayload()/100))
 	}
 	b.rows = make([]*row, 0, b.lastRows)
 	b.items = make([]inflight.Item, 0, b.lastRows)
 
 	released := map[int64]uint64{} // by aggregate
 	take := func(r *row) bool {
-		if entry := p.parked.find(r); entry != nil {
+		if entry := w.parked.find(r); entry != nil {
 			if entry.Late == event.LateRepair {
 				r.Event.Late = entry.Late
 			}
@@ -295,7 +295,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		}
 		r.digest = b.digestOf(r)
 		r.Pub.Size = r.Memory()
-		p.budget.Add(r.Pub.Size)
+		w.budget.Add(r.Pub.Size)
 		b.rows = append(b.rows, r)
 		b.items = append(b.items, inflight.Item{Row: r.Row})
 		read := b.read[r.part]
@@ -304,27 +304,27 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 			b.read[r.part] = read
 		}
 		read.add(r)
-		return !p.budget.Full()
+		return !w.budget.Full()
 	}
 
 	if b.sql.Paged {
-		b.more, err = p.readPaged(ctx, b.table, blocked, take)
+		b.more, err = w.readPaged(ctx, b.table, blocked, take)
 	} else {
-		err = p.readRows(ctx, b.table, parts, blocked, b.limit, take)
+		err = w.readRows(ctx, b.table, parts, blocked, b.limit, take)
 	}
 	if err != nil {
 		return err
 	}
 
 	b.lastRows = len(b.rows)
-	memoryFull := p.budget.Full()
+	memoryFull := w.budget.Full()
 	b.noteUnread(len(parts), memoryFull)
-	b.limit = min(2*b.limit, p.res.Config.Poll.Batch)
+	b.limit = min(2*b.limit, w.res.Config.Poll.Batch)
 	if memoryFull && len(b.rows) > 0 {
 		// The rows are large. The next batch reads no more of them than the memory has held.
 		b.limit = len(b.rows)
 	}
-	p.budget.AddInLoop(b.items)
+	w.budget.AddInLoop(b.items)
 	return nil
 }
 
@@ -340,21 +340,21 @@ func (b *batch) noteUnread(partitions int, memoryFull bool) {
 
 // publish publishes the rows of a batch, and parks those that cannot be published. It marks nothing: it sets row.finished, which holds after an
 // error too, unless that is a loss.
-func (p *Poller) publish(ctx context.Context, b *batch) error {
-	stream := p.streams.byName[b.StreamName]
+func (w *worker) publish(ctx context.Context, b *batch) error {
+	stream := w.streams.byName[b.StreamName]
 	if err := stream.check(ctx, b.Stream, false); err != nil {
 		return err
 	}
-	if err := p.findStored(ctx, b); err != nil {
+	if err := w.findStored(ctx, b); err != nil {
 		return err
 	}
-	p.batch = b
-	defer func() { p.batch = nil }()
-	sendErr := p.whileLocked(ctx, b.Stream, prepareFinish, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	w.batch = b
+	defer func() { w.batch = nil }()
+	sendErr := w.whileLocked(ctx, b.Stream, prepareFinish, func(ctx context.Context) error { return w.sendRows(ctx, b) })
 	// The stored rows are marked even after a failure, so their entries must be released in any case.
-	releaseErr := p.release(ctx, b)
+	releaseErr := w.release(ctx, b)
 	if sendErr != nil && !endsEarly(sendErr) {
-		return p.lossOr(ctx, b, sendErr)
+		return w.lossOr(ctx, b, sendErr)
 	}
 	if b.tail != nil && b.tail.Count > 0 {
 		stream.acknowledged(b.tail.Mark())
@@ -371,13 +371,13 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 
 // lossOr returns the error of a failed batch, unless a brief check finds that its stream has lost messages. The acknowledged
 // rows are about to be marked, and the next session knows only the newest of their messages.
-func (p *Poller) lossOr(ctx context.Context, b *batch, failed error) error {
-	if publish.IsLoss(failed) || p.res.Link.State().Drops != p.drops {
+func (w *worker) lossOr(ctx context.Context, b *batch, failed error) error {
+	if publish.IsLoss(failed) || w.res.Link.State().Drops != w.drops {
 		return failed
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
-	if err := p.streams.byName[b.StreamName].check(ctx, b.Stream, false); publish.IsLoss(err) {
+	if err := w.streams.byName[b.StreamName].check(ctx, b.Stream, false); publish.IsLoss(err) {
 		return err
 	}
 	return failed
@@ -385,14 +385,14 @@ func (p *Poller) lossOr(ctx context.Context, b *batch, failed error) error {
 
 // release records which parked rows are stored. If that fails, they stay unpublished with the later rows of their aggregates, and
 // the next batch finds them in the stream.
-func (p *Poller) release(ctx context.Context, b *batch) error {
+func (w *worker) release(ctx context.Context, b *batch) error {
 	isReleased := func(r *row) bool { return r.finished && r.parked != nil && r.parked.State != parking.Discarded }
 	if !slices.ContainsFunc(b.rows, isReleased) {
 		return nil
 	}
 	ctx, cancel := withGrace(ctx)
 	defer cancel()
-	err := p.whileLocked(ctx, b.Stream, ping, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
+	err := w.whileLocked(ctx, b.Stream, ping, func(ctx context.Context) error { return w.recordReleased(ctx, b) })
 	if err == nil {
 		return nil
 	}
@@ -404,77 +404,77 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 }
 
 // sendRows sends the rows of a batch, as many at a time as the memory allows.
-func (p *Poller) sendRows(ctx context.Context, b *batch) error {
-	clear(p.waiting)
+func (w *worker) sendRows(ctx context.Context, b *batch) error {
+	clear(w.waiting)
 	began := time.Now()
-	p.sendUntil = began.Add(sendTime)
-	defer func() { p.sendUntil = time.Time{} }()
+	w.sendUntil = began.Add(sendTime)
+	defer func() { w.sendUntil = time.Time{} }()
 	for begin := 0; begin < len(b.rows); {
-		n, err := p.prepare(ctx, b, begin)
+		n, err := w.prepare(ctx, b, begin)
 		if err != nil {
 			return err
 		}
-		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {
+		if err := w.enqueue(ctx, b, begin, begin+n); err != nil {
 			return err
 		}
 		begin += n
 
 		timeIsUp := time.Since(began) > sendTime && begin < len(b.rows)
-		if p.budget.Full() || timeIsUp {
-			if err := p.send(ctx); err != nil {
+		if w.budget.Full() || timeIsUp {
+			if err := w.send(ctx); err != nil {
 				return err
 			}
-			p.free(b.rows[:begin])
+			w.free(b.rows[:begin])
 			clear(b.items[:begin])
 		}
 		if timeIsUp {
 			return errTimeIsUp
 		}
 	}
-	return p.send(ctx)
+	return w.send(ctx)
 }
 
 // prepare makes the messages of some rows from an index on, and returns their number. The time of their look-up is not taken from the time to
 // send them, so that a batch makes progress however slow PostGIS is.
-func (p *Poller) prepare(ctx context.Context, b *batch, from int) (int, error) {
+func (w *worker) prepare(ctx context.Context, b *batch, from int) (int, error) {
 	began := time.Now()
 	n, _ := instance.ChunkSize(b.items[from:])
-	n, err := p.preparer.Prepare(ctx, b.items[from:from+n])
+	n, err := w.preparer.Prepare(ctx, b.items[from:from+n])
 	if took := time.Since(began); err == nil && took > pingEvery {
-		p.sendUntil = p.sendUntil.Add(took)
-		p.res.Health.Beat()
-		err = b.timeLimit.extend(ctx, p.confirmLocks)
+		w.sendUntil = w.sendUntil.Add(took)
+		w.res.Health.Beat()
+		err = b.timeLimit.extend(ctx, w.confirmLocks)
 	}
 	return n, err
 }
 
 // enqueue passes prepared rows of a batch to the publisher, and parks those that cannot be published. It does not wait for answers: send does. Rows
 // that are stored already or discarded are finished at once, even if their aggregate waits, because they send nothing.
-func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
-	p.skipStored(b, b.rows[from:to])
+func (w *worker) enqueue(ctx context.Context, b *batch, from, to int) error {
+	w.skipStored(b, b.rows[from:to])
 	if ctx.Err() != nil {
 		return errorpolicy.FromNATS(context.Cause(ctx))
 	}
 
 	now := time.Now()
 	for _, r := range b.rows[from:to] {
-		r.parked = p.parked.find(r)
+		r.parked = w.parked.find(r)
 		r.Pub.Begun = r.Pub.First != nil && r.hasLeft()
 		switch {
 		case r.Pub.Done:
 			r.finished = true
 		case r.parked != nil && r.parked.State == parking.Discarded:
-			p.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
+			w.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
 			r.finished = true
-		case p.waiting[r.aggregate]:
+		case w.waiting[r.aggregate]:
 			// An earlier row of its aggregate stays unpublished, and this one must not overtake it.
 		case r.Unpublishable != nil:
-			p.waiting[r.aggregate] = true
-			p.park(r, now)
+			w.waiting[r.aggregate] = true
+			w.park(r, now)
 		case b.holdUnkept(r, now):
-			p.waiting[r.aggregate] = true
+			w.waiting[r.aggregate] = true
 		default:
-			p.publisher.Add(&r.Pub, now)
+			w.publisher.Add(&r.Pub, now)
 		}
 	}
 	return nil
@@ -493,14 +493,14 @@ func (b *batch) holdBack(isHeld func(*row) bool) {
 
 // free releases the memory of rows. The publisher must be idle. It sets row.Row to nil, and skips rows that are freed already. The other fields
 // stay valid for marking.
-func (p *Poller) free(rows []*row) {
+func (w *worker) free(rows []*row) {
 	for _, r := range rows {
 		if r.Row == nil {
 			continue
 		}
-		p.budget.Finish(r.Pub.Size)
+		w.budget.Finish(r.Pub.Size)
 		r.begun = r.Pub.Begun
-		p.res.Pool.Put(r.Row)
+		w.res.Pool.Put(r.Row)
 		r.Row = nil
 	}
 }

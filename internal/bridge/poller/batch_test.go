@@ -21,7 +21,7 @@ import (
 )
 
 // batchOf returns a batch that has read rows of a work queue, and a poller that has no connections.
-func batchOf(rows ...*row) (*Poller, *batch) {
+func batchOf(rows ...*row) (*worker, *batch) {
 	outbox := &source.Outbox{Table: &event.Table{Name: "public.outbox"}, StreamName: "S", Stream: &publish.Stream{Name: "S", Retention: jetstream.WorkQueuePolicy}}
 	b := &batch{table: &table{Outbox: outbox, sql: &outboxsql.Polling{}}, rows: rows, read: map[int32]*unpublished{}}
 	for _, r := range rows {
@@ -31,7 +31,7 @@ func batchOf(rows ...*row) (*Poller, *batch) {
 		}
 		b.read[r.part].add(r)
 	}
-	return &Poller{res: &instance.Resources{Config: &config.Config{}}, budget: inflight.NewBudget(1 << 20)}, b
+	return &worker{session: &session{}, res: &instance.Resources{Config: &config.Config{}}, budget: inflight.NewBudget(1 << 20)}, b
 }
 
 func TestAPartitionThatHasUsedItsShareMayHaveMoreRows(t *testing.T) {

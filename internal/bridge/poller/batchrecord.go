@@ -146,7 +146,7 @@ func (r *batchRecord) cover(after uint64, rows *unpublished) {
 // overlaps reports whether any row of n's batch is still unpublished. It searches the rows that were just read, and queries the
 // table if the row could lie beyond them. A collision of the four-byte hashes gives a wrong true, which only costs a read of the stream. If n
 // lists no ids, the result is false.
-func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
+func (w *worker) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
 	}
@@ -159,8 +159,8 @@ func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	for id := range had {
 		ids = append(ids, int64(id))
 	}
-	err = p.withSQL(ctx, func() error {
-		return p.query(ctx, t, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+	err = w.withSQL(ctx, func() error {
+		return w.query(ctx, t, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
 	})
 	return found, err
 }
@@ -174,8 +174,8 @@ func ranksOf(ids []byte) map[uint32]int {
 	return ranks
 }
 
-func (p *Poller) recordKey(t *table, part int32) string {
-	return parking.PollKey(p.res.Config.Source.Name, t.Table.Name, int(part))
+func (w *worker) recordKey(t *table, part int32) string {
+	return parking.PollKey(w.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
 // batchKey describes the batch record under a key. Without a record, the rows of an interrupted batch would be sent again. So the step
@@ -197,12 +197,12 @@ func readKey[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Rec
 	return record.Decode(m)
 }
 
-func (p *Poller) getRecord(ctx context.Context, t *table, key string) (n savedRecord, err error) {
-	n.batchRecord, n.Version, err = readKey(ctx, p.res.Conn, batchKey(key, t.Outbox))
+func (w *worker) getRecord(ctx context.Context, t *table, key string) (n savedRecord, err error) {
+	n.batchRecord, n.Version, err = readKey(ctx, w.res.Conn, batchKey(key, t.Outbox))
 	return n, err
 }
 
-// retryIfChanged classifies the error of writing a batch record that this poller has just read or written under the partition's
+// retryIfChanged classifies the error of writing a batch record that this worker has just read or written under the partition's
 // lock. A revision conflict becomes errRecordGone.
 func retryIfChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
@@ -213,17 +213,17 @@ func retryIfChanged(err error) error {
 
 // putRecord writes a batch record if its key is still at a version, and returns the new one. It leaves out lists of ids that
 // would make the record too large for a NATS message.
-func (p *Poller) putRecord(ctx context.Context, t *table, key string, n batchRecord, over kvrecord.Version) (kvrecord.Version, error) {
-	if len(n.IDs)+len(n.Seen) > p.res.Conn.MaxPayload()/3 {
+func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRecord, over kvrecord.Version) (kvrecord.Version, error) {
+	if len(n.IDs)+len(n.Seen) > w.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
 	}
-	if len(n.IDs) > p.res.Conn.MaxPayload()/3 {
+	if len(n.IDs) > w.res.Conn.MaxPayload()/3 {
 		n.IDs = nil
 	}
-	if i := n.Interrupted; i != nil && len(n.Open) > p.res.Conn.MaxPayload()/4 { // then any row may be one of them
+	if i := n.Interrupted; i != nil && len(n.Open) > w.res.Conn.MaxPayload()/4 { // then any row may be one of them
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
-	return batchKey(key, t.Outbox).Write(ctx, p.res.Conn, n, over)
+	return batchKey(key, t.Outbox).Write(ctx, w.res.Conn, n, over)
 }
 
 // withMessages returns a partition's rows that have a message in the stream. A departure counts too. full is always set, so that a record of
@@ -241,7 +241,7 @@ func (b *batch) withMessages(part int32) *unpublished {
 // narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
 // or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream. Call it only if
 // every message was answered.
-func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
+func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
 	}
@@ -250,8 +250,8 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 		if len(stored.ids) == len(read.ids) {
 			continue
 		}
-		key := p.recordKey(b.table, part)
-		saved := p.batchRecords[key]
+		key := w.recordKey(b.table, part)
+		saved := w.batchRecords[key]
 		if len(stored.ids) == 0 {
 			saved.coverPreviousBatch()
 		} else {
@@ -261,10 +261,10 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 			}
 		}
 		var err error
-		if saved.Version, err = p.putRecord(ctx, b.table, key, saved.batchRecord, saved.Version); err != nil {
+		if saved.Version, err = w.putRecord(ctx, b.table, key, saved.batchRecord, saved.Version); err != nil {
 			return retryIfChanged(err)
 		}
-		p.batchRecords[key] = saved
+		w.batchRecords[key] = saved
 	}
 	return nil
 }
@@ -292,21 +292,21 @@ func (r *savedRecord) coverPreviousBatch() {
 
 // shareRecords exchanges the newest batch records of locked partitions with the other pollers of the session, which saves reading
 // them from NATS. Before such a record is replaced, an SQL statement must have shown that the locks are still held.
-func (p *Poller) shareRecords(t *table, parts []int32) {
+func (w *worker) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
-		key := p.recordKey(t, part)
-		value, _ := p.shared.Load(key)
-		if other, _ := value.(savedRecord); other.Revision > p.batchRecords[key].Revision {
-			p.batchRecords[key] = other
-		} else if other.Revision < p.batchRecords[key].Revision {
-			p.shared.Store(key, p.batchRecords[key])
+		key := w.recordKey(t, part)
+		value, _ := w.newestRecords.Load(key)
+		if other, _ := value.(savedRecord); other.Revision > w.batchRecords[key].Revision {
+			w.batchRecords[key] = other
+		} else if other.Revision < w.batchRecords[key].Revision {
+			w.newestRecords.Store(key, w.batchRecords[key])
 		}
 	}
 }
 
 // writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
 // it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
-func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (w *worker) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	var (
 		all  sync.WaitGroup
 		mu   sync.Mutex
@@ -314,19 +314,19 @@ func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 	)
 	after = noneSent
 	for part, rows := range b.read {
-		key := p.recordKey(b.table, part)
+		key := w.recordKey(b.table, part)
 		mu.Lock()
-		known := p.batchRecords[key]
+		known := w.batchRecords[key]
 		mu.Unlock()
 		all.Go(func() {
-			saved, from, err := p.writeRecord(ctx, key, known, b.table, part, rows, end)
+			saved, from, err := w.writeRecord(ctx, key, known, b.table, part, rows, end)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				errs = append(errs, err)
 				return
 			}
-			p.batchRecords[key] = saved
+			w.batchRecords[key] = saved
 			after = min(after, from)
 		})
 	}
@@ -392,21 +392,21 @@ func (u *unpublished) earliest(revision uint64) (first, second int64) {
 
 // isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished. That shows an interruption. It queries the
 // table only if a row with that order value was read, is parked, or may lie beyond those that were read.
-func (p *Poller) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
+func (w *worker) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
 	i, found := slices.BinarySearch(rows.orderValues, before.First)
 	mayBeUnread := rows.full && i == len(rows.orderValues)
-	if !found && !mayBeUnread && !p.parked.isParked(t, before.First) {
+	if !found && !mayBeUnread && !w.parked.isParked(t, before.First) {
 		return false, nil
 	}
-	err = p.withSQL(ctx, func() error {
-		return p.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
+	err = w.withSQL(ctx, func() error {
+		return w.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
 	})
 	return is, err
 }
 
 // writeRecord writes the batch record of one partition. known is the last one that this session has written. It is assumed to be
 // current, and the bucket is read only if the write shows that it is not. after is as for follow.
-func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
+func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream := t.Stream.Name
 	// Before the first batch that this session has of the partition, the database may have lost commits.
 	fresh := known.Revision == 0
@@ -418,8 +418,8 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
-			if interrupted, err = p.isFirstRowUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
-				interrupted, err = p.overlaps(ctx, t, part, rows, &before)
+			if interrupted, err = w.isFirstRowUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
+				interrupted, err = w.overlaps(ctx, t, part, rows, &before)
 			}
 			if err != nil {
 				return known, 0, err
@@ -432,7 +432,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		}
 
 		next, after := before.follow(rows, end, interrupted, time.Now())
-		version, err := p.putRecord(ctx, t, key, next, known.Version)
+		version, err := w.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
 			return savedRecord{batchRecord: next, Version: version, replaced: before}, after, nil
 		}
@@ -441,12 +441,12 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		}
 
 		// known is out of date. Read the current record, and decide again.
-		other, err := p.getRecord(ctx, t, key)
+		other, err := w.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err
 		}
 		// If the locks are lost, this is the batch record of a later batch, and must not be replaced.
-		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+		if err := w.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}
 		if known.Revision != 0 && other.Revision == 0 {

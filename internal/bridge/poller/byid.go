@@ -19,9 +19,9 @@ import (
 //
 // A batch was interrupted if a row that its record lists is still due. The rows that were just read usually show that. If a listed row may lie
 // beyond them, one query for all partitions finds it.
-func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	parts := slices.Collect(maps.Keys(b.read))
-	records, err := p.readRecords(ctx, b.table, parts)
+	records, err := w.readRecords(ctx, b.table, parts)
 	if err != nil {
 		return 0, err
 	}
@@ -33,7 +33,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	// beyond holds the listed ids whose rows may be due although this batch has not read them.
 	var beyond []int64
 	for part, n := range records {
-		rows, known := b.read[part], p.batchRecords[p.recordKey(b.table, part)]
+		rows, known := b.read[part], w.batchRecords[w.recordKey(b.table, part)]
 		hasPassed := rows.endsAfter(&n.batchRecord) || rows.endsAfterText(&known, n.Revision)
 		switch {
 		case n.Revision == 0 && known.Revision != 0:
@@ -44,23 +44,23 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 			beyond = append(beyond, unpack(slices.Concat(n.Rows, n.Open))...)
 		}
 	}
-	if err := p.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
+	if err := w.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
 		return 0, err
 	}
 
 	after = noneSent
 	for part, n := range records {
-		fresh := p.batchRecords[p.recordKey(b.table, part)].Revision == 0
+		fresh := w.batchRecords[w.recordKey(b.table, part)].Revision == 0
 		next, from := n.followByID(b.read[part], due, fresh, end)
 		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord, lastText: b.read[part].lastText}
 		after = min(after, from)
 	}
 
-	if err := p.putRecords(ctx, b.table, records); err != nil {
+	if err := w.putRecords(ctx, b.table, records); err != nil {
 		return 0, err
 	}
 	for part, n := range records {
-		p.batchRecords[p.recordKey(b.table, part)] = n
+		w.batchRecords[w.recordKey(b.table, part)] = n
 	}
 	return after, nil
 }
@@ -155,9 +155,9 @@ func unpack(list []byte) (ids []int64) {
 
 // readRecords returns the batch records of locked partitions. A record that is missing, or is about another stream, is returned
 // empty.
-func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
+func (w *worker) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
 	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
-		n, err := p.getRecord(ctx, t, p.recordKey(t, part))
+		n, err := w.getRecord(ctx, t, w.recordKey(t, part))
 		if n.Stream != t.Stream.Name {
 			n.batchRecord = batchRecord{Stream: t.Stream.Name}
 		}
@@ -167,15 +167,15 @@ func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[
 		return nil, err
 	}
 	// If the locks are lost, these may be the batch records of a later batch.
-	return records, p.confirmLocks(ctx, time.Now().Add(maxLease))
+	return records, w.confirmLocks(ctx, time.Now().Add(maxLease))
 }
 
 // putRecords writes batch records that readRecords has returned, and updates their revisions. After an error, some may be written, and records
 // must not be used any more.
-func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
+func (w *worker) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]
-		n.Version, err = p.putRecord(ctx, t, p.recordKey(t, part), n.batchRecord, n.Version)
+		n.Version, err = w.putRecord(ctx, t, w.recordKey(t, part), n.batchRecord, n.Version)
 		return n, retryIfChanged(err)
 	})
 	maps.Copy(records, written)

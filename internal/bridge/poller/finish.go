@@ -17,14 +17,14 @@ var errUpdated = fmt.Errorf("rows were changed while they were published: %w", e
 
 // finish marks or deletes the rows that are stored or discarded, and returns their number. That includes rows which the application has deleted
 // meanwhile. It does not commit.
-func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
+func (w *worker) finish(ctx context.Context, b *batch) (int, error) {
 	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return !r.finished })
 	if len(rows) == 0 {
 		return 0, nil
 	}
-	done, err := p.finishRows(ctx, b.table, b.sql.Finish(), finishArgs(rows)...)
+	done, err := w.finishRows(ctx, b.table, b.sql.Finish(), finishArgs(rows)...)
 	if err == nil && done.RowsAffected() != int64(len(rows)) {
-		err = p.finishUpdated(ctx, b)
+		err = w.finishUpdated(ctx, b)
 	}
 	return len(rows), err
 }
@@ -49,7 +49,7 @@ func finishArgs(rows []*row) []any {
 // finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them,
 // and postpone them. It must follow the statement Finish, so that it reads only the rows which that has missed. If an event was changed, it
 // leaves that row unpublished, finishes the others, and returns errUpdated.
-func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
+func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	published := map[int64]*row{}
 	for _, r := range b.rows {
 		if r.finished {
@@ -58,7 +58,7 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	}
 	var ids, versions []int64
 	parts, changed := slices.Collect(maps.Keys(b.read)), false
-	err := p.query(ctx, b.table, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
+	err := w.query(ctx, b.table, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
 		if was := published[r.id]; was != nil && was.rowIdentity == r.rowIdentity && was.digest == b.digestOf(r) {
 			ids, versions = append(ids, r.id), append(versions, r.version)
 		} else if was != nil {
@@ -69,10 +69,10 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.sql.Exec(ctx, prepareFinish); err != nil { // a further wait for a lock must not undo the marks so far
+	if _, err := w.sql.Exec(ctx, prepareFinish); err != nil { // a further wait for a lock must not undo the marks so far
 		return err
 	}
-	done, err := p.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)
+	done, err := w.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)
 	if err == nil && (changed || done.RowsAffected() < int64(len(ids))) {
 		return errUpdated
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// floor is the order value from which the pollers of an instance search for partitions with due rows. Beginning there skips the dead index entries
+// floor is the order value from which the workers of an instance search for partitions with due rows. Beginning there skips the dead index entries
 // of published rows, which vacuum cannot remove while an old snapshot is open. With 400,000 of them, the search took ninety times as
 // long.
 //
@@ -40,7 +40,7 @@ const (
 	quietFactor = 2000
 )
 
-// next returns the floor, and whether the next search is to use it. Only one poller at a time searches without it. So a result of false makes the
+// next returns the floor, and whether the next search is to use it. Only one worker at a time searches without it. So a result of false makes the
 // floor apply for the others, until the caller calls searched or floorAtMost has passed.
 func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 	f.mu.Lock()

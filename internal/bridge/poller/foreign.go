@@ -27,7 +27,7 @@ type clash struct {
 
 // checkForeignRows reports whether marking or deleting the rows hits no others. If it would, it stops the outbox and ends the transaction.
 // postgres_fdw uses one remote snapshot for the whole transaction, so the result holds until the commit.
-func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) (safe bool, err error) {
+func (w *worker) checkForeignRows(ctx context.Context, t *table, rows []*row) (safe bool, err error) {
 	var foreign []*row
 	for _, r := range rows {
 		if r.isForeign() {
@@ -39,7 +39,7 @@ func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	}
 	found := &clash{rows: finishArgs(foreign)[:2], seenAt: time.Now()}
 	var name string
-	err = p.sql.QueryRow(ctx, t.sql.SharedCtid(), found.rows...).Scan(&name)
+	err = w.sql.QueryRow(ctx, t.sql.SharedCtid(), found.rows...).Scan(&name)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return true, nil
 	}
@@ -48,26 +48,26 @@ func (p *Poller) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	}
 	seen := polled.ClashSeen(name, t.described.Marks)
 	if t.clash.Swap(found) == nil {
-		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", polled.ForeignFix)
+		w.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", polled.ForeignFix)
 	}
-	p.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+polled.ForeignFix)
-	_, err = p.sql.Exec(ctx, "rollback")
+	w.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+polled.ForeignFix)
+	_, err = w.sql.Exec(ctx, "rollback")
 	return false, err
 }
 
 // showClash reports why an outbox is stopped. An empty reason ends the report.
-func (p *Poller) showClash(t *table, why string) {
-	p.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
+func (w *worker) showClash(t *table, why string) {
+	w.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
 }
 
-// checkClashes lets each stopped outbox go on whose clash is gone. Only the first poller calls it.
-func (p *Poller) checkClashes(ctx context.Context) error {
-	for _, t := range p.tables {
+// checkClashes lets each stopped outbox go on whose clash is gone. Only the first worker calls it.
+func (c *chores) checkClashes(ctx context.Context) error {
+	for _, t := range c.tables {
 		was := t.clash.Load()
 		if was == nil || time.Since(was.seenAt) < clashEvery {
 			continue
 		}
-		gone, err := p.isGone(ctx, t, was)
+		gone, err := c.isGone(ctx, t, was)
 		if err != nil {
 			return fmt.Errorf("check rows of foreign tables of %s: %w", t.Table.Name, err)
 		}
@@ -75,27 +75,27 @@ func (p *Poller) checkClashes(ctx context.Context) error {
 			t.clash.Store(&clash{rows: was.rows, seenAt: time.Now()})
 			continue
 		}
-		p.showClash(t, "") // first, so that the report of a new clash stays
+		c.showClash(t, "") // first, so that the report of a new clash stays
 		t.clash.Store(nil)
-		p.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
 	}
 	return nil
 }
 
 // isGone reports whether the rows of a clash are seen to share no ctid any more. It uses a transaction of its own. While the table is locked the
 // result is false, which keeps the outbox stopped.
-func (p *Poller) isGone(ctx context.Context, t *table, c *clash) (bool, error) {
+func (c *chores) isGone(ctx context.Context, t *table, was *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	if err := p.begin(ctx); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return false, err
 	}
-	found, err := p.sql.Exec(ctx, t.sql.SharedCtid(), c.rows...)
+	found, err := c.sql.Exec(ctx, t.sql.SharedCtid(), was.rows...)
 	if err != nil && !pgsession.IsLockTimeout(err) {
 		return false, err
 	}
 	gone := err == nil && found.RowsAffected() == 0
-	_, err = p.sql.Exec(ctx, "rollback")
+	_, err = c.sql.Exec(ctx, "rollback")
 	return gone, err
 }
 

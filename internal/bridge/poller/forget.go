@@ -10,15 +10,15 @@ import (
 
 // forget carries out a request to forget discarded rows, once they are marked or deleted in their tables. Any number of instances may
 // do this, also repeatedly. done means that the request is answered. Otherwise the caller tries again later.
-func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) {
+func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	entries := map[*table][]*parking.Row{}
 	for i, ref := range r.Rows {
-		entry := p.parked.rows[ref.Name]
+		entry := c.parked.rows[ref.Name]
 		if entry == nil || entry.State != parking.Discarded { // it is gone, or bucket.Forget refuses it
 			continue
 		}
-		if t := p.tableOf(entry); t != nil {
+		if t := c.tableOf(entry); t != nil {
 			entries[t] = append(entries[t], entry)
 		} else {
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
@@ -27,7 +27,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 
 	reused := map[string]bool{}
 	for t, discarded := range entries {
-		if finished, err := p.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
+		if finished, err := c.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
 			return false, err
 		}
 	}
@@ -37,39 +37,39 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 		}
 	}
 
-	if err := bucket.Forget(ctx, p.res, bucket.Polled(), r.Rows, answer.Refused, p.res.Health.Beat); err != nil {
+	if err := bucket.Forget(ctx, c.res, bucket.Polled(), r.Rows, answer.Refused, c.res.Health.Beat); err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
-	return true, p.answer(ctx, r, &answer, 0)
+	return true, c.answer(ctx, r, &answer, 0)
 }
 
 // finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
 // as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now. A call that marks rows still
 // returns false, and the next one finds them gone. The result is false too while the table is locked or has lost its marks, or its mapping is not agreed.
-func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
-	if p.waitsForMarks(t) {
+func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
+	if t.waitsForMarks() {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
-	if err := p.begin(ctx); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return false, err
 	}
-	if locked, err := p.lockTable(ctx, t); !locked {
+	if locked, err := c.lockTable(ctx, t); !locked {
 		return false, err
 	}
-	if intact, err := p.checkMarks(ctx, t); !intact { // a mark on a discarded row would look as if the marks were back
+	if intact, err := c.checkMarks(ctx, t); !intact { // a mark on a discarded row would look as if the marks were back
 		return false, err
 	}
-	parts, err := p.lockAll(ctx, t)
+	parts, err := c.lockAll(ctx, t)
 	if err != nil {
 		return false, err
 	}
-	if _, err := p.getMapping(ctx, t); err != nil {
+	if _, err := c.getMapping(ctx, t); err != nil {
 		return false, err
 	}
 
-	found, err := p.locate(ctx, t, entries)
+	found, err := c.locate(ctx, t, entries)
 	if err != nil {
 		return false, err
 	}
@@ -85,17 +85,17 @@ func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	}
 
 	if len(rows) > 0 && len(parts) == partitions && t.agreed {
-		safe, err := p.checkForeignRows(ctx, t, rows)
+		safe, err := c.checkForeignRows(ctx, t, rows)
 		if !safe {
 			return false, err
 		}
-		if _, err := p.sql.Exec(ctx, prepareFinish); err != nil {
+		if _, err := c.sql.Exec(ctx, prepareFinish); err != nil {
 			return false, err
 		}
-		if _, err := p.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {
+		if _, err := c.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {
 			return false, err
 		}
 	}
-	_, err = p.sql.Exec(ctx, "commit")
+	_, err = c.sql.Exec(ctx, "commit")
 	return len(rows) == 0 && t.agreed, err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// errStreamFull ends a batch early. Its stored rows are marked, and the poller continues with other outboxes.
+// errStreamFull ends a batch early. Its stored rows are marked, and the worker continues with other outboxes.
 var errStreamFull = errors.New("the stream is full")
 
 const (
@@ -23,7 +23,7 @@ const (
 	forgetFull = 5 * time.Second
 )
 
-// fullStreams reports the streams that have refused the last batch of an outbox. The pollers of an instance share it.
+// fullStreams reports the streams that have refused the last batch of an outbox. The workers of an instance share it.
 type fullStreams struct {
 	health *health.Health
 	forget time.Duration

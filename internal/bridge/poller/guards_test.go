@@ -35,7 +35,7 @@ func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &Poller{
+				p := &worker{
 					res:  &instance.Resources{Link: liveness.NewLink(), Health: health.NewHealth(0), Metrics: metrics.New("s"), Stats: metrics.NewStats()},
 					acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}}, budget: inflight.NewBudget(1 << 20),
 				}
@@ -63,7 +63,7 @@ func TestABatchEndsAsFullOnlyIfEveryOutcomeIsKnown(t *testing.T) {
 	r := newStepped(t).resources(bySequence)
 	r.Link.Lost(nil)
 	for refused, want := range map[int]error{0: errUnknownOutcome, 1: errAtomicRefused} {
-		p := &Poller{res: r, acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}, refused: refused}}
+		p := &worker{res: r, acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}, refused: refused}}
 		p.publisher = ordered.New(p.sender, "inbox", ordered.Options{})
 		p.publisher.Add(&ordered.Row{Row: publish.Row{Stream: r.Bucket}}, time.Now())
 

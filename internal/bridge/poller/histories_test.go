@@ -24,7 +24,7 @@ func TestDrawnInterruptionsRepeatNoRow(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(uint64(seed), 0))
 			s := newStepped(t)
-			instances := []*Poller{s.open(mappings[seed%4]), s.open(mappings[seed%4])}
+			instances := []*chores{s.open(mappings[seed%4]), s.open(mappings[seed%4])}
 			want := map[string][]int{}
 			insert := func(rows int) {
 				for range rows {
@@ -238,11 +238,10 @@ func TestAMappingIsReplacedOnlyAfterItsInstancesHaveStopped(t *testing.T) {
 	s := newStepped(t)
 	s.insert("a", 1)
 	waiting, running := s.open(byTime), s.open(bySequence)
-	waiting.first = true
-	checkLater := func(p *Poller, want bool, when string) {
+	checkLater := func(p *chores, want bool, when string) {
 		outbox := p.tables[0]
 		outbox.checkedAt, outbox.askedAt = time.Time{}, time.Now().Add(-time.Hour)
-		if err := p.agree(t.Context(), outbox); err != nil || outbox.agreed != want {
+		if err := p.negotiate(t.Context(), outbox); err != nil || outbox.agreed != want {
 			t.Fatalf("%s: agreed is %t, %v", when, outbox.agreed, err)
 		}
 	}

@@ -12,14 +12,14 @@ import (
 
 // findStored writes the batch records of a batch, and reads which of its rows an interrupted batch has stored. It leaves the result in the rows,
 // for skipStored, and decides whether the batch may send atomic batches. It must precede the first message.
-func (p *Poller) findStored(ctx context.Context, b *batch) error {
+func (w *worker) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
 		return err
 	}
-	write := p.writeRecords
+	write := w.writeRecords
 	if b.sql.ByID {
-		write = p.writeRecordsByID
+		write = w.writeRecordsByID
 	}
 	after, err := write(ctx, b, state.Last)
 	if err != nil {
@@ -27,18 +27,18 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	}
 
 	isRecorded := after != noneSent
-	after = min(after, p.unrecordedFrom(b, state.Last))
-	p.preparer.SetTail(b.Stream, nil) // the Preparer would skip a row because of its id alone: see claims
-	p.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
+	after = min(after, w.unrecordedFrom(b, state.Last))
+	w.preparer.SetTail(b.Stream, nil) // the Preparer would skip a row because of its id alone: see claims
+	w.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil
 	}
-	tail, err := p.readTail(ctx, b, after, state)
+	tail, err := w.readTail(ctx, b, after, state)
 	if err != nil {
 		return err
 	}
 	if isRecorded || tail.Count > 0 {
-		p.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+		w.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
 	}
 	if !b.replaces() { // else this batch may remove what was found
 		b.tail = tail
@@ -51,21 +51,21 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 			r.Pub.SetLookedUp(b.lookedUp)
 		}
 	}
-	return p.classifyOvertaken(ctx, b)
+	return w.classifyOvertaken(ctx, b)
 }
 
 // unrecordedFrom returns the stream sequence after which a batch may have stored rows whose record was lost with the bucket, or noneSent. end
 // is the stream's last sequence. It concerns only the first batch of a partition, soon after a start that has found messages but no records.
-func (p *Poller) unrecordedFrom(b *batch, end uint64) uint64 {
+func (w *worker) unrecordedFrom(b *batch, end uint64) uint64 {
 	const mostRead = 20_000
-	foundEnd := p.streams.byName[b.StreamName].endWithoutRecord(end)
+	foundEnd := w.streams.byName[b.StreamName].endWithoutRecord(end)
 	if foundEnd == 0 || end > foundEnd+mostRead {
 		return noneSent
 	}
 
 	for part := range b.read {
-		if p.batchRecords[p.recordKey(b.table, part)].replaced.At.IsZero() {
-			inFlight := uint64(pollers * p.res.Config.Poll.Batch)
+		if w.batchRecords[w.recordKey(b.table, part)].replaced.At.IsZero() {
+			inFlight := uint64(workers * w.res.Config.Poll.Batch)
 			return foundEnd - min(foundEnd, inFlight)
 		}
 	}
@@ -85,8 +85,8 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 //
 // During a long read, delayed messages of the interrupted batch may still be stored, and their ids may leave the duplicate window.
 // So it reads the new end of the stream again, until one pass takes less than a quarter of that window, or no more can arrive.
-func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
-	source, ids := p.res.Config.Source.Name, make(map[string]bool, len(b.rows))
+func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
+	source, ids := w.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // not freed yet
 			ids[string(r.Event.ID)] = true
@@ -101,7 +101,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
 			}
-			if err := b.timeLimit.extend(ctx, p.confirmLocks); err != nil {
+			if err := b.timeLimit.extend(ctx, w.confirmLocks); err != nil {
 				return nil, err
 			}
 			claimed, own := m.ID(source)
@@ -118,7 +118,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			}
 		}
 
-		if err := p.matchMessages(ctx, b.table, b.rows, found); err != nil {
+		if err := w.matchMessages(ctx, b.table, b.rows, found); err != nil {
 			return nil, err
 		}
 		for _, r := range b.rows {
@@ -149,22 +149,22 @@ func (b *batch) isQuiet() bool {
 
 // lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read. Rows that it finds are finished, and
 // the publisher goes on with the others. No message may be in flight. Requested rows have no batch, so their outcome stays unknown.
-func (p *Poller) lookUpAgain(ctx context.Context) error {
-	if p.batch == nil {
+func (w *worker) lookUpAgain(ctx context.Context) error {
+	if w.batch == nil {
 		return errorpolicy.FromNATS(errUnknownOutcome)
 	}
-	after := p.batch.readUpTo
-	state, err := p.batch.lookUp(ctx)
+	after := w.batch.readUpTo
+	state, err := w.batch.lookUp(ctx)
 	if err != nil {
 		return err
 	}
-	tail, err := p.readTail(ctx, p.batch, after, state)
+	tail, err := w.readTail(ctx, w.batch, after, state)
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	for _, r := range p.publisher.Resolve([]*publish.Tail{tail}, now) {
-		p.stored(r, now)
+	for _, r := range w.publisher.Resolve([]*publish.Tail{tail}, now) {
+		w.stored(r, now)
 	}
 	return nil
 }

@@ -18,11 +18,11 @@ const (
 	pingEvery = 200 * time.Millisecond
 )
 
-// withSQL calls use with exclusive access to the connection p.sql.
-func (p *Poller) withSQL(ctx context.Context, use func() error) error {
+// withSQL calls use with exclusive access to the connection w.sql.
+func (w *worker) withSQL(ctx context.Context, use func() error) error {
 	select {
-	case p.sqlLock <- struct{}{}:
-		defer func() { <-p.sqlLock }()
+	case w.sqlLock <- struct{}{}:
+		defer func() { <-w.sqlLock }()
 		return use()
 	case <-ctx.Done():
 		return errorpolicy.FromNATS(errUnknownOutcome)
@@ -33,28 +33,28 @@ func (p *Poller) withSQL(ctx context.Context, use func() error) error {
 const ping = "-- ping"
 
 // confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open.
-func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
-	return p.confirmLocksBy(ctx, ping, deadline)
+func (w *worker) confirmLocks(ctx context.Context, deadline time.Time) error {
+	return w.confirmLocksBy(ctx, ping, deadline)
 }
 
 // confirmLocksBy is confirmLocks with any statement. A stop does not interrupt it, because that would close the connection before stored
 // rows are marked.
-func (p *Poller) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
+func (w *worker) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	if err := p.withSQL(ctx, func() error { return p.sql.PgConn().Exec(ctx, statement).Close() }); err != nil {
+	if err := w.withSQL(ctx, func() error { return w.sql.PgConn().Exec(ctx, statement).Close() }); err != nil {
 		return fmt.Errorf("confirm with PostgreSQL that the batch still has its locks: %w", err)
 	}
 	return nil
 }
 
-// whileLocked calls send, which publishes to a stream and may use p.sql only through withSQL. If the locks are in doubt, it drops what NATS has not
+// whileLocked calls send, which publishes to a stream and may use w.sql only through withSQL. If the locks are in doubt, it drops what NATS has not
 // received, and cancels send. When it returns, no message is in flight and the publisher is idle.
 // The statement first confirms the locks before send begins.
-func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, first string, send func(context.Context) error) error {
+func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first string, send func(context.Context) error) error {
 	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)
 	confirmed := time.Now()
-	if err := p.confirmLocksBy(ctx, first, confirmed.Add(lease)); err != nil {
+	if err := w.confirmLocksBy(ctx, first, confirmed.Add(lease)); err != nil {
 		return err
 	}
 
@@ -73,9 +73,9 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, first strin
 			case <-time.After(pingEvery):
 			}
 			asked := time.Now()
-			if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
+			if err := w.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
 				cancel(err)
-				p.res.Conn.Drop()
+				w.res.Conn.Drop()
 				lockErr <- err
 				return
 			}
@@ -85,17 +85,17 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, first strin
 
 	err := send(ctx)
 	if err != nil {
-		err = p.drain(ctx, err)
+		err = w.drain(ctx, err)
 	}
 	close(done)
 
 	// The acknowledgements before an error still count, unless the stream has lost messages.
 	if !publish.IsLoss(err) {
-		p.streams.byName[s.Name].acknowledged(p.publisher.Highest(s))
+		w.streams.byName[s.Name].acknowledged(w.publisher.Highest(s))
 	}
-	p.countRetries()
+	w.countRetries()
 	if err != nil {
-		p.resetPublisher()
+		w.resetPublisher()
 	}
 
 	// Doubtful locks explain any error of send, except lost messages.

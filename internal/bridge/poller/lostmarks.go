@@ -30,29 +30,29 @@ var errMarkReplaced = fmt.Errorf("the column of the mark was replaced: %w", erro
 // markStop describes an outbox that is stopped because the column of its mark was replaced.
 type markStop struct {
 	hint string
-	// until is when the first poller looks at the table again.
+	// until is when the first worker looks at the table again.
 	until time.Time
 }
 
 // checkMarks reports whether the rows that look pending may be published. If not, it stops the outbox and ends the transaction.
 // It follows lockTable, and sends nothing while the mark is the recorded column.
-func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
+func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
 	if t.layout.Mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
-		if _, err := p.getMapping(ctx, t); err != nil {
+		if _, err := w.getMapping(ctx, t); err != nil {
 			return false, err
 		}
 	}
 
 	if t.seenMark.MayBeLost(t.layout.Mark) {
 		began := time.Now()
-		lost, err := p.searchMarks(ctx, t)
+		lost, err := w.searchMarks(ctx, t)
 		if err != nil {
 			return false, fmt.Errorf("search for a marked row: %w", err)
 		}
 		if lost != nil {
-			hint := lost.Hint(kvrecord.DeleteCommand(p.mappingKey(t).Key))
-			p.stopForMarks(t, lost.Seen, hint, max(searchEvery, searchPause*time.Since(began)))
-			_, err = p.sql.Exec(ctx, "rollback")
+			hint := lost.Hint(kvrecord.DeleteCommand(w.mappingKey(t).Key))
+			w.stopForMarks(t, lost.Seen, hint, max(searchEvery, searchPause*time.Since(began)))
+			_, err = w.sql.Exec(ctx, "rollback")
 			return false, err
 		}
 	}
@@ -60,20 +60,26 @@ func (p *Poller) checkMarks(ctx context.Context, t *table) (intact bool, err err
 	if t.agreed && t.layout.Mark != t.seenMark.MarkIdentity {
 		seen := polled.SeenMark{MarkIdentity: t.layout.Mark}
 		if t.described.MarkColumn() != "" {
-			if seen.HadDone, err = t.described.MayHaveDone(ctx, p.sql); err != nil {
+			if seen.HadDone, err = t.described.MayHaveDone(ctx, w.sql); err != nil {
 				return false, fmt.Errorf("look for marked rows: %w", err)
 			}
 		}
-		p.recordMark(ctx, t, seen)
+		w.recordMark(ctx, t, seen)
 	}
 
-	if p.first {
-		p.showLostMarks(t, "")
-		if t.markStop.Swap(nil) != nil {
-			p.res.Log.Info("outbox is polled again", "table", t.Table.Name)
-		}
-	}
+	t.marksIntact = true
 	return true, nil
+}
+
+// endMarkStop lets an outbox go on whose marks were found intact. stop is its markStop from before that check: a later one stays.
+func (c *chores) endMarkStop(t *table, stop *markStop) {
+	if t.markStop.Load() != stop {
+		return
+	}
+	c.showLostMarks(t, "")
+	if t.markStop.CompareAndSwap(stop, nil) && stop != nil {
+		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+	}
 }
 
 // hasRecordedMark reports whether checkMarks has nothing to do, as far as the last lock of the table has shown.
@@ -82,77 +88,77 @@ func (t *table) hasRecordedMark() bool {
 }
 
 // searchMarks is polled.CheckMarks with a time limit. The transaction keeps its locks and its settings.
-func (p *Poller) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
-	if err := p.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
+func (w *worker) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
+	if err := w.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
 		return nil, err
 	}
-	lost, err := polled.CheckMarks(ctx, p.sql, t.described)
+	lost, err := polled.CheckMarks(ctx, w.sql, t.described)
 	if outboxsql.TimedOut(err) {
 		lost, err = polled.UncheckedMarks(t.described), nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return lost, p.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
+	return lost, w.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
 }
 
 // stopIfGrantWasDropped is called after the server has denied the table's lock. A privilege on a column is dropped with the
 // column. If that explains the denial, it stops only this outbox and returns nil. Otherwise it returns an error, which ends the session.
-func (p *Poller) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
-	layout, err := t.described.ReadLayout(ctx, p.sql, "")
-	if err != nil || !p.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
+func (w *worker) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
+	layout, err := t.described.ReadLayout(ctx, w.sql, "")
+	if err != nil || !w.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
 		return denial
 	}
 	if layout.Mark.Replaces(t.layout.Mark) {
 		return errMarkReplaced
 	}
 
-	grants, err := privilege.Missing(ctx, p.sql.PgConn(), t.described.ToFinish())
+	grants, err := privilege.Missing(ctx, w.sql.PgConn(), t.described.ToFinish())
 	if err != nil || len(grants) == 0 {
 		return denial
 	}
 	seen := "column " + layout.Mark.Name + " was replaced by a new column of that name, and the role may not " + polled.Finishes(t.described.Marks) + " rows"
-	p.stopForMarks(t, seen, privilege.Describe(grants), searchEvery)
+	w.stopForMarks(t, seen, privilege.Describe(grants), searchEvery)
 	return nil
 }
 
 // replacesRecordedMark reports whether mark has replaced the column in the mapping record. It is false if the record cannot be read.
-func (p *Poller) replacesRecordedMark(ctx context.Context, o *source.Outbox, mark outboxsql.MarkIdentity) bool {
-	r, _, err := readKey(ctx, p.res.Conn, p.mappingKey(&table{Outbox: o}))
+func (w *worker) replacesRecordedMark(ctx context.Context, o *source.Outbox, mark outboxsql.MarkIdentity) bool {
+	r, _, err := readKey(ctx, w.res.Conn, w.mappingKey(&table{Outbox: o}))
 	return err == nil && mark.Replaces(r.Mark.MarkIdentity)
 }
 
-// stopForMarks stops an outbox and reports why. The first poller looks at it again after a pause.
-func (p *Poller) stopForMarks(t *table, seen, hint string, pause time.Duration) {
-	p.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+hint)
+// stopForMarks stops an outbox and reports why. The first worker looks at it again after a pause.
+func (w *worker) stopForMarks(t *table, seen, hint string, pause time.Duration) {
+	w.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+hint)
 	if was := t.markStop.Swap(&markStop{hint: hint, until: time.Now().Add(pause)}); was == nil || was.hint != hint {
-		p.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", hint)
+		w.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", hint)
 	}
 }
 
 // showLostMarks reports why an outbox is stopped. An empty reason ends the report.
-func (p *Poller) showLostMarks(t *table, why string) {
-	p.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
+func (w *worker) showLostMarks(t *table, why string) {
+	w.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
 }
 
-// waitsForMarks reports whether the outbox is stopped, and it is not this poller's turn to look at it again.
-func (p *Poller) waitsForMarks(t *table) bool {
+// waitsForMarks reports whether the outbox is stopped, and it is too early to look at it again.
+func (t *table) waitsForMarks() bool {
 	stop := t.markStop.Load()
-	return stop != nil && (!p.first || time.Now().Before(stop.until))
+	return stop != nil && time.Now().Before(stop.until)
 }
 
 // recordMarking records that the mark's column has marked rows, unless that is recorded. A batch calls it before it publishes, so that
 // no crash leaves marks without the record.
-func (p *Poller) recordMarking(ctx context.Context, t *table) {
+func (w *worker) recordMarking(ctx context.Context, t *table) {
 	if t.described.Marks && !t.seenMark.HadDone {
-		p.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
+		w.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
 	}
 }
 
 // recordMark stores seen in the mapping record. The caller holds the table's lock, so the column is still the mark. A failure stops no
 // batch, because a full bucket gets room only through batches. The next batch tries again.
-func (p *Poller) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
-	err := p.mappingKey(t).Change(ctx, p.res.Conn, func(r mappingRecord) mappingRecord {
+func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
+	err := w.mappingKey(t).Change(ctx, w.res.Conn, func(r mappingRecord) mappingRecord {
 		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone // another poller has begun to mark rows
 		if r.Mapping == t.mapping && !saysMore {
 			r.Mark = seen
@@ -160,7 +166,7 @@ func (p *Poller) recordMark(ctx context.Context, t *table, seen polled.SeenMark)
 		return r
 	})
 	if err != nil {
-		p.res.Log.Debug("cannot record the column of the mark", "table", t.Table.Name, "error", err)
+		w.res.Log.Debug("cannot record the column of the mark", "table", t.Table.Name, "error", err)
 		return
 	}
 	t.seenMark = seen

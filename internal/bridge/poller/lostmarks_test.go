@@ -10,21 +10,13 @@ import (
 )
 
 // stoppedBecause returns why a poller reports that its outbox is stopped, or "".
-func stoppedBecause(p *Poller) string {
+func stoppedBecause(p *chores) string {
 	for _, problem := range p.res.Health.Readiness().Degraded {
 		if problem.What == "mark of public.outbox" {
 			return problem.Why
 		}
 	}
 	return ""
-}
-
-// restart returns the first poller of a new instance.
-func (s *stepped) restart(mapping string) *Poller {
-	s.Helper()
-	p := s.open(mapping)
-	p.first = true
-	return p
 }
 
 const recreateMark = "ALTER TABLE outbox DROP published_at; ALTER TABLE outbox ADD published_at timestamptz"
@@ -40,7 +32,7 @@ func TestOutboxStopsUntilItsLostMarksAreBack(t *testing.T) {
 			t.Parallel()
 			s, mapping := newStepped(t), bySequence+c.mapping
 			s.exec("ALTER TABLE outbox DROP published_at; ALTER TABLE outbox ADD published_at " + c.before)
-			p := s.restart(mapping)
+			p := s.open(mapping)
 			s.drain(p, 10)
 			s.insert("a", 1)
 			s.drain(p, 10)
@@ -54,7 +46,7 @@ func TestOutboxStopsUntilItsLostMarksAreBack(t *testing.T) {
 			}
 			p.close()
 
-			p = s.restart(strings.Replace(mapping, "order_by: seq", "order_by: [seq, id]", 1)) // another mapping keeps the record of the mark
+			p = s.open(strings.Replace(mapping, "order_by: seq", "order_by: [seq, id]", 1)) // another mapping keeps the record of the mark
 			if s.batch(p, 10) || !strings.Contains(stoppedBecause(p), "has 1 row and no mark") {
 				t.Fatalf("the outbox is not stopped, or for another reason: %q", stoppedBecause(p))
 			}
@@ -77,10 +69,10 @@ func TestMarksOfAFormerRelayAreGuardedUntilTheRecordIsDeleted(t *testing.T) {
 	s := newStepped(t)
 	s.insert("a", 1)
 	s.exec("UPDATE outbox SET published_at = now()")
-	s.drain(s.restart(bySequence), 10)
+	s.drain(s.open(bySequence), 10)
 
 	s.exec(recreateMark)
-	p := s.restart(bySequence)
+	p := s.open(bySequence)
 	if s.batch(p, 10) {
 		t.Fatal("the finished row is published")
 	}
@@ -89,7 +81,7 @@ func TestMarksOfAFormerRelayAreGuardedUntilTheRecordIsDeleted(t *testing.T) {
 	s.must(err)
 	s.must(bucket.Delete(t.Context(), p.mappingKey(p.tables[0]).Key))
 	s.drain(p, 10)
-	s.must(p.agree(t.Context(), p.tables[0]))
+	s.must(p.negotiate(t.Context(), p.tables[0]))
 	s.drain(p, 10)
 	s.wantStored(map[string][]int{"a": {1}})
 }
@@ -97,7 +89,7 @@ func TestMarksOfAFormerRelayAreGuardedUntilTheRecordIsDeleted(t *testing.T) {
 func TestMigrationsThatLoseNoMarksStopNoOutbox(t *testing.T) {
 	t.Parallel()
 	s := newStepped(t)
-	s.drain(s.restart(bySequence), 10)
+	s.drain(s.open(bySequence), 10)
 
 	// Each step but the first begins with marked rows.
 	for _, migration := range []string{
@@ -108,7 +100,7 @@ func TestMigrationsThatLoseNoMarksStopNoOutbox(t *testing.T) {
 		"ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING DEFAULTS) PARTITION BY RANGE (seq); CREATE TABLE part PARTITION OF outbox DEFAULT",
 	} {
 		s.exec(migration)
-		p := s.restart(bySequence)
+		p := s.open(bySequence)
 		if strings.HasPrefix(migration, "DELETE") { // the poller sees the empty table
 			s.drain(p, 10)
 		}

@@ -8,7 +8,7 @@ type outcome struct {
 	moreRows bool
 	// morePartitions is set if the batch has locked as many partitions as it may, so that others may have rows too.
 	morePartitions bool
-	// outrun is set if other pollers have taken all partitions between the search and the batch.
+	// outrun is set if other workers have taken all partitions between the search and the batch.
 	outrun bool
 	// released is set if parked rows have stopped blocking their aggregates since the batch chose its partitions.
 	released bool

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckNoOtherSource). They
+	// listenEvery is how often workers check whether a starting instance asks who polls these tables (see CheckNoOtherSource). They
 	// check between batches, and while they rest.
 	listenEvery = askFor / 2
 	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
@@ -58,12 +58,12 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 	return nil
 }
 
-// presence is how the pollers of a session show that they own the source and its rows.
+// presence is how the workers of a session show that they own the source and its rows.
 type presence struct {
 	me *owner.Poller
 	// server is the one that the session has begun with.
 	server owner.Server
-	// listenAt is when the pollers next check whether a starting instance asks, in Unix nanoseconds.
+	// listenAt is when the workers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
 }
 
@@ -77,7 +77,7 @@ func (p *presence) isSibling(token, name string, now time.Time) bool {
 	return token == "" && name == p.me.Source && justStarted
 }
 
-// untilListening returns the time until the pollers next check whether a starting instance asks.
+// untilListening returns the time until the workers next check whether a starting instance asks.
 func (p *presence) untilListening() time.Duration { return time.Until(time.Unix(0, p.listenAt.Load())) }
 
 // takeTurn reports whether the caller is to listen now. It is true for one caller in listenEvery, and at most early before that is due.
@@ -87,43 +87,43 @@ func (p *presence) takeTurn(early time.Duration) bool {
 }
 
 // showPresence calls listen if that is due.
-func (p *Poller) showPresence(ctx context.Context) error {
-	if !p.presence.takeTurn(0) {
+func (w *worker) showPresence(ctx context.Context) error {
+	if !w.presence.takeTurn(0) {
 		return nil
 	}
-	return p.listen(ctx)
+	return w.listen(ctx)
 }
 
 // listen answers instances that are starting, and renews the claim if that is due.
-func (p *Poller) listen(ctx context.Context) error {
+func (w *worker) listen(ctx context.Context) error {
 	now := time.Now()
 	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	here, peers, err := p.presence.me.Answer(asking, p.sql)
+	here, peers, err := w.presence.me.Answer(asking, w.sql)
 	for _, peer := range peers {
-		if peer.SameRows && !p.presence.isSibling(peer.Token, peer.Source, now) {
-			p.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
+		if peer.SameRows && !w.presence.isSibling(peer.Token, peer.Source, now) {
+			w.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}
 
-	if err != nil || !p.res.Guard.Due(listenEvery) {
+	if err != nil || !w.res.Guard.Due(listenEvery) {
 		return err
 	}
-	return p.renewClaim(ctx, &here)
+	return w.renewClaim(ctx, &here)
 }
 
-// rest waits for a time. Meanwhile the first poller keeps calling showPresence, and returns its error.
-func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
+// rest waits for a time. Meanwhile it keeps calling showPresence, and returns its error.
+func (c *chores) rest(ctx context.Context, lasts time.Duration) error {
 	end := time.Now().Add(lasts)
-	for p.first {
-		pause := min(listenEvery, p.presence.untilListening())
+	for {
+		pause := min(listenEvery, c.presence.untilListening())
 		if max(pause, 0) >= time.Until(end) {
 			break
 		}
 		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		if err := p.showPresence(ctx); err != nil {
+		if err := c.showPresence(ctx); err != nil {
 			return err
 		}
 	}
@@ -132,13 +132,13 @@ func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 
 // renewClaim renews the record in NATS that this server owns the source. It fails if the claim is lost, but not if only the write does.
 // here must have been read just now, because a pooler may have moved the connection.
-func (p *Poller) renewClaim(ctx context.Context, here *owner.Server) error {
-	owns, err := p.res.Guard.Renew(ctx, p.res.Conn, here)
+func (w *worker) renewClaim(ctx context.Context, here *owner.Server) error {
+	owns, err := w.res.Guard.Renew(ctx, w.res.Conn, here)
 	if !owns {
 		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
 	}
-	if err != nil && ctx.Err() == nil && !p.res.ReportDamage(err) { // a full bucket does not stop publishing, and a batch reports other faults
-		p.res.Log.Debug("cannot renew the claim to the source", "error", err)
+	if err != nil && ctx.Err() == nil && !w.res.ReportDamage(err) { // a full bucket does not stop publishing, and a batch reports other faults
+		w.res.Log.Debug("cannot renew the claim to the source", "error", err)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ const (
 // readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more. It passes at most
 // t.limit rows, and updates t.skippedPages. It may pass none and still report more: a skipped page has changed, or all rows that it has read were
 // blocked.
-func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
+func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
 	pages := &t.skippedPages
 	for aggregate := range pages.aggregates {
 		if _, still := blocked.from[aggregate]; !still {
@@ -54,11 +54,11 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		began     = time.Now()
 	)
 	query, args := t.readStatement(everyPartition(), blocked, limit)
-	err = p.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
+	err = w.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
 		lastRank = r.rank
 		switch {
 		case unchanged < known: // the row stands for a whole page
-			defer p.res.Pool.Put(r.Row)
+			defer w.res.Pool.Put(r.Row)
 			if r.sum != pages.sums[unchanged] {
 				return false
 			}
@@ -66,7 +66,7 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 			sum = r.sum
 			began = time.Now()
 		case blocked.has(r):
-			defer p.res.Pool.Put(r.Row)
+			defer w.res.Pool.Put(r.Row)
 			pages.aggregates[r.aggregate] = true
 			skipped++
 			sum += r.version

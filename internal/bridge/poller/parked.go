@@ -37,18 +37,18 @@ const idleParkedEvery = 3 * time.Second
 // isDue reports whether changes are to be read even by a poll that has found no rows.
 func (p *parkedRows) isDue() bool { return len(p.rows) > 0 || time.Since(p.readAt) >= idleParkedEvery }
 
-// loadParked replaces p.parked with the source's rows in the bucket. readParked keeps them up to date afterwards.
-func (p *Poller) loadParked(ctx context.Context) error {
-	settled, err := parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name)
+// loadParked replaces w.parked with the source's rows in the bucket. readParked keeps them up to date afterwards.
+func (w *worker) loadParked(ctx context.Context) error {
+	settled, err := parking.ReadSettled(ctx, w.res.Conn, w.res.Config.Source.Name)
 	if err != nil {
 		return err
 	}
-	p.parked = parkedRows{rows: map[string]*parking.Row{}, seen: settled.Upto}
-	for e, err := range p.res.Bucket.ReadKeys(ctx, parking.Rows(p.res.Config.Source.Name)) {
+	w.parked = parkedRows{rows: map[string]*parking.Row{}, seen: settled.Upto}
+	for e, err := range w.res.Bucket.ReadKeys(ctx, parking.Rows(w.res.Config.Source.Name)) {
 		if err != nil {
 			return err
 		}
-		r, err := parking.Decode(p.res.Config.Source.Name, e)
+		r, err := parking.Decode(w.res.Config.Source.Name, e)
 		if err != nil {
 			return err
 		}
@@ -56,32 +56,32 @@ func (p *Poller) loadParked(ctx context.Context) error {
 			if err := r.CheckState(); err != nil {
 				return err
 			}
-			p.parked.seen = max(p.parked.seen, e.Seq)
-			p.parked.add(r)
+			w.parked.seen = max(w.parked.seen, e.Seq)
+			w.parked.add(r)
 		}
 	}
 	return nil
 }
 
-// readParked applies to p.parked what any instance has changed since the last read. It reports whether rows that waited may be published now, and
+// readParked applies to w.parked what any instance has changed since the last read. It reports whether rows that waited may be published now, and
 // then resets the floors. Each release is reported only once.
-func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
-	p.parked.readAt = time.Now()
+func (w *worker) readParked(ctx context.Context) (released bool, err error) {
+	w.parked.readAt = time.Now()
 	var settled *parking.Settled
-	if len(p.parked.rows) > 0 && time.Since(p.parked.settledAt) > settledEvery {
-		if settled, err = parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name); err != nil {
+	if len(w.parked.rows) > 0 && time.Since(w.parked.settledAt) > settledEvery {
+		if settled, err = parking.ReadSettled(ctx, w.res.Conn, w.res.Config.Source.Name); err != nil {
 			return false, errorpolicy.FromNATS(err)
 		}
-		p.parked.settledAt = time.Now()
+		w.parked.settledAt = time.Now()
 	}
-	if released, err = p.readChanges(ctx); err == nil && settled != nil {
-		known := len(p.parked.rows)
+	if released, err = w.readChanges(ctx); err == nil && settled != nil {
+		known := len(w.parked.rows)
 		// A row may have been discarded and forgotten since the last call. Only parking.Settled shows that.
-		maps.DeleteFunc(p.parked.rows, func(_ string, r *parking.Row) bool { return settled.IsRevived(r) })
-		released = released || len(p.parked.rows) < known
+		maps.DeleteFunc(w.parked.rows, func(_ string, r *parking.Row) bool { return settled.IsRevived(r) })
+		released = released || len(w.parked.rows) < known
 	}
 	if released {
-		for _, t := range p.tables {
+		for _, t := range w.tables {
 			t.floor.reset()
 		}
 	}
@@ -92,25 +92,25 @@ func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 const settledEvery = time.Second
 
 // readChanges reads the rows that were written since the last call. It reports whether any is no longer parked.
-func (p *Poller) readChanges(ctx context.Context) (released bool, err error) {
+func (w *worker) readChanges(ctx context.Context) (released bool, err error) {
 	for {
-		e, err := p.res.Conn.Next(ctx, parking.Rows(p.res.Config.Source.Name), p.parked.seen)
+		e, err := w.res.Conn.Next(ctx, parking.Rows(w.res.Config.Source.Name), w.parked.seen)
 		if err != nil || e == nil {
 			return released, errorpolicy.FromNATS(err)
 		}
-		r, err := parking.Decode(p.res.Config.Source.Name, e)
+		r, err := parking.Decode(w.res.Config.Source.Name, e)
 		if err != nil {
 			return released, err
 		}
 		if r == nil {
-			p.parked.seen = e.Seq
+			w.parked.seen = e.Seq
 			continue
 		}
 		if err := r.CheckState(); err != nil {
 			return released, err
 		}
-		p.parked.seen = r.Revision
-		released = p.parked.add(r) || released
+		w.parked.seen = r.Revision
+		released = w.parked.add(r) || released
 	}
 }
 
@@ -202,25 +202,25 @@ func isDiscardOfAnother(entry *parking.Row, r *row) bool {
 
 // park writes a row that cannot be published to the bucket. The entry also blocks earlier rows of the aggregate that have the same
 // order value, or all earlier rows if rows are recognized by id. So if the batch has such a row, park does nothing: a later batch
-// parks r, after that row is marked. It does nothing either for a new entry if the bucket is full. The write is only queued: see write. p.batch
+// parks r, after that row is marked. It does nothing either for a new entry if the bucket is full. The write is only queued: see write. w.batch
 // and r.Unpublishable must be set.
-func (p *Poller) park(r *row, now time.Time) {
-	first := slices.IndexFunc(p.batch.rows, func(o *row) bool {
-		return o.aggregate == r.aggregate && (o.orderValue == r.orderValue || p.batch.sql.ByID)
+func (w *worker) park(r *row, now time.Time) {
+	first := slices.IndexFunc(w.batch.rows, func(o *row) bool {
+		return o.aggregate == r.aggregate && (o.orderValue == r.orderValue || w.batch.sql.ByID)
 	})
-	if first >= 0 && p.batch.rows[first] != r {
+	if first >= 0 && w.batch.rows[first] != r {
 		return
 	}
-	if r.parked == nil && p.room.IsFull(0) && p.isFull() { // the row stays in its table
+	if r.parked == nil && w.room.IsFull(0) && w.isFull() { // the row stays in its table
 		return
 	}
-	log := p.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
-	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
+	log := w.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
+	entry := bucket.EntryOf(w.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 	entry.Hash = r.aggregate
 	entry.RowIdentity = r.rowIdentity
-	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate will not wait for it, or have overtaken it
+	if w.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate will not wait for it, or have overtaken it
 		entry.Late = event.LateRepair
 	}
 	entry.HasLeft = r.hasLeft()
@@ -231,52 +231,52 @@ func (p *Poller) park(r *row, now time.Time) {
 		entry.Queue, entry.ParkedAt = r.parked.Queue, r.parked.ParkedAt
 	}
 	entry.Content.Columns, entry.Content.Values = r.Content()
-	p.write(entry, now)
+	w.write(entry, now)
 }
 
-// write writes the state of a parked row through the publisher, so send waits until it is stored. p.parked gets the entry only then, so the
+// write writes the state of a parked row through the publisher, so send waits until it is stored. w.parked gets the entry only then, so the
 // caller must not change it any more.
-func (p *Poller) write(entry *parking.Row, now time.Time) {
-	w := p.res.Pool.Get()
-	p.fillEntry(entry, &w.Pub.Msg)
-	w.Pub.Stream = p.res.Bucket
-	w.Pub.OutOfOrder = true
-	w.Pub.Varies = true
-	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
-	w.Stored = func(seq uint64, _ time.Time) {
+func (w *worker) write(entry *parking.Row, now time.Time) {
+	put := w.res.Pool.Get()
+	w.fillEntry(entry, &put.Pub.Msg)
+	put.Pub.Stream = w.res.Bucket
+	put.Pub.OutOfOrder = true
+	put.Pub.Varies = true
+	put.Pub.Aggregate = append(put.Pub.Aggregate[:0], entry.Name...)
+	put.Stored = func(seq uint64, _ time.Time) {
 		entry.Revision, entry.Content = seq, parking.Content{}
 		if entry.Queue == 0 {
 			entry.Queue = seq
 		}
-		p.parked.add(entry)
+		w.parked.add(entry)
 	}
-	p.publisher.Add(&w.Pub, now)
+	w.publisher.Add(&put.Pub, now)
 }
 
 // fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
 // row is still in its table. They are then removed from entry too. It counts m against the room in the bucket.
-func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
-	parts := entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxEntry())
+func (w *worker) fillEntry(entry *parking.Row, m *event.Message) {
+	parts := entry.Fill(m, w.res.Conn.PutSubject, w.res.Conn.MaxEntry())
 	tooLarge := parts != nil
 	hasValues := entry.Parts == 0
-	if tooLarge || (hasValues && p.room.IsScarce(m)) {
+	if tooLarge || (hasValues && w.room.IsScarce(m)) {
 		entry.Parts, entry.Content = 0, parking.Content{}
-		entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxPayload())
+		entry.Fill(m, w.res.Conn.PutSubject, w.res.Conn.MaxPayload())
 	}
-	p.room.Add(bucket.SizeOf(m))
+	w.room.Add(bucket.SizeOf(m))
 }
 
 // recordReleased records that parked rows which were to be published again are stored. It happens before the rows are marked: if the
 // batch is interrupted in between, the stream shows that they are stored.
-func (p *Poller) recordReleased(ctx context.Context, b *batch) error {
+func (w *worker) recordReleased(ctx context.Context, b *batch) error {
 	for _, r := range b.rows {
 		if r.parked != nil && r.parked.State != parking.Discarded && r.finished {
 			released := *r.parked
 			released.State = parking.Released
-			p.write(&released, time.Now())
+			w.write(&released, time.Now())
 		}
 	}
-	return p.send(ctx)
+	return w.send(ctx)
 }
 
 // retries reports whether a parked row is to be published again.
@@ -291,23 +291,23 @@ func (p *parkedRows) retries() bool {
 
 // isFull reports whether park.max_rows or the bucket's size is reached. No batch is published then until rows are retried,
 // discarded or forgotten.
-func (p *Poller) isFull() bool {
+func (w *worker) isFull() bool {
 	rows := 0
-	for _, r := range p.parked.rows {
+	for _, r := range w.parked.rows {
 		if r.State == parking.Parked {
 			rows++
 		}
 	}
-	if rows >= p.res.Config.Park.MaxRows {
+	if rows >= w.res.Config.Park.MaxRows {
 		return true
 	}
-	return rows > 0 && p.room.IsFull(0)
+	return rows > 0 && w.room.IsFull(0)
 }
 
 // showParked updates metrics and health.
-func (p *Poller) showParked() {
+func (c *chores) showParked() {
 	stats := instance.ParkedStats{}
-	for _, r := range p.parked.rows {
+	for _, r := range c.parked.rows {
 		if r.State.Unresolved() {
 			stats.Add(r.ParkedAt, false)
 		}
@@ -316,6 +316,6 @@ func (p *Poller) showParked() {
 	if stats.Rows > 0 {
 		why = "rows are parked, and later rows of their aggregates wait in the table: tidegate parked list"
 	}
-	p.res.ShowParked(stats, why)
-	p.res.ShowParkingFull(p.isFull())
+	c.res.ShowParked(stats, why)
+	c.res.ShowParkingFull(c.isFull())
 }

@@ -40,7 +40,7 @@ func (c claims) of(t *table, r *row) []*publish.Message {
 
 // matchMessages compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
 // content, and row.reused if one differs.
-func (p *Poller) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
+func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
 		stillToSend := r.Row != nil && !r.finished && r.Unpublishable == nil
@@ -51,16 +51,16 @@ func (p *Poller) matchMessages(ctx context.Context, t *table, rows []*row, found
 	}
 	for len(items) > 0 {
 		n, _ := instance.ChunkSize(items)
-		n, err := p.preparer.Prepare(ctx, items[:n])
+		n, err := w.preparer.Prepare(ctx, items[:n])
 		if err != nil {
 			return err
 		}
 		all, ctx := errgroup.WithContext(ctx)
 		all.SetLimit(comparisons)
 		for _, it := range items[:n] {
-			p.budget.Add(-it.Row.Pub.Size)
+			w.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
-			all.Go(func() error { return r.compare(ctx, p.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
+			all.Go(func() error { return r.compare(ctx, w.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
 		}
 		if err := all.Wait(); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -118,7 +118,7 @@ func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *pu
 
 // readLater returns unpublished rows beyond the batch whose message is the newest stored one of an aggregate in the batch. Such rows
 // exist if the interrupted batch was larger than this one. most is the number of rows to search in each partition.
-func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
+func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
 	found := claims{}
 	for _, r := range b.rows {
 		if m := b.newest[r.aggregateName()]; m != nil && r.message == nil {
@@ -137,7 +137,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 		return nil, nil
 	}
 
-	room := p.res.Config.Publish.MaxInFlightBytes / pollers
+	room := w.res.Config.Publish.MaxInFlightBytes / workers
 	keep := func(r *row) bool {
 		if len(found.of(b.table, r)) > 0 {
 			later = append(later, r)
@@ -148,16 +148,16 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if parts := slices.Collect(maps.Keys(b.read)); b.sql.ByID {
 		var open []int64
 		for _, part := range parts {
-			open = append(open, unpack(p.batchRecords[p.recordKey(b.table, part)].Open)...)
+			open = append(open, unpack(w.batchRecords[w.recordKey(b.table, part)].Open)...)
 		}
-		err = p.readListed(ctx, b.table, parts, open, keep)
+		err = w.readListed(ctx, b.table, parts, open, keep)
 	} else {
-		err = p.readRows(ctx, b.table, parts, p.parked.blocked(b.table), most*len(parts), keep)
+		err = w.readRows(ctx, b.table, parts, w.parked.blocked(b.table), most*len(parts), keep)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return later, p.matchMessages(ctx, b.table, later, found)
+	return later, w.matchMessages(ctx, b.table, later, found)
 }
 
 // classifyOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
@@ -166,19 +166,19 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 // later one, it was stored too. If the stream removes messages by itself (by interest, as a work queue, or by a limit for each
 // subject), the row counts as published. Otherwise it was committed late, or its message was purged. It is then published with the
 // header Tidegate-Late, unless the stream has a limit for each subject: see skipStored.
-func (p *Poller) classifyOvertaken(ctx context.Context, b *batch) error {
+func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
-		ranks[part] = ranksOf(p.batchRecords[p.recordKey(b.table, part)].Seen)
+		ranks[part] = ranksOf(w.batchRecords[w.recordKey(b.table, part)].Seen)
 		most = max(most, len(ranks[part])+len(read.ids))
 	}
-	later, err := p.readLater(ctx, b, most)
+	later, err := w.readLater(ctx, b, most)
 	if err != nil {
 		return err
 	}
 
 	removes := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy
-	lost := p.streams.byName[b.StreamName].lostUpTo()
+	lost := w.streams.byName[b.StreamName].lostUpTo()
 	reached := map[int64]int{} // by aggregate: the highest rank of a later row that is stored
 	for _, r := range slices.Backward(slices.Concat(b.rows, later)) {
 		rank := ranks[r.part][uint32(r.id)]
@@ -215,14 +215,14 @@ func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 // skipStored sets Pub.Done of the rows that an interrupted batch has stored. There is one exception, for a stream that keeps only the
 // last messages of a subject. Sending a missing row may there displace the messages of later rows of its aggregate, so these are
 // sent again.
-func (p *Poller) skipStored(b *batch, rows []*row) {
+func (w *worker) skipStored(b *batch, rows []*row) {
 	for _, r := range rows {
 		switch {
 		case b.replacing[r.aggregate]:
 			r.departure = nil
 		case r.message != nil || r.removed:
 			r.Pub.Done = true
-			p.res.Metrics.Skipped.Inc()
+			w.res.Metrics.Skipped.Inc()
 		case b.replaces():
 			b.replacing[r.aggregate] = true
 		}

@@ -15,18 +15,18 @@ import (
 )
 
 // lockAll locks all free partitions until the transaction ends, or none if partition 0 is taken. A caller that needs every one must count them.
-func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
-	err = p.sql.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
+func (c *chores) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
+	err = c.sql.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
 	return parts, err
 }
 
 // query runs a statement of t.sql that returns rows, and calls each until that returns false. Later rows are still received, and dropped. each
-// may keep its row, but must not use p.sql.
-func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
+// may keep its row, but must not use w.sql.
+func (w *worker) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
 	more := true
 	described := *t.described
-	described.Spec = described.Within(p.res.Conn.MaxPayload())
-	return described.Rows(ctx, p.sql, query, args, outboxsql.ColValues, func(all decoder.Tuple, omitted outboxsql.Omitted) error {
+	described.Spec = described.Within(w.res.Conn.MaxPayload())
+	return described.Rows(ctx, w.sql, query, args, outboxsql.ColValues, func(all decoder.Tuple, omitted outboxsql.Omitted) error {
 		if !more {
 			return nil
 		}
@@ -41,7 +41,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
-			Row:              p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values, Omitted: omitted}),
+			Row:              w.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values, Omitted: omitted}),
 			relation:         number(outboxsql.ColRelation),
 			ctid:             string(all[outboxsql.ColCtid].Data),
 			xmin:             number(outboxsql.ColXmin),
@@ -75,21 +75,21 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 // readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole.
 // It must be a later statement than the one that takes the locks, so that its snapshot includes the marks of the poller that held
 // them before.
-func (p *Poller) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
+func (w *worker) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
 	query, args := t.readStatement(parts, blocked, limit)
-	return p.query(ctx, t, query, args, each)
+	return w.query(ctx, t, query, args, each)
 }
 
 // readListed calls each with the due rows whose hash of the id has the same four low bytes as one of ids, in the table's order. It leaves out
 // blocked rows, and stops when each returns false.
-func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
+func (w *worker) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	blocked := p.parked.blocked(t)
-	return p.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
+	blocked := w.parked.blocked(t)
+	return w.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
 		// A row that was parked without an aggregate waits for its retry, even if it has been corrected and has one now.
-		entry := p.parked.find(r)
+		entry := w.parked.find(r)
 		parkedWithoutAggregate := entry != nil && entry.State == parking.Parked && entry.Aggregate == ""
 		if blocked.has(r) || parkedWithoutAggregate {
 			return true
@@ -100,7 +100,7 @@ func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []
 
 // locate returns the unpublished rows that have the ids of parked entries, by name and without their values. An entry without such a row is
 // absent. Of several rows with one name, it returns the first in the table's order.
-func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
+func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
 	found, ids := map[string]*row{}, make([]string, len(entries))
 	if len(entries) == 0 {
 		return found, nil
@@ -108,7 +108,7 @@ func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (
 	for i, entry := range entries {
 		ids[i] = event.KeyID(entry.Key)
 	}
-	return found, p.query(ctx, t, t.sql.Named(), []any{ids}, func(r *row) bool {
+	return found, c.query(ctx, t, t.sql.Named(), []any{ids}, func(r *row) bool {
 		if name := bucket.NameOf(r.Row); found[name] == nil {
 			found[name] = r
 		}
@@ -118,15 +118,15 @@ func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (
 }
 
 // postponedTo returns the time for which the row of a parked entry waits, or "".
-func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
-	t := p.tableOf(entry)
+func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
+	t := c.tableOf(entry)
 	if t == nil || t.described.Due == "" || entry.Key == "" {
 		return "", nil
 	}
-	if err := p.setPolling(ctx, false); err != nil {
+	if err := c.setPolling(ctx, false); err != nil {
 		return "", err
 	}
-	row, err := outboxsql.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
+	row, err := outboxsql.One(ctx, c.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
 	if outboxsql.NotOfType(err) { // the id's column has changed
 		return "", nil
 	}
@@ -135,23 +135,23 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 
 // hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value. It uses a
 // transaction of its own.
-func (p *Poller) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
-	if err := p.begin(ctx, waitForLocks); err != nil {
+func (c *chores) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
+	if err := c.begin(ctx, waitForLocks); err != nil {
 		return false, err
 	}
 	if t.sql.ByID {
 		var rows map[string]*row
-		rows, err = p.locate(ctx, t, []*parking.Row{entry})
+		rows, err = c.locate(ctx, t, []*parking.Row{entry})
 		found = rows[entry.Name] != nil
 	} else {
-		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
+		err = c.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
 			neitherHasID := r.Event.Key == nil && entry.Key == ""
 			found = neitherHasID || bucket.NameOf(r.Row) == entry.Name
 			return !found
 		})
 	}
 	if err == nil {
-		_, err = p.sql.Exec(ctx, "commit")
+		_, err = c.sql.Exec(ctx, "commit")
 	}
 	return found, err
 }

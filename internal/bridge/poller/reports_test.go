@@ -41,7 +41,7 @@ func TestAnUncountedBacklogAgesFromTheFirstBatchThatLeftRows(t *testing.T) {
 				<-time.After(time.Minute)
 			}
 
-			if got := p.timeBehind(b.table); got != 120 {
+			if got := (&chores{worker: p}).timeBehind(b.table); got != 120 {
 				t.Errorf("%s: the backlog is %v s old, want 120", name, got)
 			}
 		})

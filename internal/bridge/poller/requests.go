@@ -43,69 +43,69 @@ const (
 )
 
 // carryOutRequests carries out requests as far as possible. It reports whether it has changed anything.
-func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error) {
-	if time.Since(p.readAt) < requestEvery {
+func (c *chores) carryOutRequests(ctx context.Context) (changed bool, err error) {
+	if time.Since(c.requests.readAt) < requestEvery {
 		return false, nil
 	}
-	p.readAt = time.Now()
-	if err := p.readRequests(ctx); err != nil || len(p.requests.open) == 0 {
+	c.requests.readAt = time.Now()
+	if err := c.readRequests(ctx); err != nil || len(c.requests.open) == 0 {
 		return false, errorpolicy.FromNATS(err)
 	}
-	if _, err := p.readParked(ctx); err != nil {
+	if _, err := c.readParked(ctx); err != nil {
 		return false, err
 	}
 
 	finished := map[*request]bool{}
-	for _, r := range p.requests.open {
+	for _, r := range c.requests.open {
 		var did, done bool
-		did, done, err = p.carryOutRequest(ctx, r)
+		did, done, err = c.carryOutRequest(ctx, r)
 		changed = changed || did
 		if err != nil { // it ends the session
 			break
 		}
 		finished[r] = done
 	}
-	p.requests.open = slices.DeleteFunc(p.requests.open, func(r *request) bool { return finished[r] })
+	c.requests.open = slices.DeleteFunc(c.requests.open, func(r *request) bool { return finished[r] })
 
 	if changed {
-		p.readAt = time.Time{}
+		c.requests.readAt = time.Time{}
 	}
 	return changed, err
 }
 
-func (p *Poller) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
+func (c *chores) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
 	switch {
-	case r.Action == parking.Publish && p.awaitsMapping(r.Table):
+	case r.Action == parking.Publish && c.awaitsMapping(r.Table):
 		return false, false, nil // it is left to an instance with the recorded mapping
 	case r.Action == parking.Publish:
-		if complete, err := p.findStoredRows(ctx, r); !complete {
+		if complete, err := c.findStoredRows(ctx, r); !complete {
 			return true, false, err
 		}
-		return p.publishRequested(ctx, r)
+		return c.publishRequested(ctx, r)
 	case r.Action == parking.Forget:
-		done, err = p.forget(ctx, r)
+		done, err = c.forget(ctx, r)
 		return false, done, err
 	default:
-		return p.retryOrDiscard(ctx, r)
+		return c.retryOrDiscard(ctx, r)
 	}
 }
 
-// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this poller's, or it is paused.
-func (p *Poller) awaitsMapping(name string) bool {
-	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused) })
+// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this worker's, or it is paused.
+func (c *chores) awaitsMapping(name string) bool {
+	return slices.ContainsFunc(c.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused) })
 }
 
 // readRequests adds the unfinished requests that were written since the last call.
-func (p *Poller) readRequests(ctx context.Context) error {
+func (c *chores) readRequests(ctx context.Context) error {
 	for {
-		next, err := parking.NextRequest(ctx, p.res.Conn, p.res.Config.Source.Name, p.requests.seen, p.res.Log)
+		next, err := parking.NextRequest(ctx, c.res.Conn, c.res.Config.Source.Name, c.requests.seen, c.res.Log)
 		if err != nil || next == nil {
 			return err
 		}
-		p.requests.seen = next.Revision
+		c.requests.seen = next.Revision
 		if next.IsOpen() {
-			next.LogReceived(p.res.Log)
-			p.requests.open = append(p.requests.open, &request{next.Request, next.Revision})
+			next.LogReceived(c.res.Log)
+			c.requests.open = append(c.requests.open, &request{next.Request, next.Revision})
 		}
 	}
 }
@@ -113,10 +113,10 @@ func (p *Poller) readRequests(ctx context.Context) error {
 // retryOrDiscard carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
 // instances may do this, also repeatedly. It takes several calls: one changes the states, and a later one finds the results, answers, and returns
 // done. changed means that the next call should follow soon.
-func (p *Poller) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
+func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
-		entry := p.parked.rows[ref.Name]
+		entry := c.parked.rows[ref.Name]
 		switch {
 		case entry == nil:
 			if r.Action == parking.Discard {
@@ -126,20 +126,20 @@ func (p *Poller) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 			if r.Action == parking.Retry {
 				answer.Refused[i] = parking.RefusedAlready(parking.Discarded) + ", or was marked or deleted in its table"
 			}
-		case entry.IsAsSeen(ref) && r.Action == parking.Retry && p.tableOf(entry) == nil:
+		case entry.IsAsSeen(ref) && r.Action == parking.Retry && c.tableOf(entry) == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
-		case entry.IsAsSeen(ref) && p.tableOf(entry) != nil && !p.tableOf(entry).agreed: // this mapping may not find the row
+		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed: // this mapping may not find the row
 			answer.Done = false
 		case entry.IsAsSeen(ref):
 			answer.Done = false
 			// A row that is being retried is not discarded.
-			discard := r.Action == parking.Discard && (entry.State == parking.Parked || p.tableOf(entry) == nil)
-			if err := p.retryOrDiscardRow(ctx, entry, discard); err != nil {
+			discard := r.Action == parking.Discard && (entry.State == parking.Parked || c.tableOf(entry) == nil)
+			if err := c.retryOrDiscardRow(ctx, entry, discard); err != nil {
 				return changed, false, err
 			}
 			changed = true
 		case entry.State == parking.Waiting:
-			due, err := p.postponedTo(ctx, entry)
+			due, err := c.postponedTo(ctx, entry)
 			if err != nil {
 				return changed, false, err
 			}
@@ -160,12 +160,12 @@ func (p *Poller) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 	if !answer.Done {
 		return changed, false, nil
 	}
-	return true, true, p.answer(ctx, r, &answer, 0)
+	return true, true, c.answer(ctx, r, &answer, 0)
 }
 
 // tableOf returns the table of a parked row, nil if it is not configured.
-func (p *Poller) tableOf(r *parking.Row) *table {
-	for _, t := range p.tables {
+func (c *chores) tableOf(r *parking.Row) *table {
+	for _, t := range c.tables {
 		if t.Table.Name == r.Table {
 			return t
 		}
@@ -183,10 +183,10 @@ func everyPartition() (all []int32) {
 
 // retryOrDiscardRow discards or retries an unresolved row, unless another instance has changed its state. If the row was marked or deleted in
 // its table by hand, there is nothing to retry, and it counts as discarded.
-func (p *Poller) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
+func (c *chores) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
 	state := parking.Discarded
 	if !discard {
-		unpublished, err := p.hasUnpublished(ctx, p.tableOf(entry), entry)
+		unpublished, err := c.hasUnpublished(ctx, c.tableOf(entry), entry)
 		if err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func (p *Poller) retryOrDiscardRow(ctx context.Context, entry *parking.Row, disc
 			state = parking.Waiting
 		}
 	}
-	err := p.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
+	err := c.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
 	}
@@ -202,9 +202,9 @@ func (p *Poller) retryOrDiscardRow(ctx context.Context, entry *parking.Row, disc
 }
 
 // amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it. It writes only to the bucket:
-// entry stays as it is, and p.parked follows with the next readParked. An entry that is gone is no error.
-func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
-	row, err := parking.Load(ctx, p.res.Conn, entry.Source, entry.Name)
+// entry stays as it is, and c.parked follows with the next readParked. An entry that is gone is no error.
+func (c *chores) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
+	row, err := parking.Load(ctx, c.res.Conn, entry.Source, entry.Name)
 	if err != nil || row == nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -213,8 +213,8 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 	}
 	change(row)
 	var m event.Message
-	p.fillEntry(row, &m)
-	_, err = p.res.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
+	c.fillEntry(row, &m)
+	_, err = c.res.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
 	if errors.Is(err, publish.ErrChanged) {
 		return err
 	}
@@ -222,10 +222,10 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 }
 
 // findStoredRows continues the search for the rows of a request that their stream has by now, and reports whether it is complete.
-func (p *Poller) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
+func (c *chores) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
 	turn, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	err = p.storedRows.Find(turn, p.res, r.Request)
+	err = c.storedRows.Find(turn, c.res, r.Request)
 	if err != nil && turn.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -234,34 +234,34 @@ func (p *Poller) findStoredRows(ctx context.Context, r *request) (complete bool,
 
 // publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
 // the next call, which recognizes those that are stored. The results are those of publishNext, or both false if another instance has the lock.
-func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
-	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
+func (c *chores) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
+	ctx, limit := newTimeLimit(ctx, c.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
 	// An error must not leave the transaction and its lock open. The rollback fails only if ctx or the connection has ended, and then the
 	// session ends too.
-	defer func() { _ = p.rollback(ctx) }()
-	if err := p.begin(ctx); err != nil {
+	defer func() { _ = c.rollback(ctx) }()
+	if err := c.begin(ctx); err != nil {
 		return false, false, err
 	}
 
 	var locked bool
 	const lock = "SELECT pg_try_advisory_xact_lock(hashtextextended('tidegate publish ' || $1::text, 0))"
-	if err := p.sql.QueryRow(ctx, lock, p.res.Config.Source.Name).Scan(&locked); err != nil {
+	if err := c.sql.QueryRow(ctx, lock, c.res.Config.Source.Name).Scan(&locked); err != nil {
 		return false, false, err
 	}
 	if locked {
-		if changed, done, err = p.publishNext(ctx, r); err != nil {
+		if changed, done, err = c.publishNext(ctx, r); err != nil {
 			return false, false, err
 		}
 	}
-	_, err = p.sql.Exec(ctx, "commit")
+	_, err = c.sql.Exec(ctx, "commit")
 	return changed, done, err
 }
 
 // publishNext publishes up to bucket.RequestedRows further rows of a request, and saves their results in its answer. The caller holds
 // the advisory lock. changed reports progress, and done that every row of the request has a result.
-func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
-	answer, revision, err := parking.ReadAnswer(ctx, p.res.Conn, p.res.Config.Source.Name, r.revision)
+func (c *chores) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
+	answer, revision, err := parking.ReadAnswer(ctx, c.res.Conn, c.res.Config.Source.Name, r.revision)
 	if err != nil || answer.Done {
 		return false, answer.Done, errorpolicy.FromNATS(err)
 	}
@@ -270,13 +270,13 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	keys = keys[:min(len(keys), bucket.RequestedRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	reader := bucket.NewReader(p.res)
+	reader := bucket.NewReader(c.res)
 	rows, refused, err := reader.ReadRequested(reading, r.Request, keys)
 	reader.SQL.Close(ctx)
 	if err != nil {
 		return false, false, err
 	}
-	p.storedRows.Skip(rows)
+	c.storedRows.Skip(rows)
 
 	var items []inflight.Item
 	for _, in := range rows {
@@ -294,15 +294,15 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		// Save where the messages will begin before any is sent, so that the next attempt can find them after an interruption.
 		if answer.From == 0 || answer.From > state.Last+1 {
 			answer.From = state.Last + 1
-			if revision, err = p.putAnswer(ctx, r, &answer, revision); err != nil {
+			if revision, err = c.putAnswer(ctx, r, &answer, revision); err != nil {
 				if errors.Is(err, publish.ErrChanged) {
 					err = nil
 				}
 				return false, false, errorpolicy.FromNATS(err)
 			}
 		}
-		p.allowAtomic(false)
-		err = p.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return p.publishLate(ctx, items, stream, answer.From) })
+		c.allowAtomic(false)
+		err = c.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return c.publishLate(ctx, items, stream, answer.From) })
 		if err != nil && !errors.Is(err, errStreamFull) {
 			return false, false, err
 		}
@@ -320,31 +320,31 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		case in.Unpublishable != nil:
 			answer.Refused[answer.Finished] = in.Unpublishable.Error()
 		case !ownerOf(in).finished:
-			return answer.Finished > before, false, p.answer(ctx, r, &answer, revision)
+			return answer.Finished > before, false, c.answer(ctx, r, &answer, revision)
 		}
 		answer.Finished++
 	}
 
 	answer.From = 0
 	answer.Done = answer.Finished >= len(r.Keys)
-	return true, answer.Done, p.answer(ctx, r, &answer, revision)
+	return true, answer.Done, c.answer(ctx, r, &answer, revision)
 }
 
 // publishLate publishes requested rows, except those that the stream already has at or after the sequence from. It sets row.finished for each
 // row that is stored, now or before. It may leave the last rows to the next call. It must be called through whileLocked.
-func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
-	tail, err := stream.ReadTail(ctx, from-1, p.res.Config.Source.Name)
+func (c *chores) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
+	tail, err := stream.ReadTail(ctx, from-1, c.res.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	p.preparer.SetTail(stream, tail)
-	clear(p.waiting)
+	c.preparer.SetTail(stream, tail)
+	clear(c.waiting)
 	for began := time.Now(); len(items) > 0 && time.Since(began) < sendTime; {
-		n, err := p.preparer.Prepare(ctx, items)
+		n, err := c.preparer.Prepare(ctx, items)
 		if err != nil {
 			return err
 		}
-		if err := p.sendLate(ctx, items[:n]); err != nil {
+		if err := c.sendLate(ctx, items[:n]); err != nil {
 			return err
 		}
 		for _, it := range items[:n] {
@@ -352,7 +352,7 @@ func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream 
 		}
 		items = items[n:]
 
-		if len(p.waiting) > 0 { // a row was taken back, and the later ones of its aggregate must not overtake it
+		if len(c.waiting) > 0 { // a row was taken back, and the later ones of its aggregate must not overtake it
 			break
 		}
 	}
@@ -360,31 +360,31 @@ func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream 
 }
 
 // sendLate sends requested rows that are prepared, and takes them out of the budget.
-func (p *Poller) sendLate(ctx context.Context, items []inflight.Item) error {
+func (c *chores) sendLate(ctx context.Context, items []inflight.Item) error {
 	now := time.Now()
 	for _, it := range items {
-		defer p.budget.Add(-it.Row.Pub.Size)
+		defer c.budget.Add(-it.Row.Pub.Size)
 		switch {
 		case it.Row.Pub.Done:
 			ownerOf(it.Row).finished = true
 		case it.Row.Unpublishable == nil:
-			p.publisher.Add(&it.Row.Pub, now)
+			c.publisher.Add(&it.Row.Pub, now)
 		}
 	}
-	return p.send(ctx)
+	return c.send(ctx)
 }
 
 // answer writes the answer to a request. If another instance was faster, its answer is the same.
-func (p *Poller) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
-	_, err := p.putAnswer(ctx, r, a, revision)
+func (c *chores) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
+	_, err := c.putAnswer(ctx, r, a, revision)
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
 }
 
-func (p *Poller) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
+func (c *chores) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
 	var m event.Message
-	a.Fill(&m, p.res.Config.Source.Name, "")
-	return p.res.Conn.Put(ctx, parking.AnswerKey(p.res.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
+	a.Fill(&m, c.res.Config.Source.Name, "")
+	return c.res.Conn.Put(ctx, parking.AnswerKey(c.res.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
 }

@@ -16,7 +16,7 @@ func TestRunningPollerReadsTheTableAgainAfterAChangeOfType(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, mapping := newStepped(t), bySequence+", published: published_at"
-			p := s.restart(mapping)
+			p := s.open(mapping)
 			s.insert("a", 1)
 			s.exec("ALTER TABLE outbox ADD unmapped text") // is no reason to begin again
 			s.drain(p, 10)
@@ -28,7 +28,7 @@ func TestRunningPollerReadsTheTableAgainAfterAChangeOfType(t *testing.T) {
 			}
 			p.close()
 
-			s.drain(s.restart(mapping), 10)
+			s.drain(s.open(mapping), 10)
 			s.wantStored(map[string][]int{"a": {1, 2}})
 		})
 	}

@@ -16,71 +16,71 @@ const lockEvery = 5 * time.Second
 
 // poll publishes the next rows of an outbox, if it has any. It returns how many it has marked or deleted, and whether the next poll is to
 // follow at once (see outcome.pollAgainAtOnce). Most polls find no rows, and send only the statement of search.
-func (p *Poller) poll(ctx context.Context, t *table) (n int, again bool, err error) {
-	ctx, limit := newTimeLimit(ctx, p.whyOverdue)
+func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err error) {
+	ctx, limit := newTimeLimit(ctx, w.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
 	t.releaseUnkept()
 
-	if err := p.setPolling(ctx, true); err != nil {
+	if err := w.setPolling(ctx, true); err != nil {
 		return 0, false, err
 	}
-	if usable, err := p.checkTable(ctx, t); !usable {
+	if usable, err := w.checkTable(ctx, t); !usable {
 		return 0, false, inPostgres(ctx, err)
 	}
-	due, err := p.search(ctx, t)
+	due, err := w.search(ctx, t)
 	if err != nil {
-		return 0, false, inPostgres(ctx, p.explainFailedSearch(ctx, t, err))
+		return 0, false, inPostgres(ctx, w.explainFailedSearch(ctx, t, err))
 	}
 	if len(due) > 0 {
-		return p.publishBatch(ctx, t, due, limit)
+		return w.publishBatch(ctx, t, due, limit)
 	}
 
-	p.full.record(t, 0, false)
-	if p.parked.isDue() {
-		again, err = p.readParked(ctx)
+	w.full.record(t, 0, false)
+	if w.parked.isDue() {
+		again, err = w.readParked(ctx)
 	}
 	return 0, again, err
 }
 
 // checkTable makes the checks of a table that are due, and reports whether the table may be searched. No row depends on them,
 // because each batch checks the table again. They report a fault before rows meet it, and follow changes of the index.
-func (p *Poller) checkTable(ctx context.Context, t *table) (usable bool, err error) {
+func (w *worker) checkTable(ctx context.Context, t *table) (usable bool, err error) {
 	if t.hasRecordedMark() && time.Since(t.indexAt) < indexEvery {
 		if time.Since(t.lockedAt) < lockEvery {
 			return true, nil
 		}
-		return p.lockTable(ctx, t)
+		return w.lockTable(ctx, t)
 	}
 
-	if _, locked, err := p.takeLocks(ctx, t, t.beginBatch(), outboxsql.ClaimNone); !locked {
+	if _, locked, err := w.takeLocks(ctx, t, t.beginBatch(), outboxsql.ClaimNone); !locked {
 		return false, err
 	}
-	if intact, err := p.checkMarks(ctx, t); !intact {
+	if intact, err := w.checkMarks(ctx, t); !intact {
 		return false, err
 	}
-	if err := p.checkIndex(ctx, t); err != nil {
+	if err := w.checkIndex(ctx, t); err != nil {
 		return false, err
 	}
-	_, err = p.sql.Exec(ctx, "commit")
+	_, err = w.sql.Exec(ctx, "commit")
 	return err == nil, err
 }
 
 // search returns the partitions that have due rows and no batch, the oldest first. It runs outside a transaction.
 // Without the index of unpublished rows it returns all partitions, because a search would cost as much as the batch's own read.
-func (p *Poller) search(ctx context.Context, t *table) (due []int32, err error) {
+func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) {
 	if !t.sql.Indexed {
 		return everyPartition(), nil
 	}
 
 	began := time.Now()
-	blocked := p.parked.blocked(t)
+	blocked := w.parked.blocked(t)
 	query, args := t.sql.Search(false, t.layout), []any{blocked.aggregates, blocked.orderValues, t.Table.Name}
 	from, applies := t.floor.next(began)
 	if applies && !t.sql.ByID && !t.sql.Whole {
 		query, args = t.sql.Search(true, t.layout), append(args, from)
 	}
 
-	rows, _ := p.sql.Query(ctx, query, args...) // ForEachRow returns its error
+	rows, _ := w.sql.Query(ctx, query, args...) // ForEachRow returns its error
 	var (
 		heads []int64
 		part  int32
@@ -100,11 +100,11 @@ func (p *Poller) search(ctx context.Context, t *table) (due []int32, err error) 
 
 // explainFailedSearch lets lockTable name the cause if the server has refused a search, such as a lock or a changed column.
 // It returns nil if only this outbox has to wait.
-func (p *Poller) explainFailedSearch(ctx context.Context, t *table, failure error) error {
-	if pgerr.Code(failure) == "" || p.sql.IsClosed() {
+func (w *worker) explainFailedSearch(ctx context.Context, t *table, failure error) error {
+	if pgerr.Code(failure) == "" || w.sql.IsClosed() {
 		return failure
 	}
-	if locked, err := p.lockTable(ctx, t); !locked || pgsession.IsLockTimeout(failure) {
+	if locked, err := w.lockTable(ctx, t); !locked || pgsession.IsLockTimeout(failure) {
 		return err
 	}
 	return failure

@@ -19,7 +19,7 @@ var pollingSettings = []pgsession.Setting{
 	{Name: "enable_bitmapscan", Value: "off"},
 }
 
-// usualSettings undo pollingSettings, for a borrower and for statements that may wait for a lock.
+// usualSettings undo pollingSettings, for statements that may wait for a lock.
 var usualSettings = []pgsession.Setting{
 	{Name: "lock_timeout", Value: "0"},
 	{Name: "idle_in_transaction_session_timeout", Value: "0"},
@@ -36,18 +36,18 @@ const (
 )
 
 // setPolling gives the connection pollingSettings, or else usualSettings, unless it has them. Call it outside a transaction.
-func (p *Poller) setPolling(ctx context.Context, polling bool) error {
-	if p.polling == polling {
+func (w *worker) setPolling(ctx context.Context, polling bool) error {
+	if w.polling == polling {
 		return nil
 	}
-	p.polling = polling
+	w.polling = polling
 
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if polling {
-		return pgsession.Set(ctx, p.sql.PgConn(), pollingSettings...)
+		return pgsession.Set(ctx, w.sql.PgConn(), pollingSettings...)
 	}
-	return pgsession.Set(ctx, p.sql.PgConn(), usualSettings...)
+	return pgsession.Set(ctx, w.sql.PgConn(), usualSettings...)
 }
 
 // beginBatch returns the statements that begin a batch. Without the index of unpublished rows, the planner knows best.
@@ -60,18 +60,18 @@ func (t *table) beginBatch() string {
 
 // begin starts a transaction that is no batch. It reads values in the form that the replication stream has. settings are further
 // ones, as for outboxsql.SetLocal.
-func (p *Poller) begin(ctx context.Context, settings ...string) error {
-	if err := p.setPolling(ctx, true); err != nil {
+func (w *worker) begin(ctx context.Context, settings ...string) error {
+	if err := w.setPolling(ctx, true); err != nil {
 		return err
 	}
-	return p.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
+	return w.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
 }
 
 // rollback ends the transaction, if one is open.
-func (p *Poller) rollback(ctx context.Context) error {
-	if p.sql.PgConn().TxStatus() == 'I' {
+func (w *worker) rollback(ctx context.Context) error {
+	if w.sql.PgConn().TxStatus() == 'I' {
 		return nil
 	}
-	_, err := p.sql.Exec(ctx, "rollback")
+	_, err := w.sql.Exec(ctx, "rollback")
 	return err
 }

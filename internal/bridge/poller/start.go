@@ -69,7 +69,7 @@ func adviseOnLostBucket(err error) error {
 	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: hint}
 }
 
-// runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this poller can be taken for another relay's.
+// runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this worker can be taken for another relay's.
 func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
 	if _, err := s.res.EnsureStreams(ctx, cp); err != nil {
 		return err
@@ -82,7 +82,7 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
-	return Run(ctx, s.res, &s.streams, s.res.ForCommand)
+	return newSession(s.res, &s.streams).run(ctx, s.res)
 }
 
 // checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not

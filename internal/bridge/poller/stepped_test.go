@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -120,22 +118,20 @@ func (s *stepped) resources(mapping string) *instance.Resources {
 }
 
 // open returns the poller of a new instance. Its mapping replaces the recorded one.
-func (s *stepped) open(mapping string) *Poller {
+func (s *stepped) open(mapping string) *chores {
 	s.Helper()
 	r := s.resources(mapping)
 	s.exec("DO $do$ " + r.Source.Outboxes[0].Spec().IndexBlock() + " $do$")
 
-	p := &Poller{
-		res: r, sqlLock: make(chan struct{}, 1), batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{},
-		counts: &sync.Mutex{}, progress: map[string]*progress{"public.outbox": {}}, streams: &Streams{}, room: &bucket.Room{}, shared: &sync.Map{},
-		full: &fullStreams{health: r.Health, refused: map[outboxStream]time.Time{}}, lull: &lull{ended: make(chan struct{})},
-	}
+	var streams Streams
+	_, err := streams.Load(s.Context(), r)
+	s.must(err)
+	sql, err := r.Source.ConnectSQL(s.Context(), "poll")
+	s.must(err)
+	p := &chores{worker: newSession(r, &streams).newWorker(r, sql)}
 	s.Cleanup(p.close)
-	_, err := p.streams.Load(s.Context(), r)
-	s.must(err)
-	p.sql, err = r.Source.ConnectSQL(s.Context(), "poll")
-	s.must(err)
-	s.must(p.open(s.Context()))
+	s.must(p.openTables(s.Context(), p.announceTable))
+	s.must(p.openPublisher(s.Context()))
 
 	recorded, err := p.getMapping(s.Context(), p.tables[0])
 	s.must(err)
@@ -146,7 +142,7 @@ func (s *stepped) open(mapping string) *Poller {
 }
 
 // batch runs a batch of up to limit rows, and reports whether another may get further.
-func (s *stepped) batch(p *Poller, limit int) bool {
+func (s *stepped) batch(p *chores, limit int) bool {
 	s.Helper()
 	t := p.tables[0]
 	t.limit = limit
@@ -157,7 +153,7 @@ func (s *stepped) batch(p *Poller, limit int) bool {
 }
 
 // lostBatch runs a batch whose commit is lost.
-func (s *stepped) lostBatch(p *Poller, limit int) {
+func (s *stepped) lostBatch(p *chores, limit int) {
 	s.Helper()
 	before := s.pending()
 	s.batch(p, limit)
@@ -165,7 +161,7 @@ func (s *stepped) lostBatch(p *Poller, limit int) {
 }
 
 // drain runs batches until one gets no further.
-func (s *stepped) drain(p *Poller, limit int) {
+func (s *stepped) drain(p *chores, limit int) {
 	s.Helper()
 	for range 200 {
 		if !s.batch(p, limit) {

@@ -16,13 +16,13 @@ import (
 
 const (
 	partitions = outboxsql.Partitions
-	// batchPartitions is the most partitions that one batch locks. The pollers of four instances find work at the same time.
-	batchPartitions = partitions / (4 * pollers)
-	// indexEvery is how often a poller checks whether the index of unpublished rows was created or dropped.
+	// batchPartitions is the most partitions that one batch locks. The workers of four instances find work at the same time.
+	batchPartitions = partitions / (4 * workers)
+	// indexEvery is how often a worker checks whether the index of unpublished rows was created or dropped.
 	indexEvery = 30 * time.Second
 )
 
-// table is an outbox with what one poller knows about it.
+// table is an outbox with what one worker knows about it.
 type table struct {
 	*source.Outbox
 	described *outboxsql.Table
@@ -31,12 +31,16 @@ type table struct {
 	indexAt time.Time
 	// findsPending is that of outboxsql.Access.
 	findsPending bool
-	// mapping describes how this poller reads the table. All instances must agree on it: see mapping.go.
+	// mapping describes how this worker reads the table. All instances must agree on it: see mapping.go.
 	mapping string
 	// layout describes the columns when the table was last locked or, before that, opened.
 	layout outboxsql.Layout
-	// lockedAt is when this poller last had the table's locks. It is zero if the last attempt has failed.
+	// lockedAt is when this worker last had the table's locks. It is zero if the last attempt has failed.
 	lockedAt time.Time
+	// lockedOut is set if another session was in the way of that attempt.
+	lockedOut bool
+	// marksIntact is set when checkMarks has found nothing wrong.
+	marksIntact bool
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	// paused is set while the table waits for a damaged record.
@@ -59,42 +63,45 @@ type table struct {
 }
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
-func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error) {
-	layout, err := o.Spec().ReadLayout(ctx, p.sql, "") // first, so that lockTable notices a column that is changed in between
+func (w *worker) openTable(ctx context.Context, o *source.Outbox) (*table, []*polled.Problem, error) {
+	layout, err := o.Spec().ReadLayout(ctx, w.sql, "") // first, so that lockTable notices a column that is changed in between
 	if err != nil {
-		return nil, fmt.Errorf("read the columns of %s: %w", o.Table.Name, err)
+		return nil, nil, fmt.Errorf("read the columns of %s: %w", o.Table.Name, err)
 	}
-	opened, mild, err := polled.Open(ctx, p.sql, o)
-	if err != nil && p.replacesRecordedMark(ctx, o, layout.Mark) { // lockTable stops only this outbox if the privilege went with the former column
-		opened, mild, err = polled.OpenReadOnly(ctx, p.sql, o)
+	opened, mild, err := polled.Open(ctx, w.sql, o)
+	if err != nil && w.replacesRecordedMark(ctx, o, layout.Mark) { // lockTable stops only this outbox if the privilege went with the former column
+		opened, mild, err = polled.OpenReadOnly(ctx, w.sql, o)
 	}
 	if err != nil {
-		return nil, err
-	}
-	if p.first {
-		for _, problem := range mild {
-			p.res.Log.Warn("outbox polling is slow", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
-		}
-		opened.Described.Binding.Pin()
-		p.res.Source.LogUnnamed(o, opened.Described.Binding)
-		p.logDoubt(opened.Described)
+		return nil, nil, err
 	}
 	return &table{
 		Outbox: o, described: opened.Described, sql: opened.SQL, findsPending: opened.FindsPending, indexAt: time.Now(), mapping: opened.SQL.Mapping(),
-		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(), layout: layout,
-	}, nil
+		limit: w.res.Config.Poll.Batch, progress: w.progress[o.Table.Name], seed: maphash.MakeSeed(), layout: layout,
+	}, mild, nil
+}
+
+// announceTable logs what is doubtful about a table that was just opened, and keeps its columns for later sessions.
+func (c *chores) announceTable(t *table, mild []*polled.Problem) {
+	for _, problem := range mild {
+		c.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+	}
+	t.described.Binding.Pin()
+	c.res.Source.LogUnnamed(t.Outbox, t.described.Binding)
+	c.logDoubt(t.described)
+	c.showClash(t, "") // a batch of this session finds a clash that has lasted
 }
 
 // logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
-func (p *Poller) logDoubt(t *outboxsql.Table) {
+func (c *chores) logDoubt(t *outboxsql.Table) {
 	order, _ := t.Order() // Examine has required one
 	if doubt := order.Doubt(); doubt != "" {
-		p.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
+		c.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
 	}
 }
 
 // checkIndex chooses the statements of a locked table again, if that is due.
-func (p *Poller) checkIndex(ctx context.Context, t *table) error {
+func (w *worker) checkIndex(ctx context.Context, t *table) error {
 	if time.Since(t.indexAt) < indexEvery {
 		return nil
 	}
@@ -102,7 +109,7 @@ func (p *Poller) checkIndex(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	access, err := t.described.Access(ctx, p.sql, order.Columns...)
+	access, err := t.described.Access(ctx, w.sql, order.Columns...)
 	if err != nil {
 		return err
 	}
@@ -125,7 +132,7 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 	return t.sql.Read(retried), args
 }
 
-// progress is what the pollers of an instance know together about an outbox.
+// progress is what the workers of an instance know together about an outbox.
 type progress struct {
 	floor floor
 	// behindSince is when a batch first left rows behind, and nil once one has left none.

@@ -63,18 +63,18 @@ func (l *timeLimit) end(ctx context.Context, err error) error {
 
 // whyOverdue returns the cause with which the limit ends a batch. It returns nil while PostGIS works on a look-up, which has time limits of its own.
 // It is safe for concurrent use.
-func (p *Poller) whyOverdue() error {
-	if p.lookup == nil {
+func (w *worker) whyOverdue() error {
+	if w.lookup == nil {
 		return errUnknownOutcome
 	}
-	if why, waiting := p.lookup.Waiting(); waiting {
+	if why, waiting := w.lookup.Waiting(); waiting {
 		cause := errorpolicy.ErrLookupFails
 		if strings.HasPrefix(why, pinned.LookupLocked) {
 			cause = errorpolicy.ErrHeldUp
 		}
 		return fmt.Errorf("look up geometries: %w: %s", cause, why)
 	}
-	if p.preparer.LookingUp() {
+	if w.preparer.LookingUp() {
 		return nil
 	}
 	return errUnknownOutcome

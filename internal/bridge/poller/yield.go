@@ -28,8 +28,8 @@ func retryIfAltered(err error) error {
 }
 
 // lockTable is takeLocks without partitions, for a transaction that has begun, or for a check outside any.
-func (p *Poller) lockTable(ctx context.Context, t *table) (locked bool, err error) {
-	_, locked, err = p.takeLocks(ctx, t, "", outboxsql.ClaimNone)
+func (w *worker) lockTable(ctx context.Context, t *table) (locked bool, err error) {
+	_, locked, err = w.takeLocks(ctx, t, "", outboxsql.ClaimNone)
 	return locked, err
 }
 
@@ -37,36 +37,42 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (locked bool, err erro
 // round trip it runs the statement before, and claims partitions. It also sets t.layout, which cannot change while the locks are held.
 //
 // If another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue.
-func (p *Poller) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
+func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
 	t.lockedAt = time.Time{}
-	layout, parts, err := t.described.TakeLocks(ctx, p.sql, before, claim)
+	layout, parts, err := t.described.TakeLocks(ctx, w.sql, before, claim)
 	if pgerr.Code(err) != "" {
-		if failed := p.rollback(ctx); failed != nil {
+		if failed := w.rollback(ctx); failed != nil {
 			return nil, false, errors.Join(err, failed)
 		}
 	}
 
 	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
-		return nil, false, p.stopIfGrantWasDropped(ctx, t, err)
+		return nil, false, w.stopIfGrantWasDropped(ctx, t, err)
 	}
 	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the statement that locks may not fit a new type of the mark
-		layout, _ = t.described.ReadLayout(ctx, p.sql, "")
+		layout, _ = t.described.ReadLayout(ctx, w.sql, "")
 	}
 	if changed := t.changeTo(layout); changed != nil {
 		return nil, false, changed
 	}
 
-	locked, why := err == nil, ""
+	locked = err == nil
 	if locked {
 		t.layout, t.lockedAt = layout, time.Now()
 	}
-	if pgsession.IsLockTimeout(err) {
-		why, err = "rows of "+t.Table.Name+" are not published while another session locks the table", nil
-	}
-	if p.first {
-		p.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
+	if t.lockedOut = pgsession.IsLockTimeout(err); t.lockedOut {
+		err = nil
 	}
 	return parts, locked, err
+}
+
+// showLock reports whether another session has locked a table, as far as the last takeLocks has shown.
+func (c *chores) showLock(t *table) {
+	why := ""
+	if t.lockedOut {
+		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
+	}
+	c.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
 }
 
 // changeTo returns an error that ends the session if a column has changed since t.layout, and otherwise nil. Statements and messages
@@ -86,14 +92,14 @@ const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE;
 
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
 // because the application may be waiting for those. It keeps trying until ctx ends.
-func (p *Poller) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
+func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
 	var locked error
 	for err == nil {
-		if done, err = p.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
+		if done, err = w.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
 		}
 		locked = err
-		if _, err = p.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
+		if _, err = w.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
 			err = retry.Sleep(ctx, tick)
 		}
 	}
@@ -102,19 +108,19 @@ func (p *Poller) finishRows(ctx context.Context, t *table, statement string, arg
 		return done, fmt.Errorf("%w: another session has locked a pending row: %w", errorpolicy.ErrHeldUp, locked)
 	}
 	if outboxsql.IsRefusal(err) {
-		return done, p.adviseOnRefusal(ctx, t, err)
+		return done, w.adviseOnRefusal(ctx, t, err)
 	}
 	return done, err
 }
 
 // adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the
 // savepoint of prepareFinish, so that the catalog can be read. It never returns nil.
-func (p *Poller) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
-	if _, err := p.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
+func (w *worker) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
+	if _, err := w.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
 		return errors.Join(refusal, err)
 	}
 
-	advice := t.described.AdviseOnRefusal(ctx, p.sql, refusal)
+	advice := t.described.AdviseOnRefusal(ctx, w.sql, refusal)
 	err := fmt.Errorf("%s published rows: %w", polled.Finishes(t.described.Marks), refusal)
 	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
 		return fmt.Errorf("%w; %s", err, advice)

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -56,9 +55,6 @@ func New(cfg *config.Config, log *slog.Logger) (*Service, error) {
 	s := &Service{Resources: res, Relay: r, source: res.Source, config: res.Config, log: res.Log, health: res.Health, metrics: res.Metrics, link: res.Link}
 	s.lastReport.rounds = newRounds()
 	s.unsent.rounds = newRounds()
-	if s.source.Polls() {
-		s.source.Loans = make(pgsession.Loans)
-	}
 
 	r.Observe(s)
 	r.OnBegan(func() { // the slot may have been reported as free or missing

@@ -31,7 +31,7 @@ func (s *Service) BeforeSession(ctx context.Context) {
 func (s *Service) copySource() (*source.Source, error) {
 	src, err := source.New(s.config, s.log)
 	if err == nil {
-		src.Shared, src.Loans = s.source.Shared, s.source.Loans
+		src.Shared = s.source.Shared
 	}
 	return src, err
 }

@@ -1,0 +1,164 @@
+package poller
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+)
+
+// replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
+// batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping. over is the version that getMapping has just read.
+func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
+	if err := c.begin(ctx); err != nil {
+		return err
+	}
+	if locked, err := c.lockTable(ctx, t); !locked {
+		return err
+	}
+	defer func() {
+		if _, failed := c.sql.Exec(ctx, "rollback"); err == nil {
+			err = failed
+		}
+	}()
+
+	if parts, err := c.lockAll(ctx, t); err != nil || len(parts) < partitions {
+		return err
+	}
+	r := mappingRecord{Mark: t.seenMark, Version: over}
+	if err := c.putMapping(ctx, t, &r); err != nil {
+		return err
+	}
+	if err := c.remapParked(ctx, t); err != nil {
+		return fmt.Errorf("adapt parked rows: %w", err)
+	}
+	if err := c.remapRecords(ctx, t); err != nil {
+		return fmt.Errorf("adapt notes: %w", err)
+	}
+
+	r.Mapping = t.mapping
+	if over.Revision != 0 {
+		c.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
+	}
+	return c.putMapping(ctx, t, &r)
+}
+
+// remapParked makes the parked rows of a table block the aggregates that they have now. The caller holds the locks of all partitions. An entry
+// whose row is no longer unpublished stays as it is.
+func (c *chores) remapParked(ctx context.Context, t *table) error {
+	if _, err := c.readParked(ctx); err != nil {
+		return err
+	}
+	entries := slices.DeleteFunc(slices.Collect(maps.Values(c.parked.rows)), func(e *parking.Row) bool {
+		return e.Table != t.Table.Name || !e.State.Unresolved()
+	})
+	found, err := c.locate(ctx, t, entries)
+	if err != nil {
+		return err
+	}
+
+	for _, entry := range entries {
+		r := found[entry.Name]
+		if r == nil {
+			continue
+		}
+		if r.aggregate == entry.Hash && r.rowIdentity == entry.RowIdentity {
+			continue
+		}
+		c.res.Health.Beat()
+		since := cmp.Or(entry.Remapped, entry.Revision)
+		remap := func(e *parking.Row) {
+			e.Hash = r.aggregate
+			e.RowIdentity = r.rowIdentity
+			e.Remapped = since
+		}
+		if err := c.amend(ctx, entry, remap); err != nil {
+			return err
+		}
+	}
+	_, err = c.readParked(ctx)
+	return err
+}
+
+// remapRecords moves the rows of interrupted batches to the batch records of the partitions that they have now. The caller holds the locks of all
+// partitions.
+func (c *chores) remapRecords(ctx context.Context, t *table) error {
+	records, err := c.readRecords(ctx, t, everyPartition())
+	if err != nil {
+		return err
+	}
+
+	// 1. Collect the rows that any record lists. sentAfter maps the four-byte hash of each id to the lowest stream sequence after which
+	// its message may be stored.
+	sentAfter := map[int64]uint64{}
+	for _, n := range records {
+		after := n.After
+		if n.Interrupted != nil {
+			after = min(after, n.Interrupted.After)
+		}
+		for id := range ranksOf(slices.Concat(n.IDs, n.Seen)) {
+			if other, known := sentAfter[int64(id)]; !known || after < other {
+				sentAfter[int64(id)] = after
+			}
+		}
+	}
+
+	// 2. Find those that are still due, and group them by their new partitions.
+	var due []*row
+	err = c.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
+		r.Row = nil // Its values are not needed, and may be large.
+		due = append(due, r)
+		return true
+	})
+	if err != nil {
+		return err
+	}
+
+	var moved [partitions]batchRecord
+	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see classifyOvertaken
+		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
+		if n.Interrupted == nil {
+			n.Interrupted = &span{After: after, Last: r.orderValue}
+		}
+		n.Interrupted.After = min(n.Interrupted.After, after)
+		n.Interrupted.First = r.orderValue
+		n.Seen = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id))
+		n.Open = append(n.Open, pack([]int64{r.id})...)
+	}
+
+	// 3. Add them to the records of those partitions. The old records still list them, in case this is interrupted.
+	for part, n := range records {
+		if m := moved[part]; m.Interrupted != nil {
+			all := *m.Interrupted
+			if n.Interrupted != nil {
+				all.After = min(all.After, n.Interrupted.After)
+			}
+			if n.After == 0 && len(n.IDs) == 0 {
+				n.After = all.After
+			}
+			n.Interrupted, n.Seen = &all, slices.Concat(n.Seen, m.Seen)
+			records[part] = n
+		} else if n.Revision == 0 {
+			delete(records, part)
+		}
+	}
+	if err := c.putRecords(ctx, t, records); err != nil {
+		return err
+	}
+
+	// 4. Write the records again, each with only the rows that its partition has now.
+	for part, n := range records {
+		m := moved[part]
+		m.Stream = n.Stream
+		m.span = span{After: n.After, First: lowest, Last: lowest}
+		m.Former = n.Former
+		m.Recent, m.At = n.Recent, n.At
+		records[part] = savedRecord{batchRecord: m, Version: n.Version}
+	}
+	return c.putRecords(ctx, t, records)
+}

@@ -1,0 +1,126 @@
+package poller
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// workers is the number of workers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On
+// two cores a fourth worker was no faster.
+const workers = 3
+
+// session is what the workers of an instance share, until one of them fails. Each field is safe for concurrent use.
+type session struct {
+	// progress has an entry for each outbox, by its name.
+	progress map[string]*progress
+	presence presence
+	lull     *lull
+	streams  *Streams
+	full     *fullStreams
+	room     bucket.Room
+	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
+	newestRecords sync.Map
+	// counts is held while an event type is counted, which only one goroutine may do.
+	counts sync.Mutex
+	// unproven counts the workers that have yet to complete a pass over all outboxes.
+	unproven atomic.Int32
+}
+
+// newSession returns a session without workers. streams must be loaded.
+func newSession(r *instance.Resources, streams *Streams) *session {
+	s := &session{
+		progress: map[string]*progress{},
+		streams:  streams,
+		full:     &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}},
+		lull:     &lull{ended: make(chan struct{}), short: min(2*r.Config.Poll.MinDelay, r.Config.Poll.MaxDelay)},
+	}
+	for _, o := range r.Source.Outboxes {
+		s.progress[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
+		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
+	}
+	return s
+}
+
+// run publishes until ctx ends or something fails. The caller then runs another session, unless the error is permanent. The streams and
+// the bucket of parked rows must be open. A command gets only the worker with the chores, which saves connections.
+func (s *session) run(ctx context.Context, r *instance.Resources) error {
+	ctx, leave := context.WithCancelCause(ctx)
+	defer leave(nil)
+	defer r.Stall.During(leave, r.Conn.Drop)()
+	defer r.Metrics.Active.Set(0)
+	defer r.ForgetParked()
+	defer r.Health.Rest()
+	defer r.Health.Carry(health.ProblemPublish)
+	s.room.Refresh(ctx, r, nil)
+
+	n := workers
+	if r.ForCommand {
+		n = 1
+	}
+	s.unproven.Store(int32(n))
+	conns, err := connect(ctx, r.Source, n)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+
+	var running sync.WaitGroup
+	for i, sql := range conns {
+		w := s.newWorker(r, sql)
+		open, loop := w.openFork, w.loop
+		if i == 0 {
+			c := &chores{worker: w}
+			open, loop = c.open, c.loop
+		}
+		if err := open(ctx); err != nil {
+			w.close()
+			closeAll(ctx, conns[i+1:])
+			leave(err)
+			break
+		}
+		running.Go(func() {
+			defer w.close()
+			leave(retryIfAltered(loop(ctx)))
+		})
+	}
+
+	running.Go(func() { leave(r.FollowStreams(ctx)) })
+	running.Go(func() {
+		for retry.Sleep(ctx, time.Second) == nil {
+			s.room.Refresh(ctx, r, bucket.RemoveOldPolled)
+			r.RefreshDamage(ctx)
+			r.RefreshGap(ctx)
+		}
+	})
+	running.Wait()
+	return context.Cause(ctx)
+}
+
+// connect opens a connection for each of n pollers, or none. A start that lacks one must not record that the source is polled.
+func connect(ctx context.Context, src *source.Source, n int) (conns []*pgx.Conn, err error) {
+	for range n {
+		sql, err := src.ConnectSQL(ctx, "poll")
+		if err != nil {
+			closeAll(ctx, conns)
+			return nil, err
+		}
+		conns = append(conns, sql)
+	}
+	return conns, nil
+}
+
+func closeAll(ctx context.Context, conns []*pgx.Conn) {
+	for _, sql := range conns {
+		source.CloseSQL(ctx, sql)
+	}
+}

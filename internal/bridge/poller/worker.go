@@ -1,0 +1,134 @@
+package poller
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// worker publishes the outboxes of a source on one connection, one batch after the other. Only one goroutine may call its methods.
+type worker struct {
+	*session
+	res    *instance.Resources
+	sql    *pgx.Conn
+	tables []*table
+	// polling is set while sql has pollingSettings instead of usualSettings.
+	polling bool
+	// sqlLock is a lock on sql that a goroutine can stop waiting for: see withSQL.
+	sqlLock chan struct{}
+	// proven is set once the worker has completed a pass over all outboxes.
+	proven bool
+
+	// batchRecords holds the last batch record that this worker knows of each partition, by its key.
+	batchRecords map[string]savedRecord
+	parked       parkedRows
+	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
+	waiting map[int64]bool
+	// batch is the one that is being published, or nil.
+	batch *batch
+	// sendUntil is when send stops with errTimeIsUp. It is zero unless the rows of a batch are being sent.
+	sendUntil time.Time
+
+	budget   *inflight.Budget
+	preparer *instance.Preparer
+	// lookup is nil if no outbox looks geometries up.
+	lookup    *lookup.Lookup
+	acks      *publish.Acks
+	publisher *ordered.Publisher
+	sender    *atomicSender
+	// single is set while the publisher sends no atomic batches.
+	single bool
+	// retries holds how many retries of the publisher the metrics have counted already, by reason.
+	retries map[string]uint64
+	// drops is how often NATS had been disconnected when the worker was opened.
+	drops uint64
+}
+
+// newWorker returns a worker that owns sql. The caller calls close, also if the worker cannot be opened.
+func (s *session) newWorker(r *instance.Resources, sql *pgx.Conn) *worker {
+	return &worker{session: s, res: r, sql: sql, sqlLock: make(chan struct{}, 1), batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
+}
+
+// openFork prepares a worker without chores. It gets resources of its own.
+func (w *worker) openFork(ctx context.Context) (err error) {
+	if w.res, err = w.res.Fork(); err != nil {
+		return err
+	}
+	if err := w.openTables(ctx, func(*table, []*polled.Problem) {}); err != nil {
+		return err
+	}
+	return w.openPublisher(ctx)
+}
+
+// openTables prepares the statements of all outboxes. It calls opened for each, with its mild problems.
+func (w *worker) openTables(ctx context.Context, opened func(*table, []*polled.Problem)) error {
+	if err := w.res.Source.ReadTimeZone(ctx, w.sql); err != nil {
+		return err
+	}
+	for _, o := range w.res.Source.Outboxes {
+		t, mild, err := w.openTable(ctx, o)
+		if err != nil {
+			return err
+		}
+		w.tables = append(w.tables, t)
+		opened(t, mild)
+	}
+	return nil
+}
+
+// openPublisher prepares what turns rows into stored messages, checks the streams, and reads the parked rows.
+func (w *worker) openPublisher(ctx context.Context) (err error) {
+	w.budget = inflight.NewBudget(w.res.Config.Publish.MaxInFlightBytes / workers)
+	if w.lookup, err = w.res.Source.NewLookup(w.res.Conn.MaxPayload()); err != nil {
+		return err
+	}
+	w.preparer = w.res.NewPreparer(w.budget, w.lookup, w.res.Conn.MaxPayload())
+	w.drops = w.res.Link.State().Drops
+	if w.acks, err = w.res.Conn.Acks(2 * w.maxInFlight()); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	w.resetPublisher()
+
+	if err := w.checkStreams(ctx); err != nil {
+		return err
+	}
+	return errorpolicy.FromNATS(w.loadParked(ctx))
+}
+
+func (w *worker) maxInFlight() int { return max(1, w.res.Config.Publish.MaxInFlight/workers) }
+
+// resetPublisher replaces the publisher by one without rows.
+func (w *worker) resetPublisher() {
+	c := w.res.Config.Publish
+	w.retries = map[string]uint64{}
+	w.sender = &atomicSender{Sender: w.res.Conn, sizes: map[string]int{}}
+	w.publisher = ordered.New(w.sender, w.acks.Inbox, ordered.Options{
+		MaxInFlight: w.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout, Single: w.single,
+	})
+	w.publisher.Open(nil, &publish.Tail{Stream: w.res.Bucket})
+	for _, t := range w.tables {
+		w.publisher.Open(nil, &publish.Tail{Stream: t.Stream})
+	}
+}
+
+func (w *worker) close() {
+	source.CloseSQL(context.Background(), w.sql)
+	if w.lookup != nil {
+		w.lookup.Close()
+	}
+	if w.acks != nil {
+		if err := w.acks.Close(); err != nil {
+			w.res.Log.Debug("acknowledgements closed with an error", "error", err)
+		}
+	}
+}
