@@ -23,7 +23,7 @@ PROCESSORS := 1
 # With -o, it would add debugging information, which slows each link. These tests wait much, so more of them run at once.
 test: programs ## run the short tests of the packages that decide about rows or alerts (FLAGS='-run Name -v')
 	$(GOTEST) -short -p 5 -parallel 5 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
-		$(FLAGS) $(LONGEST) $(call unless,race,$(filter-out $(EMBEDDED),$(CONCURRENT))) $(filter-out $(LONGEST),$(QUICK))
+		$(FLAGS) $(call longest_first,$(call unless,race,$(filter-out $(EMBEDDED),$(CONCURRENT))) $(QUICK))
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
 test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt
@@ -62,7 +62,8 @@ PACKAGES = $(filter-out $(EXAMPLES),$(patsubst $(shell go list -m)%,.%,$(shell g
 # Each package is in one group: race if it is CONCURRENT, slow if it is SLOW, and otherwise quick. So `make test` runs a new package.
 # EXCEPT names groups to leave out. The longest packages start first, so that none runs alone at the end.
 unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
-QUICK = $(LONGEST) $(filter-out $(LONGEST) $(SLOW) $(CONCURRENT),$(PACKAGES))
+longest_first = $(filter $(1),$(LONGEST)) $(filter-out $(LONGEST),$(1))
+QUICK = $(call longest_first,$(filter-out $(SLOW) $(CONCURRENT),$(PACKAGES)))
 PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
 LONGEST := ./internal/bridge/poller ./internal/bridge/relay ./test/proof ./internal/accounting/unsent ./internal/accounting/selfcheck \
@@ -117,6 +118,7 @@ EMBEDDED := ./bridge
 
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := \
+	./internal/bridge/poller \
 	$(EMBEDDED) \
 	./inbox \
 	./slot \
@@ -128,5 +130,6 @@ CONCURRENT := \
 	./internal/bridge/liveness \
 	./internal/slotmonitor \
 	./internal/geo/lookup \
+	./internal/pg/pgsession \
 	./internal/sandbox/reaper \
 	./internal/process/health
