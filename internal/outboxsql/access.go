@@ -79,8 +79,9 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	)
 	schema, name, _ := strings.Cut(t.Name, ".")
 	err = q.QueryRow(ctx, `SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), `+writes+`, row_security_active(c.oid),
- `+indexed("c.oid")+`, ARRAY(SELECT (pg_identify_object('pg_class'::regclass, child.oid, 0)).identity FROM pg_class child
-   WHERE c.relkind = 'r' AND child.relkind = 'r' AND child.oid <> c.oid AND child.oid IN (`+pgcatalog.Parts("c.oid")+`) AND NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
+ `+indexed("c.oid")+`, ARRAY(SELECT (pg_identify_object('pg_class'::regclass, child.oid, 0)).identity
+   FROM (SELECT oid FROM pg_class WHERE c.relkind = 'r' AND relkind = 'r' AND oid <> c.oid AND oid IN (`+pgcatalog.Parts("c.oid")+`) OFFSET 0) child
+   WHERE NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
    WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`)
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).

@@ -69,8 +69,8 @@ func (t *Table) AllowNull(column string) string {
 // partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have.
 func (t *Table) IndexOn(ctx context.Context, q Querier, column string) (statements []string, err error) {
 	query := `SELECT c.relkind = 'p', ARRAY(SELECT (pg_identify_object('pg_class'::regclass, leaf.relid, 0)).identity
-		FROM pg_partition_tree(c.oid) leaf WHERE leaf.level > 0 AND pg_relation_size(leaf.relid) > 0 AND NOT EXISTS (SELECT FROM pg_index i
-			WHERE i.indrelid = leaf.relid AND i.indisvalid AND i.indpred IS NULL AND i.indnatts = 1 AND NOT i.indisunique
+		FROM pg_partition_tree(c.oid) leaf WHERE leaf.level > 0 AND pg_relation_size(leaf.relid) > 0 AND NOT EXISTS (SELECT FROM ` + validIndexesOf("leaf.relid") + ` i
+			WHERE i.indpred IS NULL AND i.indnatts = 1 AND NOT i.indisunique
 			AND pg_get_indexdef(i.indexrelid, 1, false) = quote_ident($2)) ORDER BY 1)
 		FROM pg_class c WHERE c.oid = (` + oidOfName + ")"
 	var partitioned bool

@@ -7,9 +7,10 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // The planner uses a partial index only if it can prove its condition from that of the query. It proves status <> 'SENT' from status = 'NEW', but
@@ -47,7 +48,7 @@ func (t *Table) unfitConditions(ctx context.Context, q Querier) ([]string, error
 	var unfit []string
 	for _, condition := range conditions {
 		fits, err := t.implies(ctx, connOf(q), condition)
-		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && !refused {
+		if refused := pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err); err != nil && !refused {
 			return nil, fmt.Errorf("check an index of %s: %w", t.Name, err)
 		}
 		if err == nil && !fits {

@@ -53,6 +53,12 @@ const (
 	LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]`
 )
 
+// validIndexesOf returns a subquery for the rows of pg_index that are valid indexes of the table with an OID. pg_get_expr and pg_get_indexdef
+// lock the table of their index. Without OFFSET, the planner may call them for the indexes of all tables, and any locked one would stop the query.
+func validIndexesOf(oid string) string {
+	return "(SELECT * FROM pg_index WHERE indrelid = " + oid + " AND indisvalid OFFSET 0)"
+}
+
 // indexesSQL reads the indexes of the table with the OID %s, whose mark is $2.
 const indexesSQL = `SELECT ` + indexColumnsSQL + `,
 	coalesce('(' || pg_get_expr(i.indpred, i.indrelid) || ')', ''),

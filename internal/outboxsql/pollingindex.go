@@ -75,8 +75,9 @@ func (s Spec) hasIndex(table, id, null, order, unfit string) string {
 		const condition = "pg_get_expr(i.indpred, i.indrelid)"
 		rows = "position(quote_ident(" + Literal(mark) + ") IN " + condition + ") > 0 AND " + condition + " <> ALL (" + unfit + ")"
 	}
-	return "EXISTS (SELECT FROM pg_index i, pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(" + id + `) AS k
-      WHERE i.indrelid = ` + table + " AND i.indisvalid AND " + rows + `
+	return "EXISTS (SELECT FROM " + validIndexesOf(table) + ` i,
+      pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(` + id + `) AS k
+      WHERE ` + rows + `
       AND (k = 0 OR def LIKE '%hashtextextended(COALESCE(%' AND position(quote_ident(` + id + `) IN def) > 0
         AND position('''' || replace(` + null + `, '''', '''''') || '''::text' IN def) > 0)
       AND pg_index_column_has_property(i.indexrelid, 1, 'orderable') AND i.indoption[0] IN (0, 3) AND i.indoption[k] = i.indoption[0]

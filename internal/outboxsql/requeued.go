@@ -50,9 +50,9 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 	}
 	const otherScans = `SELECT format('%I.%I', scan ->> 'Schema', scan ->> 'Relation Name'), (scan ->> 'Total Cost')::float8
 		FROM jsonb_path_query($1::text::jsonb, 'strict $.** ? (exists (@."Relation Name"))') AS scan
-		WHERE NOT EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-			WHERE n.nspname = (scan ->> 'Schema')::name AND c.relname = (scan ->> 'Index Name')::name
-			AND i.indpred IS NOT NULL AND pg_get_indexdef(c.oid, 1, false) = quote_ident($2))`
+		WHERE NOT EXISTS (SELECT FROM (SELECT c.oid FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+			WHERE n.nspname = (scan ->> 'Schema')::name AND c.relname = (scan ->> 'Index Name')::name AND i.indpred IS NOT NULL OFFSET 0) AS used
+			WHERE pg_get_indexdef(used.oid, 1, false) = quote_ident($2))` // for OFFSET, see validIndexesOf
 
 	var (
 		create      []string
