@@ -46,6 +46,7 @@ var reports = map[string]report{
 	health.ProblemMapping:    {title: "An outbox is not published as configured", kind: RowsWait},
 	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown, needsWhy: true},
 	health.ProblemLock:       {title: "An outbox is locked, so its rows wait", kind: RowsWait, hint: pgsession.UnlockAdvice},
+	health.ProblemOutbox:     {title: "An outbox is stopped, so its rows wait", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
 	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},

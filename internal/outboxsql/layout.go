@@ -33,6 +33,40 @@ func (s Spec) ReadLayout(ctx context.Context, conn *pgx.Conn, before string) (La
 	return l, err
 }
 
+// ReadLayouts is ReadLayout for many tables in one query, by their names. It takes no lock.
+func ReadLayouts(ctx context.Context, q Querier, specs []Spec) (map[string]Layout, error) {
+	names, marks := make([]string, len(specs)), make([]string, len(specs))
+	for i, s := range specs {
+		names[i], marks[i] = s.Name, s.MarkColumn()
+	}
+
+	const query = `SELECT named.name, attname::text = named.mark, atttypid::text, attname::text, attrelid, attnum
+		FROM unnest($1::text[], $2::text[]) AS named (name, mark) JOIN pg_attribute ON attrelid = (` + oidOfNamed + `) WHERE attnum > 0 AND NOT attisdropped`
+	var (
+		table, typ string
+		isMark     bool
+		column     MarkIdentity
+	)
+	all := make(map[string]Layout, len(specs))
+	rows, _ := q.Query(ctx, query, names, marks) // ForEachRow returns its error
+	_, err := pgx.ForEachRow(rows, []any{&table, &isMark, &typ, &column.Name, &column.Table, &column.Number}, func() error {
+		l := all[table]
+		if l.types == nil {
+			l.types = map[string]string{}
+		}
+		l.types[column.Name] = typ
+		if isMark {
+			l.Mark = column
+		}
+		all[table] = l
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read columns of %s: %w", nameAll(names), err)
+	}
+	return all, nil
+}
+
 // TakeLocks runs the statement of Lock. It then reads the layout, makes a claim and applies AsReplicated, and returns the claimed partitions.
 // The statement before, which may be "", runs first. All that takes one round trip. Outside a transaction, the locks end with the call.
 func (t *Table) TakeLocks(ctx context.Context, conn *pgx.Conn, before string, claim Claim) (Layout, []int32, error) {

@@ -31,8 +31,12 @@ func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.So
 }
 
 func openAll(ctx context.Context, sql *pgx.Conn, src *source.Source) (tables []Table, err error) {
+	described, err := src.Describe(ctx, sql)
+	if err != nil {
+		return nil, err
+	}
 	for _, o := range src.Outboxes {
-		t, _, err := Open(ctx, sql, o)
+		t, _, err := Open(ctx, sql, described, o)
 		if err != nil {
 			return nil, err
 		}
@@ -84,21 +88,47 @@ func countNotDue(ctx context.Context, sql *pgx.Conn, tables []Table, all *slotmo
 }
 
 // Count adds up the backlogs of the tables.
-func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, tables []Table) (all slotmonitor.Backlog, err error) {
-	var dead int64
+func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, tables []Table) (slotmonitor.Backlog, error) {
+	var sum Sum
 	for _, t := range tables {
-		activity, err := t.Described.Activity(ctx, sql)
-		if err != nil {
-			return all, err
+		if err := c.Add(ctx, sql, t, &sum); err != nil {
+			return sum.backlog, err
 		}
-		one, err := c.count(ctx, sql, t, activity)
-		if err != nil {
-			return all, err
-		}
-		all.Add(one)
-		dead += activity.Dead
 	}
-	all.SlowedBy, err = c.oldest.describe(ctx, sql, dead)
+	return c.Total(ctx, sql, &sum)
+}
+
+// Sum is a count that is under way, for a caller that handles the error of each table itself.
+type Sum struct {
+	backlog slotmonitor.Backlog
+	// dead counts the rows that wait for vacuum.
+	dead int64
+}
+
+// Skip adds a table that cannot be counted. waited stands in for the age of its backlog, so that the ages of the others stay known.
+func (s *Sum) Skip(why string, waited time.Duration) {
+	s.backlog.Add(slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: slotmonitor.Number(waited.Seconds()), Why: why})
+}
+
+// Add counts a table. After an error, sum is as it was.
+func (c *Counter) Add(ctx context.Context, sql *pgx.Conn, t Table, sum *Sum) error {
+	activity, err := t.Described.Activity(ctx, sql)
+	if err != nil {
+		return err
+	}
+	one, err := c.count(ctx, sql, t, activity)
+	if err != nil {
+		return err
+	}
+	sum.backlog.Add(one)
+	sum.dead += activity.Dead
+	return nil
+}
+
+// Total returns the result of a count.
+func (c *Counter) Total(ctx context.Context, sql *pgx.Conn, sum *Sum) (all slotmonitor.Backlog, err error) {
+	all = sum.backlog
+	all.SlowedBy, err = c.oldest.describe(ctx, sql, sum.dead)
 	return all, err
 }
 

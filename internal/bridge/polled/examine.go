@@ -81,17 +81,21 @@ type Table struct {
 }
 
 // Open prepares the statements for an outbox, and returns its mild problems. It returns an *exitcode.Error if the table cannot be polled.
-func Open(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t Table, mild []*Problem, err error) {
-	return open(ctx, sql, o, false)
+func Open(ctx context.Context, sql *pgx.Conn, d source.Described, o *source.Outbox) (t Table, mild []*Problem, err error) {
+	return open(ctx, sql, d, o, false)
 }
 
 // OpenReadOnly is Open, but accepts a role that may not mark or delete rows.
-func OpenReadOnly(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t Table, mild []*Problem, err error) {
-	return open(ctx, sql, o, true)
+func OpenReadOnly(ctx context.Context, sql *pgx.Conn, d source.Described, o *source.Outbox) (t Table, mild []*Problem, err error) {
+	return open(ctx, sql, d, o, true)
 }
 
-func open(ctx context.Context, sql *pgx.Conn, o *source.Outbox, readOnly bool) (t Table, mild []*Problem, err error) {
-	described, access, problems, err := Examine(ctx, sql, o)
+func open(ctx context.Context, sql *pgx.Conn, d source.Described, o *source.Outbox, readOnly bool) (t Table, mild []*Problem, err error) {
+	described, err := TableOf(d, o)
+	if err != nil {
+		return t, nil, err
+	}
+	access, problems, err := ExamineTable(ctx, sql, described)
 	if err != nil {
 		return t, nil, err
 	}
@@ -111,16 +115,33 @@ func open(ctx context.Context, sql *pgx.Conn, o *source.Outbox, readOnly bool) (
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one
 // with other columns than configured an *event.SchemaError.
 func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql.Table, a outboxsql.Access, found []*Problem, err error) {
-	if t, err = outboxsql.Open(ctx, sql, o.Spec()); errors.Is(err, outboxsql.ErrMissing) {
-		err = &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", o.Table.Name),
-			Hint: "create it (tidegate migrate up --url OWNER_URL), or correct outboxes[].table",
-		}
+	if t, err = outboxsql.Open(ctx, sql, o.Spec()); err != nil {
+		return nil, a, nil, adviseIfMissing(o, err)
 	}
-	if err != nil {
+	if a, found, err = ExamineTable(ctx, sql, t); err != nil {
 		return nil, a, nil, err
 	}
+	return t, a, found, nil
+}
 
+// TableOf returns the table of a described outbox, or the error of Examine if that is missing or does not fit.
+func TableOf(d source.Described, o *source.Outbox) (*outboxsql.Table, error) {
+	t, err := d.Open(o)
+	return t, adviseIfMissing(o, err)
+}
+
+func adviseIfMissing(o *source.Outbox, err error) error {
+	if !errors.Is(err, outboxsql.ErrMissing) {
+		return err
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", o.Table.Name),
+		Hint: "create it (tidegate migrate up --url OWNER_URL), or correct outboxes[].table",
+	}
+}
+
+// ExamineTable is Examine for a table that is described already. It waits if that table is locked, and for no other.
+func ExamineTable(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (a outboxsql.Access, found []*Problem, err error) {
 	var altered *Problem  // the last one that adds a column. The index is created after it.
 	order, _ := t.Order() // without one, the table is not Pollable
 	if !t.Pollable() {
@@ -143,12 +164,12 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	}
 
 	if a, err = t.Access(ctx, sql, order.Columns...); err != nil {
-		return nil, a, nil, err
+		return a, nil, err
 	}
 	if !a.Reads || !a.Writes {
 		grants, err := privilege.Missing(ctx, sql.PgConn(), append(privilege.ToRead(t.Name), t.ToFinish()...))
 		if err != nil {
-			return nil, a, nil, err
+			return a, nil, err
 		}
 		found = append(found, &Problem{
 			Seen: "role " + a.Role + " may not read and " + Finishes(t.Marks) + " its rows", Grants: grants,
@@ -166,7 +187,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	default:
 		found = append(found, &Problem{Seen: "no index of unpublished rows by aggregate: one batch runs at a time, and may read the whole table", SQL: a.CreateIndex, Mild: true})
 	}
-	return t, a, found, nil
+	return a, found, nil
 }
 
 // Finishes returns what happens to published rows.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
@@ -15,30 +14,43 @@ func (c *chores) showBacklog(ctx context.Context) error {
 	if time.Since(c.countedAt) < c.res.Config.Monitor.Interval {
 		return nil
 	}
+	all, err := c.countBacklog(ctx)
 	c.countedAt = time.Now()
-
-	// A count that waited for a locked outbox would stop the others, and leave its last numbers standing.
-	if err := c.setPolling(ctx, true); err != nil {
+	if err != nil {
+		c.res.Metrics.Slot.ShowUncounted(err)
 		return err
 	}
-	all, err := c.counter.Count(ctx, c.sql, c.countedTables())
-	if err == nil {
-		c.res.Metrics.Slot.ShowBacklog(all)
-		return nil
-	}
-	c.res.Metrics.Slot.ShowUncounted(err)
-	if pgsession.IsLockTimeout(err) { // the next batch reports the lock
-		return nil
-	}
-	return err
+	c.res.Metrics.Slot.ShowBacklog(all)
+	return nil
 }
 
-// countedTables returns the tables with the statements that the batches use now.
-func (c *chores) countedTables() (all []polled.Table) {
-	for _, t := range c.tables {
-		all = append(all, polled.Table{Name: t.Table.Name, Described: t.described, SQL: t.sql, FindsPending: t.findsPending, Behind: c.timeBehind(t)})
+// countBacklog counts the outboxes with the statements that the batches use now. For one that is set back, the number is unknown, and the
+// age is the time for which that has lasted.
+func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
+	if err := c.setPolling(ctx, true); err != nil { // a count that waited for a locked outbox would stop the chores
+		return all, err
 	}
-	return all
+	var sum polled.Sum
+	for _, t := range c.tables {
+		if err := c.showPresence(ctx); err != nil {
+			return all, err
+		}
+		if !c.setbacks.has(t) {
+			counted := t.adopted.Table
+			counted.Behind = c.timeBehind(t)
+			failure := c.counter.Add(ctx, c.sql, counted, &sum)
+			if failure == nil {
+				continue
+			}
+			if err := c.contain(ctx, t, failure); err != nil {
+				return all, err
+			}
+		}
+		if b, has := c.setbacks.of(t); has {
+			sum.Skip(b.why, time.Since(b.since))
+		}
+	}
+	return c.counter.Total(ctx, c.sql, &sum)
 }
 
 // timeBehind returns for how many seconds rows of the table have been left unpublished.

@@ -258,7 +258,7 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // commit marks or deletes the finished rows, ends the transaction, and returns their number. With errUpdated it has still committed the marks of
-// the unchanged rows. After any other error the transaction may be open, and the session must end. The number is valid only without an error.
+// the unchanged rows. After any other error the transaction may be open. The number is valid only without an error.
 func (w *worker) commit(ctx context.Context, b *batch) (int, error) {
 	longer, cancel := withGrace(ctx)
 	defer cancel()

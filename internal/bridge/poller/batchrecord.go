@@ -295,11 +295,11 @@ func (r *savedRecord) coverPreviousBatch() {
 func (w *worker) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
 		key := w.recordKey(t, part)
-		value, _ := w.newestRecords.Load(key)
+		value, _ := t.adopted.newestRecords.Load(key)
 		if other, _ := value.(savedRecord); other.Revision > w.batchRecords[key].Revision {
 			w.batchRecords[key] = other
 		} else if other.Revision < w.batchRecords[key].Revision {
-			w.newestRecords.Store(key, w.batchRecords[key])
+			t.adopted.newestRecords.Store(key, w.batchRecords[key])
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -20,13 +19,16 @@ type chores struct {
 	counter polled.Counter
 	// countedAt is when the backlog was last counted.
 	countedAt time.Time
+	// retriedAt is when dueSetbacks last looked, and triedLockedAt when it last chose an outbox that may still be locked.
+	retriedAt, triedLockedAt time.Time
 	// followedAt is when followAddress last looked, or when the chores were opened.
 	followedAt time.Time
 }
 
 // open prepares the first worker, and claims the source. No other worker may run before that.
-func (c *chores) open(ctx context.Context) (err error) {
-	if err := c.openTables(ctx, c.announceTable); err != nil {
+func (c *chores) open(ctx context.Context, found survey, strict bool) error {
+	c.listTables()
+	if err := c.openTables(ctx, found, strict); err != nil {
 		return err
 	}
 	if err := c.prepareBucket(ctx); err != nil {
@@ -37,24 +39,28 @@ func (c *chores) open(ctx context.Context) (err error) {
 		return err
 	}
 
-	if c.presence.server, err = c.res.Source.ReadServer(ctx, c.sql); err != nil {
+	here, err := c.res.Source.ReadServer(ctx, c.sql)
+	if err != nil {
 		return err
 	}
-	return c.renewClaim(ctx, &c.presence.server)
+	c.presence.claimed.Store(true)
+	return c.renewClaim(ctx, &here)
 }
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket. It also records that the
 // source is polled, and sets presence.me for all workers.
-func (c *chores) prepareBucket(ctx context.Context) (err error) {
-	if err := records.Of(c.res.Source, c.res.Conn).CheckKind(ctx); err != nil {
+func (c *chores) prepareBucket(ctx context.Context) error {
+	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := records.Of(c.res.Source, c.res.Conn).MarkPolled(ctx); err != nil {
+	if err := c.res.Records().MarkPolled(ctx); err != nil {
 		return err
 	}
-	if c.presence.me, err = records.Of(c.res.Source, c.res.Conn).AsPoller(ctx); err != nil {
+	me, err := c.res.Records().AsPoller(ctx)
+	if err != nil {
 		return err
 	}
+	c.presence.me.Store(me)
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
 }
 
@@ -67,7 +73,7 @@ func (c *chores) loop(ctx context.Context) error {
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 
 	for pace := c.newPace(); ; {
-		changed, err := c.beforePass(ctx)
+		before, err := c.beforePass(ctx)
 		if err != nil {
 			return err
 		}
@@ -79,7 +85,7 @@ func (c *chores) loop(ctx context.Context) error {
 			return err
 		}
 
-		done.published = done.published || changed
+		done.published, done.more = done.published || before.published, done.more || before.more
 		delay, rests := pace.after(done)
 		if !rests {
 			continue
@@ -94,15 +100,22 @@ func (c *chores) loop(ctx context.Context) error {
 	}
 }
 
-// beforePass does the chores that may let rows go on. It reports whether a request has changed anything.
-func (c *chores) beforePass(ctx context.Context) (changed bool, err error) {
-	if err := c.beginPass(ctx, c.negotiate); err != nil {
-		return false, err
+// beforePass does the chores that may let rows go on. A request that has changed anything counts as published.
+func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
+	ids := c.idsOnce(ctx)
+	if err := c.beginPass(ctx, func(ctx context.Context, t *table) error { return c.checkMapping(ctx, t, ids) }); err != nil {
+		return done, err
 	}
-	if changed, err = c.carryOutRequests(ctx); err != nil {
-		return false, fmt.Errorf("carry out requests of commands: %w", err)
+	if done, err = c.retrySetbacks(ctx); err != nil {
+		return done, err
 	}
-	return changed, c.checkClashes(ctx)
+
+	changed, err := c.carryOutRequests(ctx)
+	if err != nil {
+		return done, fmt.Errorf("carry out requests of commands: %w", err)
+	}
+	done.published = done.published || changed
+	return done, c.checkClashes(ctx)
 }
 
 // afterPass does the chores that report.
@@ -120,15 +133,3 @@ func (c *chores) afterPass(ctx context.Context) error {
 
 // mayPoll reports whether the first worker may begin a batch of a table now.
 func (c *chores) mayPoll(t *table) bool { return c.isPollable(t) && !t.waitsForMarks() }
-
-// poll is that of a worker, and reports what it has learnt about the table.
-func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err error) {
-	stop := t.markStop.Load()
-	t.marksIntact = false
-	n, again, err = c.worker.poll(ctx, t)
-	c.showLock(t)
-	if t.marksIntact {
-		c.endMarkStop(t, stop)
-	}
-	return n, again, err
-}

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
@@ -64,11 +63,11 @@ func (w *worker) showClash(t *table, why string) {
 func (c *chores) checkClashes(ctx context.Context) error {
 	for _, t := range c.tables {
 		was := t.clash.Load()
-		if was == nil || time.Since(was.seenAt) < clashEvery {
+		if was == nil || c.setbacks.has(t) || time.Since(was.seenAt) < clashEvery {
 			continue
 		}
 		gone, err := c.isGone(ctx, t, was)
-		if err != nil {
+		if err := c.contain(ctx, t, err); err != nil {
 			return fmt.Errorf("check rows of foreign tables of %s: %w", t.Table.Name, err)
 		}
 		if !gone {
@@ -82,8 +81,7 @@ func (c *chores) checkClashes(ctx context.Context) error {
 	return nil
 }
 
-// isGone reports whether the rows of a clash are seen to share no ctid any more. It uses a transaction of its own. While the table is locked the
-// result is false, which keeps the outbox stopped.
+// isGone reports whether the rows of a clash are seen to share no ctid any more. It uses a transaction of its own.
 func (c *chores) isGone(ctx context.Context, t *table, was *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
@@ -91,12 +89,11 @@ func (c *chores) isGone(ctx context.Context, t *table, was *clash) (bool, error)
 		return false, err
 	}
 	found, err := c.sql.Exec(ctx, t.sql.SharedCtid(), was.rows...)
-	if err != nil && !pgsession.IsLockTimeout(err) {
+	if err != nil {
 		return false, err
 	}
-	gone := err == nil && found.RowsAffected() == 0
 	_, err = c.sql.Exec(ctx, "rollback")
-	return gone, err
+	return err == nil && found.RowsAffected() == 0, err
 }
 
 // isForeign reports whether the row was read through postgres_fdw, which gives it no xmin.

@@ -28,7 +28,7 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 	reused := map[string]bool{}
 	for t, discarded := range entries {
 		if finished, err := c.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
-			return false, err
+			return false, c.contain(ctx, t, err)
 		}
 	}
 	for i, ref := range r.Rows {
@@ -45,9 +45,9 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 
 // finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
 // as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now. A call that marks rows still
-// returns false, and the next one finds them gone. The result is false too while the table is locked or has lost its marks, or its mapping is not agreed.
+// returns false, and the next one finds them gone. The result is false too while the table is set back or has lost its marks, or its mapping is not agreed.
 func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
-	if t.waitsForMarks() {
+	if c.setbacks.has(t) || t.waitsForMarks() {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)

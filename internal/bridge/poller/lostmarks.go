@@ -24,7 +24,7 @@ const (
 	searchPause = 10
 )
 
-// errMarkReplaced ends a session, so that the next one describes the table again. The new column may have another type.
+// errMarkReplaced has the table described again. The new column may have another type.
 var errMarkReplaced = fmt.Errorf("the column of the mark was replaced: %w", errorpolicy.ErrOutboxChanged)
 
 // markStop describes an outbox that is stopped because the column of its mark was replaced.
@@ -67,17 +67,13 @@ func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err err
 		w.recordMark(ctx, t, seen)
 	}
 
-	t.marksIntact = true
 	return true, nil
 }
 
-// endMarkStop lets an outbox go on whose marks were found intact. stop is its markStop from before that check: a later one stays.
-func (c *chores) endMarkStop(t *table, stop *markStop) {
-	if t.markStop.Load() != stop {
-		return
-	}
+// endMarkStop lets an outbox go on whose marks were just found intact. The caller still holds the table's lock.
+func (c *chores) endMarkStop(t *table) {
 	c.showLostMarks(t, "")
-	if t.markStop.CompareAndSwap(stop, nil) && stop != nil {
+	if t.markStop.Swap(nil) != nil {
 		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
 	}
 }
@@ -103,7 +99,7 @@ func (w *worker) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, 
 }
 
 // stopIfGrantWasDropped is called after the server has denied the table's lock. A privilege on a column is dropped with the
-// column. If that explains the denial, it stops only this outbox and returns nil. Otherwise it returns an error, which ends the session.
+// column. If that explains the denial, it reports that and returns nil. Otherwise it returns an error.
 func (w *worker) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
 	layout, err := t.described.ReadLayout(ctx, w.sql, "")
 	if err != nil || !w.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {

@@ -3,6 +3,8 @@ package poller
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
@@ -67,6 +69,54 @@ func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (er
 	}
 	t.agreed = err == nil && r.Mapping == t.mapping
 	return errorpolicy.FromNATS(err)
+}
+
+// followMapping is what a worker without chores does about the mapping of a table.
+func (w *worker) followMapping(ctx context.Context, t *table) error {
+	return w.unlessPaused(t, func() error { return w.agree(ctx, t) })
+}
+
+// checkMapping is what the chores do about it. The first time that the mapping is agreed, they also record the form of the message ids.
+func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) error {
+	return c.unlessPaused(t, func() error {
+		if err := c.negotiate(ctx, t); err != nil || !t.agreed || t.as.Table != "" {
+			return err
+		}
+
+		// No instance publishes under the former ids any more.
+		all, err := ids()
+		if err != nil {
+			return err
+		}
+		if err := c.setPolling(ctx, false); err != nil {
+			return err
+		}
+		as, err := c.res.Records().RecordIDs(ctx, c.sql, all, t.Outbox, t.described)
+		if err == nil {
+			c.amendOpening(t, func(o *opening) { o.as = as })
+		}
+		return err
+	})
+}
+
+// idsReader returns the id records of all outboxes.
+type idsReader func() (records.IDs, error)
+
+// idsOnce returns an idsReader for one round over the outboxes. It reads the records when they are first needed.
+func (c *chores) idsOnce(ctx context.Context) idsReader {
+	return sync.OnceValues(func() (records.IDs, error) { return c.res.Records().ReadIDs(ctx) })
+}
+
+// unlessPaused checks the mapping of a table, unless that depends on a damaged record. It sets t.paused.
+func (w *worker) unlessPaused(t *table, check func() error) error {
+	if t.paused = w.res.WaitsForRecord(t.Table.Name); t.paused {
+		return nil
+	}
+	if err := check(); err != nil {
+		t.paused = true
+		return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
+	}
+	return nil
 }
 
 // agree sets t.agreed to whether the recorded mapping is this worker's, if that is due, and answers an instance that asks for another one.

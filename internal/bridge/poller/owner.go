@@ -60,21 +60,31 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 
 // presence is how the workers of a session show that they own the source and its rows.
 type presence struct {
-	me *owner.Poller
-	// server is the one that the session has begun with.
-	server owner.Server
+	// me gets its token during the first start of the source.
+	me atomic.Pointer[owner.Poller]
+	// claimed is set once the session has claimed the source. Until then, listening renews no claim.
+	claimed atomic.Bool
 	// listenAt is when the workers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
 }
 
+// newPresence returns the presence of an instance that has just asked for other sources.
+func newPresence(me *owner.Poller) *presence {
+	p := &presence{}
+	p.me.Store(me)
+	p.listenAt.Store(time.Now().Add(listenEvery).UnixNano())
+	return p
+}
+
 // isSibling reports whether the peer with this token and source name is another instance of this source.
 func (p *presence) isSibling(token, name string, now time.Time) bool {
-	if token == p.me.Token {
+	me := p.me.Load()
+	if token == me.Token || me.Token == "" { // without a token of its own, this instance cannot tell
 		return true
 	}
 	// An instance has no token if it has asked before the source's first start was recorded.
-	justStarted := now.Sub(p.me.Since) < time.Minute
-	return token == "" && name == p.me.Source && justStarted
+	justStarted := now.Sub(me.Since) < time.Minute
+	return token == "" && name == me.Source && justStarted
 }
 
 // untilListening returns the time until the workers next check whether a starting instance asks.
@@ -99,14 +109,14 @@ func (w *worker) listen(ctx context.Context) error {
 	now := time.Now()
 	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	here, peers, err := w.presence.me.Answer(asking, w.sql)
+	here, peers, err := w.presence.me.Load().Answer(asking, w.sql)
 	for _, peer := range peers {
 		if peer.SameRows && !w.presence.isSibling(peer.Token, peer.Source, now) {
 			w.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}
 
-	if err != nil || !w.res.Guard.Due(listenEvery) {
+	if err != nil || !w.presence.claimed.Load() || !w.res.Guard.Due(listenEvery) {
 		return err
 	}
 	return w.renewClaim(ctx, &here)

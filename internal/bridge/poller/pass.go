@@ -7,16 +7,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
-	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
 // loop is the life of a worker without chores: it makes pass after pass, and sits out lulls.
 func (w *worker) loop(ctx context.Context) error {
 	for pace := w.newPace(); ; {
-		if err := w.beginPass(ctx, w.agree); err != nil {
+		if err := w.beginPass(ctx, w.followMapping); err != nil {
 			return err
 		}
 		done, err := w.pass(ctx, w.mayPoll, w.poll)
@@ -43,6 +41,11 @@ type passResult struct {
 	published, more bool
 }
 
+// add adds the results of a poll.
+func (r *passResult) add(n int, again bool) {
+	r.published, r.more = r.published || n > 0, r.more || again
+}
+
 // pace decides how long a worker rests between two passes: longer each time that it finds nothing, up to poll.max_delay.
 type pace struct {
 	backoff retry.Backoff
@@ -64,40 +67,50 @@ func (p *pace) after(done passResult) (delay time.Duration, rests bool) {
 	return delay, true
 }
 
-// beginPass makes the checks that are due before a pass. agree checks the mapping of one table.
-func (w *worker) beginPass(ctx context.Context, agree func(context.Context, *table) error) error {
-	if err := w.showPresence(ctx); err != nil {
-		return err
-	}
+// beginPass makes the checks that are due before a pass. checkMapping is called for each open table.
+func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Context, *table) error) error {
 	if err := w.checkStreams(ctx); err != nil {
 		return err
 	}
-	return w.checkMappings(ctx, agree)
+	for _, t := range w.tables {
+		if err := w.showPresence(ctx); err != nil {
+			return err
+		}
+		if w.adopt(t); t.described == nil || w.setbacks.has(t) {
+			continue
+		}
+		if err := w.contain(ctx, t, checkMapping(ctx, t)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // pass calls poll for each outbox that may be polled.
 func (w *worker) pass(ctx context.Context, may func(*table) bool, poll func(context.Context, *table) (int, bool, error)) (done passResult, err error) {
 	tables := w.tables
-	if w.isFull() && !w.parked.retries() {
+	if w.waitsForParking() {
 		tables = nil
 		if _, err := w.readParked(ctx); err != nil {
 			return done, fmt.Errorf("read parked rows: %w", err)
 		}
 	}
 	for _, t := range tables {
-		if !may(t) {
+		if w.adopt(t); !may(t) || w.setbacks.has(t) {
 			continue
 		}
 		n, again, err := poll(ctx, t)
-		if err := w.pauseIfDamaged(ctx, err); err != nil {
+		if err := w.contain(ctx, t, err); err != nil {
 			return done, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 		}
-		done.published = done.published || n > 0
-		done.more = done.more || again
+		done.add(n, again)
 	}
 	w.prove()
 	return done, nil
 }
+
+// waitsForParking reports whether no batch may begin, because too many rows are parked and none of them is to be retried.
+func (w *worker) waitsForParking() bool { return w.isFull() && !w.parked.retries() }
 
 // prove records that the worker has completed a pass. The session counts as working only after each worker has. So a failure that every
 // session repeats keeps its age.
@@ -119,7 +132,7 @@ func (w *worker) mayPoll(t *table) bool {
 
 // isPollable reports whether nothing keeps all workers from a table.
 func (w *worker) isPollable(t *table) bool {
-	return t.agreed && !t.paused && !w.full.waits(t) && t.clash.Load() == nil
+	return t.agreed && t.as.Table != "" && !t.paused && !w.full.waits(t) && t.clash.Load() == nil
 }
 
 // checkStreams checks the streams if that is due, also while there is nothing to publish.
@@ -133,56 +146,4 @@ func (w *worker) checkStreams(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// checkMappings checks the mapping of each table, if that is due. It also sets table.paused, for a table that depends on a damaged record.
-func (w *worker) checkMappings(ctx context.Context, agree func(context.Context, *table) error) error {
-	for _, t := range w.tables {
-		t.paused = w.res.WaitsForRecord(t.Table.Name)
-		if t.paused {
-			continue
-		}
-		err := w.checkMapping(ctx, t, agree)
-		t.paused = err != nil
-		if err := w.pauseIfDamaged(ctx, err); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkMapping calls agree. The first time that the mapping is agreed, it also records the form of the message ids, and sets t.as.
-func (w *worker) checkMapping(ctx context.Context, t *table, agree func(context.Context, *table) error) (err error) {
-	if err := agree(ctx, t); err != nil {
-		return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
-	}
-	if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
-		if err := w.setPolling(ctx, false); err != nil {
-			return err
-		}
-		t.as, err = w.recordIDs(ctx, t)
-	}
-	return err
-}
-
-func (w *worker) recordIDs(ctx context.Context, t *table) (as missing.PublishedAs, _ error) {
-	ids, err := w.res.Records().ReadIDs(ctx)
-	if err != nil {
-		return as, err
-	}
-	now, err := t.Fitting(ctx, w.sql)
-	if err != nil {
-		return as, err
-	}
-	return w.res.Records().RecordIDs(ctx, w.sql, ids, t.Outbox, now)
-}
-
-// pauseIfDamaged reports a damaged record that only one outbox depends on. That outbox then waits until the key is written, and the session
-// goes on. Any other error is returned. For a damaged record, it also rolls back a transaction that the failed step has left open.
-func (w *worker) pauseIfDamaged(ctx context.Context, err error) error {
-	if !kvrecord.StopsOneOutbox(err) {
-		return err
-	}
-	w.res.ReportDamage(err)
-	return w.rollback(ctx)
 }

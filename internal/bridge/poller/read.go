@@ -123,7 +123,7 @@ func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	if t == nil || t.described.Due == "" || entry.Key == "" {
 		return "", nil
 	}
-	if err := c.setPolling(ctx, false); err != nil {
+	if err := c.setPolling(ctx, true); err != nil {
 		return "", err
 	}
 	row, err := outboxsql.One(ctx, c.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
@@ -136,7 +136,7 @@ func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 // hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value. It uses a
 // transaction of its own.
 func (c *chores) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
-	if err := c.begin(ctx, waitForLocks); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return false, err
 	}
 	if t.sql.ByID {

@@ -90,9 +90,9 @@ func (c *chores) carryOutRequest(ctx context.Context, r *request) (changed, done
 	}
 }
 
-// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this worker's, or it is paused.
+// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this worker's, or it is paused or set back.
 func (c *chores) awaitsMapping(name string) bool {
-	return slices.ContainsFunc(c.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused) })
+	return slices.ContainsFunc(c.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused || c.setbacks.has(t)) })
 }
 
 // readRequests adds the unfinished requests that were written since the last call.
@@ -130,18 +130,20 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
 		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed: // this mapping may not find the row
 			answer.Done = false
+		case c.needsTable(r, entry, ref) && c.setbacks.has(c.tableOf(entry)):
+			answer.Done = false
 		case entry.IsAsSeen(ref):
 			answer.Done = false
 			// A row that is being retried is not discarded.
 			discard := r.Action == parking.Discard && (entry.State == parking.Parked || c.tableOf(entry) == nil)
 			if err := c.retryOrDiscardRow(ctx, entry, discard); err != nil {
-				return changed, false, err
+				return changed, false, c.containFor(ctx, entry, err)
 			}
 			changed = true
 		case entry.State == parking.Waiting:
 			due, err := c.postponedTo(ctx, entry)
 			if err != nil {
-				return changed, false, err
+				return changed, false, c.containFor(ctx, entry, err)
 			}
 			if due == "" {
 				// A batch has yet to try the row.
@@ -161,6 +163,20 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 		return changed, false, nil
 	}
 	return true, true, c.answer(ctx, r, &answer, 0)
+}
+
+// needsTable reports whether the next step of a request for a parked row reads the row's table. Discarding a parked row does not.
+func (c *chores) needsTable(r *request, entry *parking.Row, ref parking.Ref) bool {
+	retries := r.Action == parking.Retry && entry.IsAsSeen(ref)
+	return c.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
+}
+
+// containFor is contain for the table of a parked row, which may not be configured.
+func (c *chores) containFor(ctx context.Context, entry *parking.Row, err error) error {
+	if t := c.tableOf(entry); t != nil && concernsOneOutbox(err) {
+		return c.contain(ctx, t, err)
+	}
+	return err
 }
 
 // tableOf returns the table of a parked row, nil if it is not configured.

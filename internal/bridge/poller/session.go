@@ -24,13 +24,14 @@ const workers = 3
 type session struct {
 	// progress has an entry for each outbox, by its name.
 	progress map[string]*progress
-	presence presence
+	presence *presence
 	lull     *lull
 	streams  *Streams
 	full     *fullStreams
 	room     bucket.Room
-	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
-	newestRecords sync.Map
+	setbacks *setbacks
+	// awaitingRows counts the workers that wait for the lock of a row.
+	awaitingRows atomic.Int32
 	// counts is held while an event type is counted, which only one goroutine may do.
 	counts sync.Mutex
 	// unproven counts the workers that have yet to complete a pass over all outboxes.
@@ -38,10 +39,12 @@ type session struct {
 }
 
 // newSession returns a session without workers. streams must be loaded.
-func newSession(r *instance.Resources, streams *Streams) *session {
+func newSession(r *instance.Resources, streams *Streams, present *presence) *session {
 	s := &session{
 		progress: map[string]*progress{},
+		presence: present,
 		streams:  streams,
+		setbacks: &setbacks{health: r.Health, log: r.Log, byTable: map[string]setback{}},
 		full:     &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}},
 		lull:     &lull{ended: make(chan struct{}), short: min(2*r.Config.Poll.MinDelay, r.Config.Poll.MaxDelay)},
 	}
@@ -54,7 +57,8 @@ func newSession(r *instance.Resources, streams *Streams) *session {
 
 // run publishes until ctx ends or something fails. The caller then runs another session, unless the error is permanent. The streams and
 // the bucket of parked rows must be open. A command gets only the worker with the chores, which saves connections.
-func (s *session) run(ctx context.Context, r *instance.Resources) error {
+// found and strict are for openTables.
+func (s *session) run(ctx context.Context, r *instance.Resources, found survey, strict bool) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
@@ -80,7 +84,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources) error {
 		open, loop := w.openFork, w.loop
 		if i == 0 {
 			c := &chores{worker: w}
-			open, loop = c.open, c.loop
+			open, loop = func(ctx context.Context) error { return c.open(ctx, found, strict) }, c.loop
 		}
 		if err := open(ctx); err != nil {
 			w.close()

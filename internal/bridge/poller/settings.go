@@ -31,8 +31,6 @@ const (
 	// Each statement of a transaction must see what other pollers have committed before it.
 	beginByIndex   = "BEGIN ISOLATION LEVEL READ COMMITTED"
 	beginAsPlanned = beginByIndex + "; " + outboxsql.UndoSettings
-	// waitForLocks is a setting for begin.
-	waitForLocks = "lock_timeout = 0"
 )
 
 // setPolling gives the connection pollingSettings, or else usualSettings, unless it has them. Call it outside a transaction.
@@ -58,13 +56,12 @@ func (t *table) beginBatch() string {
 	return beginAsPlanned
 }
 
-// begin starts a transaction that is no batch. It reads values in the form that the replication stream has. settings are further
-// ones, as for outboxsql.SetLocal.
-func (w *worker) begin(ctx context.Context, settings ...string) error {
+// begin starts a transaction that is no batch. It reads values in the form that the replication stream has.
+func (w *worker) begin(ctx context.Context) error {
 	if err := w.setPolling(ctx, true); err != nil {
 		return err
 	}
-	return w.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
+	return w.sql.PgConn().Exec(ctx, beginAsPlanned+"; "+outboxsql.SetLocal(outboxsql.AsReplicated...)).Close()
 }
 
 // rollback ends the transaction, if one is open.

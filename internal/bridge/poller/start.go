@@ -6,14 +6,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -22,6 +23,10 @@ type Starter struct {
 	res     *instance.Resources
 	fitness *fitness.Checker
 	streams Streams
+	// presence is that of the present session.
+	presence *presence
+	// hasPolled is set once a session of this process has opened its outboxes. From then on, a fault of one is no wrong set-up.
+	hasPolled bool
 }
 
 // NewStarter returns a starter. Nothing is connected yet.
@@ -38,14 +43,15 @@ func (s *Starter) Run(ctx context.Context) error {
 	if err := s.streams.CheckWiped(ctx, s.res); err != nil {
 		return err
 	}
-	if err := s.checkPolling(ctx); err != nil {
+	found, err := s.checkPolling(ctx)
+	if err != nil {
 		return err
 	}
 	cp, err := s.streams.Load(ctx, s.res)
 	if err != nil {
 		return err
 	}
-	err = s.runPoller(ctx, cp)
+	err = s.runPoller(ctx, cp, found)
 	if wiped := s.checkWipedAfter(ctx, err); wiped != nil {
 		return wiped
 	}
@@ -70,11 +76,11 @@ func adviseOnLostBucket(err error) error {
 }
 
 // runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this worker can be taken for another relay's.
-func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
+func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found survey) error {
 	if _, err := s.res.EnsureStreams(ctx, cp); err != nil {
 		return err
 	}
-	if err := s.recordPolledTakeovers(ctx); err != nil {
+	if err := recordTakeovers(ctx, s.res, found.readable(s.res.Source.Outboxes)); err != nil {
 		return err
 	}
 	if err := s.res.ShowGap(ctx); err != nil {
@@ -82,7 +88,11 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
-	return newSession(s.res, &s.streams).run(ctx, s.res)
+
+	session := newSession(s.res, &s.streams, s.presence)
+	err := session.run(ctx, s.res, found, !s.hasPolled)
+	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
+	return err
 }
 
 // checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not
@@ -96,13 +106,36 @@ func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 	return s.streams.CheckWiped(ctx, s.res)
 }
 
-// checkPolling finds, before anything is written, whether the source or its rows have another owner.
-func (s *Starter) checkPolling(ctx context.Context) error {
+// checkPolling finds, before anything is written, whether the source or its rows have another owner. It then describes the outboxes, and checks
+// the ids of those that are not locked.
+func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
 	if err != nil {
-		return err
+		return found, err
 	}
 	defer source.CloseSQL(ctx, sql)
+	if err := s.checkOwner(ctx, sql); err != nil {
+		return found, err
+	}
+
+	neverPolled := s.presence.me.Load().Token == ""
+	locked, err := findLocked(ctx, sql, s.res.Source)
+	if err == nil && neverPolled {
+		locked, err = s.awaitReadable(ctx, sql, locked)
+	}
+	if err != nil {
+		return found, err
+	}
+
+	if found, err = readSurvey(ctx, sql, s.res.Source.Outboxes); err != nil {
+		return found, err
+	}
+	found.locked, found.neverPolled = locked, neverPolled
+	return found, found.checkIDs(ctx, s.res, sql, found.readable(s.res.Source.Outboxes))
+}
+
+// checkOwner makes sure that the source and its rows have no other owner, and sets s.presence.
+func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.FindServer(ctx, sql); err != nil {
 		return err
 	}
@@ -116,10 +149,39 @@ func (s *Starter) checkPolling(ctx context.Context) error {
 	if err := CheckNoOtherSource(ctx, s.res.Source, sql, s.res.Conn); err != nil {
 		return err
 	}
-	if err := s.res.Earlier().CheckIDs(ctx, sql); !kvrecord.StopsOneOutbox(err) { // the poller leaves such an outbox out
-		return err
+
+	me, err := s.res.Records().AsPoller(ctx)
+	s.presence = newPresence(me)
+	return err
+}
+
+// awaitReadable waits until no outbox is locked against readers, and reports those that are. locked and the result are those of findLocked.
+func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[string]bool) (_ map[string]bool, err error) {
+	logged := map[string]bool{}
+	for {
+		waits := false
+		for _, o := range s.res.Source.Outboxes {
+			name, why := o.Table.Name, ""
+			if locked[name] {
+				waits, why = true, "the first start of the source waits while another session locks "+name
+			}
+			if locked[name] && !logged[name] {
+				logged[name] = true
+				s.res.Log.Warn("the first start waits for a locked outbox", "table", name, "hint", pgsession.UnlockAdvice)
+			}
+			showLock(s.res.Health, name, why)
+		}
+		if !waits {
+			return locked, nil
+		}
+
+		if err := retry.Sleep(ctx, retryFirst); err != nil {
+			return nil, err
+		}
+		if locked, err = findLocked(ctx, sql, s.res.Source); err != nil {
+			return nil, err
+		}
 	}
-	return nil
 }
 
 // checkPoller keeps a new polling instance unready while it lacks something that only its first row would show. It does not keep it from

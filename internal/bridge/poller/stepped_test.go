@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -128,9 +129,12 @@ func (s *stepped) open(mapping string) *chores {
 	s.must(err)
 	sql, err := r.Source.ConnectSQL(s.Context(), "poll")
 	s.must(err)
-	p := &chores{worker: newSession(r, &streams).newWorker(r, sql)}
+	p := &chores{worker: newSession(r, &streams, newPresence(&owner.Poller{})).newWorker(r, sql)}
 	s.Cleanup(p.close)
-	s.must(p.openTables(s.Context(), p.announceTable))
+	found, err := readSurvey(s.Context(), sql, r.Source.Outboxes)
+	s.must(err)
+	p.listTables()
+	s.must(p.openTables(s.Context(), found, true))
 	s.must(p.openPublisher(s.Context()))
 
 	recorded, err := p.getMapping(s.Context(), p.tables[0])

@@ -1,16 +1,14 @@
 package poller
 
 import (
-	"context"
-	"fmt"
 	"hash/maphash"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -18,29 +16,25 @@ const (
 	partitions = outboxsql.Partitions
 	// batchPartitions is the most partitions that one batch locks. The workers of four instances find work at the same time.
 	batchPartitions = partitions / (4 * workers)
-	// indexEvery is how often a worker checks whether the index of unpublished rows was created or dropped.
+	// indexEvery is how often the chores check whether the index of unpublished rows was created or dropped.
 	indexEvery = 30 * time.Second
 )
 
 // table is an outbox with what one worker knows about it.
 type table struct {
 	*source.Outbox
+	// adopted is the opening that the other fields stem from. It is nil, like described and sql, until the outbox is opened.
+	adopted   *opening
 	described *outboxsql.Table
 	sql       *outboxsql.Polling
 	// indexAt is when sql was chosen, by whether the table has an index of unpublished rows.
 	indexAt time.Time
-	// findsPending is that of outboxsql.Access.
-	findsPending bool
 	// mapping describes how this worker reads the table. All instances must agree on it: see mapping.go.
 	mapping string
 	// layout describes the columns when the table was last locked or, before that, opened.
 	layout outboxsql.Layout
 	// lockedAt is when this worker last had the table's locks. It is zero if the last attempt has failed.
 	lockedAt time.Time
-	// lockedOut is set if another session was in the way of that attempt.
-	lockedOut bool
-	// marksIntact is set when checkMarks has found nothing wrong.
-	marksIntact bool
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	// paused is set while the table waits for a damaged record.
@@ -62,61 +56,46 @@ type table struct {
 	unkept map[int64]unkeptRow
 }
 
-// openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
-func (w *worker) openTable(ctx context.Context, o *source.Outbox) (*table, []*polled.Problem, error) {
-	layout, err := o.Spec().ReadLayout(ctx, w.sql, "") // first, so that lockTable notices a column that is changed in between
-	if err != nil {
-		return nil, nil, fmt.Errorf("read the columns of %s: %w", o.Table.Name, err)
-	}
-	opened, mild, err := polled.Open(ctx, w.sql, o)
-	if err != nil && w.replacesRecordedMark(ctx, o, layout.Mark) { // lockTable stops only this outbox if the privilege went with the former column
-		opened, mild, err = polled.OpenReadOnly(ctx, w.sql, o)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	return &table{
-		Outbox: o, described: opened.Described, sql: opened.SQL, findsPending: opened.FindsPending, indexAt: time.Now(), mapping: opened.SQL.Mapping(),
-		limit: w.res.Config.Poll.Batch, progress: w.progress[o.Table.Name], seed: maphash.MakeSeed(), layout: layout,
-	}, mild, nil
+// opening is what the chores have found out about an outbox that has passed its checks. It does not change: the chores replace it.
+type opening struct {
+	polled.Table
+	mild   []*polled.Problem
+	layout outboxsql.Layout
+	// as is that of table. It is zero until the mapping is agreed, and only the chores poll the outbox until then.
+	as missing.PublishedAs
+	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
+	newestRecords *sync.Map
 }
 
-// announceTable logs what is doubtful about a table that was just opened, and keeps its columns for later sessions.
-func (c *chores) announceTable(t *table, mild []*polled.Problem) {
-	for _, problem := range mild {
-		c.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+// adopt brings a worker's table up to date with the latest opening.
+//
+// If the table was described again, the worker forgets all that it knew, as with a new session. That includes the batch records: the table
+// may have been restored, and only a partition without a known record is searched for rows that have lost their marks.
+func (w *worker) adopt(t *table) {
+	o := t.opened.Load()
+	if o == t.adopted {
+		return
 	}
-	t.described.Binding.Pin()
-	c.res.Source.LogUnnamed(t.Outbox, t.described.Binding)
-	c.logDoubt(t.described)
-	c.showClash(t, "") // a batch of this session finds a clash that has lasted
+	if o.Described != t.described {
+		if t.described != nil {
+			for _, part := range everyPartition() {
+				delete(w.batchRecords, w.recordKey(t, part))
+			}
+		}
+		*t = table{
+			Outbox: t.Outbox, progress: t.progress, described: o.Described, layout: o.layout, mapping: o.SQL.Mapping(),
+			indexAt: time.Now(), limit: w.res.Config.Poll.Batch, seed: maphash.MakeSeed(),
+		}
+	}
+	t.adopted, t.sql, t.as = o, o.SQL, o.as
 }
 
-// logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
-func (c *chores) logDoubt(t *outboxsql.Table) {
-	order, _ := t.Order() // Examine has required one
-	if doubt := order.Doubt(); doubt != "" {
-		c.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
-	}
-}
-
-// checkIndex chooses the statements of a locked table again, if that is due.
-func (w *worker) checkIndex(ctx context.Context, t *table) error {
-	if time.Since(t.indexAt) < indexEvery {
-		return nil
-	}
-	order, err := t.described.Order()
-	if err != nil {
-		return err
-	}
-	access, err := t.described.Access(ctx, w.sql, order.Columns...)
-	if err != nil {
-		return err
-	}
-	t.sql = t.described.Polling(access.Indexed)
-	t.findsPending = access.FindsPending
-	t.indexAt = time.Now()
-	return nil
+// amendOpening replaces the opening of a table by a changed copy.
+func (c *chores) amendOpening(t *table, change func(*opening)) {
+	next := *t.adopted
+	change(&next)
+	t.opened.Store(&next)
+	c.adopt(t)
 }
 
 // readStatement returns the statement and the arguments of readRows.
@@ -134,7 +113,9 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 
 // progress is what the workers of an instance know together about an outbox.
 type progress struct {
-	floor floor
+	// opened is nil until the outbox has passed its checks.
+	opened atomic.Pointer[opening]
+	floor  floor
 	// behindSince is when a batch first left rows behind, and nil once one has left none.
 	behindSince atomic.Pointer[time.Time]
 	// clash is nil unless the outbox is stopped because of a foreign table.

@@ -5,66 +5,85 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// recordPolledTakeovers records for each polled outbox whether its marked rows were published by another relay (a takeover) or by this
-// source. If the source has polled before, and NATS has lost the records of that, it opens a gap.
-func (s *Starter) recordPolledTakeovers(ctx context.Context) error {
-	store := s.res.Records()
-	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
-	first, err := neverPolled()
-	var uses map[*source.Outbox]earlier.PolledUse
-	var lost *missing.Gap
-	if err == nil && first {
-		uses, lost, err = s.res.Earlier().PolledUses(ctx)
+// firstStart is what the first start of a source has found out about its past.
+type firstStart struct {
+	uses map[*source.Outbox]earlier.PolledUse
+	gap  *records.OpenGap
+}
+
+// recordTakeovers calls recordTakeover for some outboxes. If the source has polled before, and NATS has lost the records of that, it opens a gap.
+func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*source.Outbox) error {
+	first, err := readFirstStart(ctx, r)
+	if err != nil {
+		return err
 	}
+	for _, o := range outboxes {
+		if err := recordTakeover(ctx, r, o, first); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readFirstStart returns nil if the source has been polled.
+func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, error) {
+	store := r.Records()
+	if first, err := store.NeverPolled(ctx); err != nil || !first {
+		return nil, err
+	}
+	uses, lost, err := r.Earlier().PolledUses(ctx)
 	if lost != nil {
 		err = store.OpenPolledGap(ctx, lost)
+	}
+	if err != nil {
+		return nil, err
+	}
+	gap, err := store.ReadGap(ctx)
+	return &firstStart{uses, gap}, err
+}
+
+// recordTakeover records whether the marked rows of an outbox were published by another relay (a takeover) or by this source. It must
+// precede the outbox's first batch. first is nil unless this is the first start of the source.
+func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox, first *firstStart) error {
+	store := r.Records()
+	r.RenewTakeover(ctx, o)
+	was, err := store.PolledWith(ctx, o.Table.Name)
+	if kvrecord.StopsOneOutbox(err) {
+		return nil
 	}
 	if err != nil {
 		return err
 	}
 
-	var gap *records.OpenGap
-	if first {
-		if gap, err = store.ReadGap(ctx); err != nil {
-			return err
-		}
+	var (
+		before        earlier.PolledUse
+		ownEventsLost bool
+	)
+	if first != nil {
+		before = first.uses[o]
+		streamLost := first.gap != nil && first.gap.Losses[o.StreamName].Whole
+		ownEventsLost = streamLost && (!first.gap.Why.IsFromMarks() || !before.TakesOver)
 	}
 
-	for _, o := range s.res.Source.Outboxes {
-		s.res.RenewTakeover(ctx, o)
-		was, err := store.PolledWith(ctx, o.Table.Name)
-		if kvrecord.StopsOneOutbox(err) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-
-		before := uses[o]
-		namesMark := o.Spec().Published.Column != ""
-		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
-		ownEventsLost := streamLost && (!gap.Why.IsFromMarks() || !before.TakesOver)
-		switch {
-		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
-			if namesMark {
-				err = store.RecordNoTakeover(ctx, o)
-			}
-		case before.PriorUse == earlier.Published && before.TakesOver:
-			err = store.RecordTakeover(ctx, o, before.Began, neverPolled)
-		case before.PriorUse == earlier.Published, ownEventsLost: // the marks are our own
+	namesMark := o.Spec().Published.Column != ""
+	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
+	switch {
+	case first == nil && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
+		if namesMark {
 			err = store.RecordNoTakeover(ctx, o)
-		case namesMark || before.TakesOver: // the record also tells new rows with an unknown status from old ones
-			err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 		}
-		if err != nil {
-			return err
-		}
+	case before.PriorUse == earlier.Published && before.TakesOver:
+		err = store.RecordTakeover(ctx, o, before.Began, neverPolled)
+	case before.PriorUse == earlier.Published, ownEventsLost: // the marks are our own
+		err = store.RecordNoTakeover(ctx, o)
+	case namesMark || before.TakesOver: // the record also tells new rows with an unknown status from old ones
+		err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 	}
-	return nil
+	return err
 }

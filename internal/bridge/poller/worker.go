@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -56,7 +55,10 @@ type worker struct {
 
 // newWorker returns a worker that owns sql. The caller calls close, also if the worker cannot be opened.
 func (s *session) newWorker(r *instance.Resources, sql *pgx.Conn) *worker {
-	return &worker{session: s, res: r, sql: sql, sqlLock: make(chan struct{}, 1), batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
+	return &worker{
+		session: s, res: r, sql: sql, sqlLock: make(chan struct{}, 1), batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{},
+		budget: inflight.NewBudget(r.Config.Publish.MaxInFlightBytes / workers),
+	}
 }
 
 // openFork prepares a worker without chores. It gets resources of its own.
@@ -64,31 +66,19 @@ func (w *worker) openFork(ctx context.Context) (err error) {
 	if w.res, err = w.res.Fork(); err != nil {
 		return err
 	}
-	if err := w.openTables(ctx, func(*table, []*polled.Problem) {}); err != nil {
-		return err
-	}
+	w.listTables()
 	return w.openPublisher(ctx)
 }
 
-// openTables prepares the statements of all outboxes. It calls opened for each, with its mild problems.
-func (w *worker) openTables(ctx context.Context, opened func(*table, []*polled.Problem)) error {
-	if err := w.res.Source.ReadTimeZone(ctx, w.sql); err != nil {
-		return err
-	}
+// listTables gives the worker a table for each outbox. None of them is open yet: see adopt.
+func (w *worker) listTables() {
 	for _, o := range w.res.Source.Outboxes {
-		t, mild, err := w.openTable(ctx, o)
-		if err != nil {
-			return err
-		}
-		w.tables = append(w.tables, t)
-		opened(t, mild)
+		w.tables = append(w.tables, &table{Outbox: o, progress: w.progress[o.Table.Name]})
 	}
-	return nil
 }
 
 // openPublisher prepares what turns rows into stored messages, checks the streams, and reads the parked rows.
 func (w *worker) openPublisher(ctx context.Context) (err error) {
-	w.budget = inflight.NewBudget(w.res.Config.Publish.MaxInFlightBytes / workers)
 	if w.lookup, err = w.res.Source.NewLookup(w.res.Conn.MaxPayload()); err != nil {
 		return err
 	}

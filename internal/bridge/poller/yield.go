@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -14,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -36,7 +36,7 @@ func (w *worker) lockTable(ctx context.Context, t *table) (locked bool, err erro
 // takeLocks takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. In the same
 // round trip it runs the statement before, and claims partitions. It also sets t.layout, which cannot change while the locks are held.
 //
-// If another session is in the way, or a new mark lacks its privilege, it ends the transaction and returns false, so that other outboxes continue.
+// If the server refuses, as after a lock timeout, it ends the transaction. If a new mark lacks its privilege, it returns false and no error.
 func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
 	t.lockedAt = time.Time{}
 	layout, parts, err := t.described.TakeLocks(ctx, w.sql, before, claim)
@@ -60,23 +60,11 @@ func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim o
 	if locked {
 		t.layout, t.lockedAt = layout, time.Now()
 	}
-	if t.lockedOut = pgsession.IsLockTimeout(err); t.lockedOut {
-		err = nil
-	}
 	return parts, locked, err
 }
 
-// showLock reports whether another session has locked a table, as far as the last takeLocks has shown.
-func (c *chores) showLock(t *table) {
-	why := ""
-	if t.lockedOut {
-		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
-	}
-	c.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
-}
-
-// changeTo returns an error that ends the session if a column has changed since t.layout, and otherwise nil. Statements and messages
-// depend on the columns, so the next session describes the table again.
+// changeTo returns an error if a column has changed since t.layout, and otherwise nil. Statements and messages
+// depend on the columns, so the table must be described again.
 func (t *table) changeTo(now outboxsql.Layout) error {
 	if now.Mark.Replaces(t.layout.Mark) {
 		return errMarkReplaced
@@ -91,12 +79,19 @@ func (t *table) changeTo(now outboxsql.Layout) error {
 const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish"
 
 // finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
-// because the application may be waiting for those. It keeps trying until ctx ends.
+// because the application may be waiting for those. It keeps trying until ctx ends, unless it has to give way to other outboxes.
 func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
 	var locked error
 	for err == nil {
 		if done, err = w.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
+		}
+		if locked == nil {
+			waiting := w.awaitingRows.Add(1)
+			defer w.awaitingRows.Add(-1)
+			if waiting == workers && w.mayGiveWay(t) {
+				return done, err
+			}
 		}
 		locked = err
 		if _, err = w.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
@@ -111,6 +106,12 @@ func (w *worker) finishRows(ctx context.Context, t *table, statement string, arg
 		return done, w.adviseOnRefusal(ctx, t, err)
 	}
 	return done, err
+}
+
+// mayGiveWay reports whether the last free worker may leave stored rows unmarked, instead of waiting for their locks while no worker
+// serves the other outboxes. A later batch must find their messages, or it would store them twice. So the stream must not remove any by itself.
+func (w *worker) mayGiveWay(t *table) bool {
+	return len(w.tables) > 1 && t.Stream.Retention == jetstream.LimitsPolicy && t.Stream.MaxMsgsPerSubject <= 0
 }
 
 // adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the

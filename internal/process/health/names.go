@@ -17,7 +17,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemOutbox, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -28,6 +28,7 @@ const (
 	ProblemMapping    = "mapping"
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
+	ProblemOutbox     = "outbox" // a polled outbox is stopped by an error, while the others are published
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemRecord     = "record"

@@ -1,0 +1,217 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+)
+
+// survey is what one look at the catalog has shown of some outboxes. It serves one start, or one round of reopen.
+type survey struct {
+	layouts   map[string]outboxsql.Layout
+	described source.Described
+	// locked names the outboxes that a start could not read. It has neither checked them nor recorded their takeovers.
+	locked map[string]bool
+	// neverPolled is set at the first start of a source. That waits for a locked outbox, because no later start could tell who has marked its rows.
+	neverPolled bool
+}
+
+// readSurvey describes outboxes. It waits for no lock.
+func readSurvey(ctx context.Context, sql *pgx.Conn, outboxes []*source.Outbox) (s survey, err error) {
+	specs := make([]outboxsql.Spec, len(outboxes))
+	for i, o := range outboxes {
+		specs[i] = o.Spec()
+	}
+	// The layouts come first, so that takeLocks notices a column that is changed in between.
+	if s.layouts, err = outboxsql.ReadLayouts(ctx, sql, specs); err != nil {
+		return s, err
+	}
+	all, err := outboxsql.OpenAll(ctx, sql, specs)
+
+	s.described = make(source.Described, len(all))
+	for i, opened := range all {
+		s.described[specs[i].Name] = opened
+	}
+	return s, err
+}
+
+// readable returns the outboxes that were not locked.
+func (s survey) readable(all []*source.Outbox) []*source.Outbox {
+	return slices.DeleteFunc(slices.Clone(all), func(o *source.Outbox) bool { return s.locked[o.Table.Name] })
+}
+
+// checkIDs is earlier.Search.CheckIDsOf for some of the surveyed outboxes. An outbox with a damaged record passes, and checkMapping pauses it.
+// sql must wait for locks, because a check that times out counts as passed.
+func (s survey) checkIDs(ctx context.Context, r *instance.Resources, sql *pgx.Conn, outboxes []*source.Outbox) error {
+	some := source.Described{}
+	for _, o := range outboxes {
+		some[o.Table.Name] = s.described[o.Table.Name]
+	}
+	if err := r.Earlier().CheckIDsOf(ctx, sql, some); !kvrecord.StopsOneOutbox(err) {
+		return err
+	}
+	return nil
+}
+
+// openTables opens the outboxes that the start has checked, and sets the others back. With strict, an outbox that is missing, unfit or
+// without a grant is a wrong set-up, and its error is returned.
+func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
+	if err := c.res.Source.ReadTimeZone(ctx, c.sql); err != nil {
+		return err
+	}
+	if err := c.setPolling(ctx, !s.neverPolled); err != nil {
+		return err
+	}
+
+	for _, t := range c.tables {
+		if err := c.showPresence(ctx); err != nil {
+			return err
+		}
+		_, err := polled.TableOf(s.described, t.Outbox)
+		if err == nil && (s.locked[t.Table.Name] || !s.neverPolled && c.setbacks.has(t)) {
+			c.setbacks.lock(t.Table.Name, true, false)
+			continue
+		}
+
+		o, err := c.examine(ctx, t, s)
+		switch {
+		case err == nil:
+			c.admit(t, o)
+			c.setbacks.end(t.Table.Name)
+		case !pgsession.IsLockTimeout(err) && strict:
+			return err
+		default:
+			if err := c.containUnopened(ctx, t, err); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// reopen does for some outboxes what the start of a session does: it describes and checks them, and records their takeovers. It returns
+// those that are open now, and sets the others back.
+func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table, err error) {
+	if len(tables) == 0 {
+		return nil, nil
+	}
+	s, err := readSurvey(ctx, c.sql, outboxesOf(tables))
+	if err != nil {
+		return nil, err
+	}
+	// passing returns the tables that pass a step.
+	passing := func(tables []*table, step func(*table) error) (passed []*table) {
+		for _, t := range tables {
+			if err == nil {
+				err = c.showPresence(ctx)
+			}
+			if err != nil {
+				return nil
+			}
+			if failure := step(t); failure != nil {
+				err = c.containUnopened(ctx, t, failure)
+			} else {
+				passed = append(passed, t)
+			}
+		}
+		return passed
+	}
+
+	// 1. Examine each table, and make sure that it is not locked: the later steps would wait.
+	openings := map[*table]*opening{}
+	err = c.setPolling(ctx, true)
+	tables = passing(tables, func(t *table) (err error) {
+		if openings[t], err = c.examine(ctx, t, s); err != nil {
+			return err
+		}
+		if _, _, err := openings[t].Described.TakeLocks(ctx, c.sql, "", outboxsql.ClaimNone); pgsession.IsLockTimeout(err) || c.sql.IsClosed() {
+			return err
+		}
+		return c.rollback(ctx) // the first batch explains any other refusal
+	})
+	if err != nil || len(tables) == 0 {
+		return nil, err
+	}
+
+	// 2. Check their ids together. Only if that fails, find out whose fault it is.
+	if err := c.setPolling(ctx, false); err != nil {
+		return nil, err
+	}
+	if failure := s.checkIDs(ctx, c.res, c.sql, outboxesOf(tables)); failure != nil {
+		tables = passing(tables, func(t *table) error { return s.checkIDs(ctx, c.res, c.sql, []*source.Outbox{t.Outbox}) })
+	}
+
+	// 3. Record the takeovers, while no mark of this source can be taken for another relay's.
+	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, t.Outbox, nil) })
+	for _, t := range tables {
+		c.admit(t, openings[t])
+	}
+	return tables, err
+}
+
+func outboxesOf(tables []*table) (all []*source.Outbox) {
+	for _, t := range tables {
+		all = append(all, t.Outbox)
+	}
+	return all
+}
+
+// containUnopened is contain for an error in opening a table. It also keeps a refusal of the table with its outbox.
+func (c *chores) containUnopened(ctx context.Context, t *table, err error) error {
+	isRefused := errorpolicy.IsDrift(err) || errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
+	wasDropped := errors.Is(err, pgx.ErrNoRows) // since the survey
+	if isRefused || wasDropped || errorpolicy.IsSchema(err) {
+		return c.stop(t, err, false)
+	}
+	return c.contain(ctx, t, err)
+}
+
+// examine checks that an outbox can be polled, and chooses its statements. It returns an *exitcode.Error if it cannot.
+func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, error) {
+	layout := s.layouts[t.Table.Name]
+	opened, mild, err := polled.Open(ctx, c.sql, s.described, t.Outbox)
+	if errorpolicy.IsCoded(err) && c.replacesRecordedMark(ctx, t.Outbox, layout.Mark) { // lockTable reports a privilege that went with the former column
+		opened, mild, err = polled.OpenReadOnly(ctx, c.sql, s.described, t.Outbox)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &opening{Table: opened, mild: mild, layout: layout, newestRecords: &sync.Map{}}, nil
+}
+
+// admit hands an outbox that has passed all checks to the workers. It logs what is doubtful about it, and keeps its columns for later sessions.
+func (c *chores) admit(t *table, o *opening) {
+	for _, problem := range o.mild {
+		c.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+	}
+	o.Described.Binding.Pin()
+	c.res.Source.LogUnnamed(t.Outbox, o.Described.Binding)
+	c.logDoubt(o.Described)
+
+	t.clash.Store(nil) // a batch finds a clash that has lasted
+	c.showClash(t, "")
+	t.floor.reset()
+	t.opened.Store(o)
+	c.adopt(t)
+}
+
+// logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
+func (c *chores) logDoubt(t *outboxsql.Table) {
+	order, _ := t.Order() // Examine has required one
+	if doubt := order.Doubt(); doubt != "" {
+		c.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
+	}
+}

@@ -1,0 +1,142 @@
+package poller
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+)
+
+// The back-off of an outbox that is set back. A try at a locked one costs the whole lock_timeout.
+const (
+	retryFirst = 250 * time.Millisecond
+	retryMost  = 5 * time.Second
+)
+
+// setback says why the passes leave an outbox out. Only the chores try it again: see retrySetbacks.
+type setback struct {
+	why string
+	// since is when the outbox was last polled without a setback.
+	since   time.Time
+	retryAt time.Time
+	// pause is how long the next failure postpones retryAt.
+	pause time.Duration
+
+	// locked is set if another session was in the way last. lockSeen means that pg_locks has shown its lock, and so will show its end.
+	locked, lockSeen bool
+	// failed is set if the last try has ended in an error that was no wait.
+	failed bool
+	// reopens is set if the table must be described and checked again before its next batch.
+	reopens bool
+	// final is set if this session does not try again.
+	final bool
+}
+
+// setbacks holds the outboxes that are locked or have failed, and reports them. It is safe for concurrent use.
+type setbacks struct {
+	health *health.Health
+	log    *slog.Logger
+
+	mu      sync.Mutex
+	byTable map[string]setback
+}
+
+// of returns the setback of a table, if it has one.
+func (s *setbacks) of(t *table) (_ setback, has bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b, has := s.byTable[t.Table.Name]
+	return b, has
+}
+
+func (s *setbacks) has(t *table) bool {
+	_, has := s.of(t)
+	return has
+}
+
+// countFailed returns the number of outboxes whose last try has ended in an error.
+func (s *setbacks) countFailed() (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.byTable {
+		if b.failed {
+			n++
+		}
+	}
+	return n
+}
+
+// lock records that another session has locked a table. seen is setback.lockSeen. Only a try that has failed prolongs the back-off.
+func (s *setbacks) lock(name string, seen, tried bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b, has := s.byTable[name]
+	if b.final {
+		return
+	}
+	if tried || !has {
+		b.pause = max(b.pause, retryFirst)
+		b.postpone()
+	}
+	b.why, b.locked, b.lockSeen, b.failed = whyLocked(name), true, seen, false
+	s.byTable[name] = b
+	showLock(s.health, name, b.why)
+}
+
+// fail records an error of a table. The first try follows at once, because after most migrations the table only has to be described again.
+func (s *setbacks) fail(name string, err error, final bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hint := fitness.Hint(err)
+	if final {
+		hint = strings.TrimSuffix(hint, ";") + "; then restart the bridge"
+	}
+	b, why := s.byTable[name], "rows of "+name+" are not published: "+err.Error()+"; "+hint
+	switch {
+	case why == b.why:
+	case errors.Is(err, errorpolicy.ErrOutboxChanged):
+		s.log.Info("outbox has changed; reading it again", "table", name, "reason", err)
+	default:
+		s.log.Error("outbox is stopped", "table", name, "reason", err, "hint", hint)
+	}
+
+	b.postpone()
+	b.why, b.locked, b.lockSeen = why, false, false
+	b.failed, b.reopens, b.final = true, true, b.final || final
+	s.byTable[name] = b
+	showLock(s.health, name, "")
+	s.health.Degrade(health.ProblemOutbox+" "+name, why)
+}
+
+// end lets the passes poll a table again. It also ends the reports that an earlier session has left.
+func (s *setbacks) end(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byTable[name].reopens {
+		s.log.Info("outbox is polled again", "table", name)
+	}
+	delete(s.byTable, name)
+	showLock(s.health, name, "")
+	s.health.Degrade(health.ProblemOutbox+" "+name, "")
+}
+
+func (b *setback) postpone() {
+	now := time.Now()
+	if b.since.IsZero() {
+		b.since = now
+	}
+	b.retryAt = now.Add(b.pause)
+	b.pause = min(max(2*b.pause, retryFirst), retryMost)
+}
+
+func whyLocked(name string) string {
+	return "rows of " + name + " are not published while another session locks the table"
+}
+
+// showLock reports that a table is locked. An empty reason ends the report.
+func showLock(h *health.Health, name, why string) { h.Degrade(health.ProblemLock+" on "+name, why) }
