@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -20,7 +21,7 @@ import (
 
 const (
 	// listenEvery is how often workers check whether a starting instance asks who polls these tables (see CheckNoOtherSource). They
-	// check between batches, and while they rest.
+	// check between outboxes, and while they rest. If none of them gets to it, standIn does.
 	listenEvery = askFor / 2
 	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
 	askFor = 900 * time.Millisecond
@@ -96,6 +97,20 @@ func (p *presence) takeTurn(early time.Duration) bool {
 	return now.Add(early).UnixNano() >= due && p.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano())
 }
 
+// answer shows this instance to those that are starting, and reports one that is another source's. It returns the server of sql.
+func (p *presence) answer(ctx context.Context, r *instance.Resources, sql *pgx.Conn) (owner.Server, error) {
+	now := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	here, peers, err := p.me.Load().Answer(ctx, sql)
+	for _, peer := range peers {
+		if peer.SameRows && !p.isSibling(peer.Token, peer.Source, now) {
+			r.Contested(peer.String()+", which polls "+peer.Table+",", now)
+		}
+	}
+	return here, err
+}
+
 // showPresence calls listen if that is due.
 func (w *worker) showPresence(ctx context.Context) error {
 	if !w.presence.takeTurn(0) {
@@ -106,16 +121,7 @@ func (w *worker) showPresence(ctx context.Context) error {
 
 // listen answers instances that are starting, and renews the claim if that is due.
 func (w *worker) listen(ctx context.Context) error {
-	now := time.Now()
-	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-	defer cancel()
-	here, peers, err := w.presence.me.Load().Answer(asking, w.sql)
-	for _, peer := range peers {
-		if peer.SameRows && !w.presence.isSibling(peer.Token, peer.Source, now) {
-			w.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
-		}
-	}
-
+	here, err := w.presence.answer(ctx, w.res, w.sql)
 	if err != nil || !w.presence.claimed.Load() || !w.res.Guard.Due(listenEvery) {
 		return err
 	}

@@ -96,6 +96,9 @@ func (w *worker) pass(ctx context.Context, may func(*table) bool, poll func(cont
 		}
 	}
 	for _, t := range tables {
+		if err := w.showPresence(ctx); err != nil {
+			return done, err
+		}
 		if w.adopt(t); !may(t) || w.setbacks.has(t) {
 			continue
 		}

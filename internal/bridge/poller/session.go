@@ -3,11 +3,13 @@ package poller
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -78,6 +80,8 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey, 
 		return cmp.Or(context.Cause(ctx), err)
 	}
 
+	defer s.presence.standIn(ctx, r)()
+
 	var running sync.WaitGroup
 	for i, sql := range conns {
 		w := s.newWorker(r, sql)
@@ -110,15 +114,20 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey, 
 	return context.Cause(ctx)
 }
 
-// connect opens a connection for each of n pollers, or none. A start that lacks one must not record that the source is polled.
-func connect(ctx context.Context, src *source.Source, n int) (conns []*pgx.Conn, err error) {
-	for range n {
-		sql, err := src.ConnectSQL(ctx, "poll")
-		if err != nil {
-			closeAll(ctx, conns)
-			return nil, err
-		}
-		conns = append(conns, sql)
+// connect opens a connection for each of n workers, or none. A start that lacks one must not record that the source is polled. It opens them
+// at once, because this instance answers no newcomer meanwhile.
+func connect(ctx context.Context, src *source.Source, n int) ([]*pgx.Conn, error) {
+	var all errgroup.Group
+	conns := make([]*pgx.Conn, n)
+	for i := range conns {
+		all.Go(func() (err error) {
+			conns[i], err = src.ConnectSQL(ctx, "poll")
+			return err
+		})
+	}
+	if err := all.Wait(); err != nil {
+		closeAll(ctx, slices.DeleteFunc(conns, func(sql *pgx.Conn) bool { return sql == nil }))
+		return nil, err
 	}
 	return conns, nil
 }

@@ -23,15 +23,16 @@ type Starter struct {
 	res     *instance.Resources
 	fitness *fitness.Checker
 	streams Streams
-	// presence is that of the present session.
-	presence *presence
+	// presence is that of the present session, and stopStandIn ends the stand-in of its start.
+	presence    *presence
+	stopStandIn func()
 	// hasPolled is set once a session of this process has opened its outboxes. From then on, a fault of one is no wrong set-up.
 	hasPolled bool
 }
 
 // NewStarter returns a starter. Nothing is connected yet.
 func NewStarter(res *instance.Resources) *Starter {
-	return &Starter{res: res, fitness: fitness.New(res.Config, res.Link)}
+	return &Starter{res: res, fitness: fitness.New(res.Config, res.Link), stopStandIn: func() {}}
 }
 
 // Run publishes without a slot until something fails. Other instances may do the same at the same time.
@@ -44,6 +45,7 @@ func (s *Starter) Run(ctx context.Context) error {
 		return err
 	}
 	found, err := s.checkPolling(ctx)
+	defer s.stopStandIn()
 	if err != nil {
 		return err
 	}
@@ -89,6 +91,7 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
 
+	s.stopStandIn() // its connection may be one that a worker needs
 	session := newSession(s.res, &s.streams, s.presence)
 	err := session.run(ctx, s.res, found, !s.hasPolled)
 	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
@@ -117,6 +120,8 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	if err := s.checkOwner(ctx, sql); err != nil {
 		return found, err
 	}
+
+	s.stopStandIn = s.presence.standIn(ctx, s.res)
 
 	neverPolled := s.presence.me.Load().Token == ""
 	locked, err := findLocked(ctx, sql, s.res.Source)

@@ -125,16 +125,20 @@ func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) (here Server, asking
 func (p *Poller) announce(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
 	tableKeys, selectionKeys := p.lockKeys()
 	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) (err error) {
-		if peers, _, err = p.readPeers(ctx, tx, nil); err != nil { // an instance that asks leaves as soon as it has seen the answer
-			return err
-		}
-		_, err = tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
+		// One round trip, so that the answer of a distant instance is in time. The peers are read first, because an instance that asks leaves as
+		// soon as it has seen the answer.
+		var show pgx.Batch
+		p.queuePeers(&show, &peers)
+		show.Queue(`SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
 			pg_advisory_xact_lock_shared(key, rows), CASE WHEN $4 THEN pg_advisory_xact_lock_shared($5, key) END
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, tableKeys, selectionKeys, asks, int32(askLock))
+		err = tx.SendBatch(ctx, &show).Close()
+
 		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, readEvery) {
-			var decided bool
-			peers, decided, err = p.readPeers(ctx, tx, peers)
-			answered := asks && decided
+			var look pgx.Batch
+			p.queuePeers(&look, &peers)
+			err = tx.SendBatch(ctx, &look).Close()
+			answered := asks && slices.ContainsFunc(peers, func(peer Peer) bool { return p.isDecisive(&peer) })
 			if err != nil || answered || time.Now().After(end) {
 				break
 			}
@@ -147,30 +151,30 @@ func (p *Poller) announce(ctx context.Context, sql *pgx.Conn, asks bool, lasts t
 	return peers, nil
 }
 
-// readPeers adds the instances that are visible now. decided means that one of them has been polling, and takes the same rows.
-func (p *Poller) readPeers(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Peer, decided bool, err error) {
-	if _, err := tx.Exec(ctx, "SELECT pg_stat_clear_snapshot()"); err != nil { // a transaction caches pg_stat_activity
-		return nil, false, err
-	}
-	tableKeys, _ := p.lockKeys()
-	// pg_locks shows the two keys of a lock as classid and objid, with objsubid 2. ForEachRow returns the error.
-	found, _ := tx.Query(ctx, `SELECT l.classid::int, l.objid::int, a.application_name, concat_ws(', ', 'pid ' || a.pid, 'role ' || a.usename, host(a.client_addr))
+// queuePeers queues the statements that add the instances which are visible now to peers.
+func (p *Poller) queuePeers(batch *pgx.Batch, peers *[]Peer) {
+	batch.Queue("SELECT pg_stat_clear_snapshot()") // a transaction caches pg_stat_activity
+
+	// pg_locks shows the two keys of a lock as classid and objid, with objsubid 2.
+	const query = `SELECT l.classid::int, l.objid::int, a.application_name, concat_ws(', ', 'pid ' || a.pid, 'role ' || a.usename, host(a.client_addr))
 		FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 		WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.database = a.datid AND a.datname = current_database() AND l.classid::int = ANY($1)
-			AND l.pid <> pg_backend_pid() AND starts_with(a.application_name, $2)`, tableKeys, appPrefix)
-	var tableKey, selectionKey int32
-	var app, session string
-	_, err = pgx.ForEachRow(found, []any{&tableKey, &selectionKey, &app, &session}, func() error {
-		t := &p.Tables[slices.Index(tableKeys, tableKey)]
-		peer := Peer{Table: t.Table, Session: session, SameRows: takeSameRows(selectionKey, t.selectionKey())}
-		peer.Token, peer.Source, _ = strings.Cut(strings.TrimPrefix(app, appPrefix), ":")
-		if !slices.Contains(peers, peer) {
-			peers = append(peers, peer)
-		}
-		decided = decided || p.isDecisive(&peer)
-		return nil
+			AND l.pid <> pg_backend_pid() AND starts_with(a.application_name, $2)`
+	tableKeys, _ := p.lockKeys()
+	batch.Queue(query, tableKeys, appPrefix).Query(func(found pgx.Rows) error {
+		var tableKey, selectionKey int32
+		var app, session string
+		_, err := pgx.ForEachRow(found, []any{&tableKey, &selectionKey, &app, &session}, func() error {
+			t := &p.Tables[slices.Index(tableKeys, tableKey)]
+			peer := Peer{Table: t.Table, Session: session, SameRows: takeSameRows(selectionKey, t.selectionKey())}
+			peer.Token, peer.Source, _ = strings.Cut(strings.TrimPrefix(app, appPrefix), ":")
+			if !slices.Contains(*peers, peer) {
+				*peers = append(*peers, peer)
+			}
+			return nil
+		})
+		return err
 	})
-	return peers, decided, err
 }
 
 // isDecisive reports whether a peer makes further answers needless. An instance of this very source speaks only for one table.
