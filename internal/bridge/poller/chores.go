@@ -77,7 +77,7 @@ func (c *chores) loop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		done, err := c.pass(ctx, c.mayPoll, c.poll)
+		done, err := c.pass(ctx, c.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -90,9 +90,7 @@ func (c *chores) loop(ctx context.Context) error {
 		if !rests {
 			continue
 		}
-		if c.unproven.Load() == 0 {
-			c.lull.extend(time.Now(), delay)
-		}
+		c.extendLull(delay)
 		if err := c.rest(ctx, delay); err != nil {
 			return err
 		}
@@ -129,6 +127,22 @@ func (c *chores) afterPass(ctx context.Context) error {
 		return fmt.Errorf("count unpublished rows: %w", err)
 	}
 	return nil
+}
+
+// pollInPass is the pollFunc of the first worker. Each poll extends a lull, so that a pass over many outboxes does not look held up.
+func (c *chores) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
+	if !c.mayPoll(t) {
+		return 0, false, nil
+	}
+	c.extendLull(0)
+	return c.poll(ctx, t)
+}
+
+// extendLull tells the other workers that the first one polls next after delay. They make their first pass in any case.
+func (c *chores) extendLull(delay time.Duration) {
+	if c.unproven.Load() == 0 {
+		c.lull.extend(time.Now(), delay)
+	}
 }
 
 // mayPoll reports whether the first worker may begin a batch of a table now.

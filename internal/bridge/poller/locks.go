@@ -83,6 +83,7 @@ func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first strin
 		}
 	}()
 
+	w.openStream(s)
 	err := send(ctx)
 	if err != nil {
 		err = w.drain(ctx, err)

@@ -10,7 +10,7 @@ import (
 const (
 	// lullAfter is how long no batch must have had a row before a lull begins.
 	lullAfter = 2 * time.Second
-	// lullSlack is how long a pass of the first worker may take before the others poll too.
+	// lullSlack is how long the first worker may be late with a poll before the others poll too.
 	lullSlack = 200 * time.Millisecond
 	// keepAliveEvery is how often a waiting worker uses its connection, so that no server or proxy closes it as idle.
 	keepAliveEvery = 4 * time.Second
@@ -38,7 +38,7 @@ type lull struct {
 	ended chan struct{}
 }
 
-// extend records that the first worker has completed a pass, and begins the next one after delay.
+// extend records that the first worker begins its next poll after delay.
 func (l *lull) extend(now time.Time, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -120,7 +120,11 @@ func (w *worker) unlessPaused(t *table, check func() error) error {
 }
 
 // agree sets t.agreed to whether the recorded mapping is this worker's, if that is due, and answers an instance that asks for another one.
+// It believes a recent look of another worker. No row depends on that, because each batch reads the record under its locks.
 func (w *worker) agree(ctx context.Context, t *table) error {
+	if at := t.adopted.agreedAt.Load(); at != nil && at.After(t.checkedAt) {
+		t.agreed, t.checkedAt = true, *at
+	}
 	if !t.isAgreementDue() {
 		return nil
 	}
@@ -136,8 +140,11 @@ func (w *worker) defendMapping(ctx context.Context, t *table) (r mappingRecord, 
 	t.checkedAt = time.Now()
 	r, err = w.getMapping(ctx, t)
 	switch {
-	case err != nil, t.agreed && !r.Asked:
+	case err != nil:
 		return r, false, err
+	case t.agreed && !r.Asked:
+		t.adopted.agreedAt.Store(new(t.checkedAt))
+		return r, false, nil
 	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
 		return r, false, w.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Version: r.Version})
 	}

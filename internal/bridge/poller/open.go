@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -189,7 +191,7 @@ func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, err
 	if err != nil {
 		return nil, err
 	}
-	return &opening{Table: opened, mild: mild, layout: layout, newestRecords: &sync.Map{}}, nil
+	return &opening{Table: opened, mild: mild, layout: layout, newestRecords: &sync.Map{}, agreedAt: &atomic.Pointer[time.Time]{}}, nil
 }
 
 // admit hands an outbox that has passed all checks to the workers. It logs what is doubtful about it, and keeps its columns for later sessions.

@@ -17,7 +17,7 @@ func (w *worker) loop(ctx context.Context) error {
 		if err := w.beginPass(ctx, w.followMapping); err != nil {
 			return err
 		}
-		done, err := w.pass(ctx, w.mayPoll, w.poll)
+		done, err := w.pass(ctx, w.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -86,30 +86,56 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Contex
 	return nil
 }
 
-// pass calls poll for each outbox that may be polled.
-func (w *worker) pass(ctx context.Context, may func(*table) bool, poll func(context.Context, *table) (int, bool, error)) (done passResult, err error) {
-	tables := w.tables
+// pollFunc polls an outbox if the caller may. Its results are those of worker.poll.
+type pollFunc func(context.Context, *table) (n int, again bool, err error)
+
+// pass polls each outbox. Those with a backlog then get further batches, for as long as the others have taken, and at most for
+// poll.max_delay. Otherwise each batch of a backlog would cost a probe of every other outbox.
+func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err error) {
 	if w.waitsForParking() {
-		tables = nil
 		if _, err := w.readParked(ctx); err != nil {
 			return done, fmt.Errorf("read parked rows: %w", err)
 		}
+		w.prove()
+		return done, nil
 	}
-	for _, t := range tables {
-		if err := w.showPresence(ctx); err != nil {
-			return done, err
-		}
-		if w.adopt(t); !may(t) || w.setbacks.has(t) {
-			continue
-		}
-		n, again, err := poll(ctx, t)
-		if err := w.contain(ctx, t, err); err != nil {
-			return done, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
-		}
-		done.add(n, again)
+
+	behind, others, err := w.visit(ctx, w.tables, poll, &done)
+	if err != nil {
+		return done, err
 	}
 	w.prove()
-	return done, nil
+
+	end := time.Now().Add(min(others, w.res.Config.Poll.MaxDelay))
+	for err == nil && len(behind) > 0 && time.Now().Before(end) && !w.waitsForParking() {
+		behind, _, err = w.visit(ctx, behind, poll, &done)
+	}
+	return done, err
+}
+
+// visit polls some outboxes once, and adds the results to done. It returns those that have more rows, and the time that the others have taken.
+func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done *passResult) (behind []*table, others time.Duration, err error) {
+	for _, t := range tables {
+		if err := w.showPresence(ctx); err != nil {
+			return nil, 0, err
+		}
+		if w.adopt(t); w.setbacks.has(t) {
+			continue
+		}
+
+		began := time.Now()
+		n, again, err := poll(ctx, t)
+		if err := w.contain(ctx, t, err); err != nil {
+			return nil, 0, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
+		}
+		done.add(n, again)
+		if again {
+			behind = append(behind, t)
+		} else {
+			others += time.Since(began)
+		}
+	}
+	return behind, others, nil
 }
 
 // waitsForParking reports whether no batch may begin, because too many rows are parked and none of them is to be retried.
@@ -127,10 +153,13 @@ func (w *worker) prove() {
 	}
 }
 
-// mayPoll reports whether a worker without chores may begin a batch of a table now. It leaves a paged table alone, because each
-// worker would have to skip the blocked rows for itself.
-func (w *worker) mayPoll(t *table) bool {
-	return w.isPollable(t) && t.markStop.Load() == nil && !t.sql.Paged
+// pollInPass is the pollFunc of a worker without chores. It leaves a paged table alone, because each worker would have to skip the blocked rows
+// for itself.
+func (w *worker) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
+	if !w.isPollable(t) || t.markStop.Load() != nil || t.sql.Paged {
+		return 0, false, nil
+	}
+	return w.poll(ctx, t)
 }
 
 // isPollable reports whether nothing keeps all workers from a table.
@@ -143,8 +172,8 @@ func (w *worker) checkStreams(ctx context.Context) error {
 	if w.res.Link.State().Drops != w.drops { // NATS may have been restored: the next session begins with a full check
 		return errorpolicy.FromNATS(nats.ErrDisconnected)
 	}
-	for _, t := range w.tables {
-		if err := w.streams.byName[t.StreamName].check(ctx, t.Stream, true); err != nil {
+	for name, stream := range w.allStreams {
+		if err := w.streams.byName[name].check(ctx, stream, true); err != nil {
 			return err
 		}
 	}

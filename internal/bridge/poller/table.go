@@ -65,6 +65,8 @@ type opening struct {
 	as missing.PublishedAs
 	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
 	newestRecords *sync.Map
+	// agreedAt is when a worker last found the mapping agreed, and no other asked for.
+	agreedAt *atomic.Pointer[time.Time]
 }
 
 // adopt brings a worker's table up to date with the latest opening.

@@ -45,6 +45,9 @@ type worker struct {
 	acks      *publish.Acks
 	publisher *ordered.Publisher
 	sender    *atomicSender
+	// openStreams holds the streams that the publisher knows, and allStreams those of all outboxes, by their names.
+	openStreams map[*publish.Stream]bool
+	allStreams  map[string]*publish.Stream
 	// single is set while the publisher sends no atomic batches.
 	single bool
 	// retries holds how many retries of the publisher the metrics have counted already, by reason.
@@ -72,7 +75,9 @@ func (w *worker) openFork(ctx context.Context) (err error) {
 
 // listTables gives the worker a table for each outbox. None of them is open yet: see adopt.
 func (w *worker) listTables() {
+	w.allStreams = map[string]*publish.Stream{}
 	for _, o := range w.res.Source.Outboxes {
+		w.allStreams[o.StreamName] = o.Stream
 		w.tables = append(w.tables, &table{Outbox: o, progress: w.progress[o.Table.Name]})
 	}
 }
@@ -106,8 +111,14 @@ func (w *worker) resetPublisher() {
 		MaxInFlight: w.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout, Single: w.single,
 	})
 	w.publisher.Open(nil, &publish.Tail{Stream: w.res.Bucket})
-	for _, t := range w.tables {
-		w.publisher.Open(nil, &publish.Tail{Stream: t.Stream})
+	w.openStreams = map[*publish.Stream]bool{}
+}
+
+// openStream lets the publisher send to a stream. Each is opened when it is first needed, because there may be one for each outbox.
+func (w *worker) openStream(s *publish.Stream) {
+	if !w.openStreams[s] {
+		w.openStreams[s] = true
+		w.publisher.Open(nil, &publish.Tail{Stream: s})
 	}
 }
 
