@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
@@ -72,7 +73,14 @@ func (c *chores) loop(ctx context.Context) error {
 	c.res.Log.Info("polling", "outboxes", len(c.tables), "source", c.res.Config.Source.Name,
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 
+	prepared := sync.OnceFunc(func() { close(c.prepared) })
 	for pace := c.newPace(); ; {
+		ids := c.idsOnce(ctx)
+		if err := c.beginPass(ctx, func(ctx context.Context, t *table) error { return c.checkMapping(ctx, t, ids) }); err != nil {
+			return err
+		}
+		prepared()
+
 		before, err := c.beforePass(ctx)
 		if err != nil {
 			return err
@@ -100,10 +108,6 @@ func (c *chores) loop(ctx context.Context) error {
 
 // beforePass does the chores that may let rows go on. A request that has changed anything counts as published.
 func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
-	ids := c.idsOnce(ctx)
-	if err := c.beginPass(ctx, func(ctx context.Context, t *table) error { return c.checkMapping(ctx, t, ids) }); err != nil {
-		return done, err
-	}
 	if done, err = c.retrySetbacks(ctx); err != nil {
 		return done, err
 	}

@@ -13,6 +13,12 @@ import (
 
 // loop is the life of a worker without chores: it makes pass after pass, and sits out lulls.
 func (w *worker) loop(ctx context.Context) error {
+	select {
+	case <-w.prepared:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+
 	for pace := w.newPace(); ; {
 		if err := w.beginPass(ctx, w.followMapping); err != nil {
 			return err

@@ -29,7 +29,7 @@ const tick = 20 * time.Millisecond
 //
 //   - errAtomicRefused, errStreamFull or errTimeIsUp, which end only the batch (see endsEarly);
 //   - errUnknownOutcome, if an acknowledgement is overdue or NATS was disconnected;
-//   - the cause of ctx, a loss of the stream, or any other error, which all end the session, as errUnknownOutcome does.
+//   - the cause of ctx, a loss of the stream, or any other error, which all end the session as errUnknownOutcome does, unless contain keeps them with the outbox.
 //
 // After an error, messages may still be in flight. So send must be called through whileLocked, which waits for them.
 func (w *worker) send(ctx context.Context) error {

@@ -36,6 +36,8 @@ type session struct {
 	awaitingRows atomic.Int32
 	// counts is held while an event type is counted, which only one goroutine may do.
 	counts sync.Mutex
+	// prepared is closed once the chores have first checked the mappings. An earlier pass would skip every outbox, and prove nothing.
+	prepared chan struct{}
 	// unproven counts the workers that have yet to complete a pass over all outboxes.
 	unproven atomic.Int32
 }
@@ -45,6 +47,7 @@ func newSession(r *instance.Resources, streams *Streams, present *presence) *ses
 	s := &session{
 		progress: map[string]*progress{},
 		presence: present,
+		prepared: make(chan struct{}),
 		streams:  streams,
 		setbacks: &setbacks{health: r.Health, log: r.Log, byTable: map[string]setback{}},
 		full:     &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}},

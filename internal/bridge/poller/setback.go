@@ -29,7 +29,7 @@ type setback struct {
 
 	// locked is set if another session was in the way last. lockSeen means that pg_locks has shown its lock, and so will show its end.
 	locked, lockSeen bool
-	// failed is set if the last try has ended in an error that was no wait.
+	// failed is set if the last try has ended in an error that neither waiting nor a new description is likely to end.
 	failed bool
 	// reopens is set if the table must be described and checked again before its next batch.
 	reopens bool
@@ -59,7 +59,7 @@ func (s *setbacks) has(t *table) bool {
 	return has
 }
 
-// countFailed returns the number of outboxes whose last try has ended in an error.
+// countFailed returns the number of outboxes with setback.failed.
 func (s *setbacks) countFailed() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,9 +97,10 @@ func (s *setbacks) fail(name string, err error, final bool) {
 		hint = strings.TrimSuffix(hint, ";") + "; then restart the bridge"
 	}
 	b, why := s.byTable[name], "rows of "+name+" are not published: "+err.Error()+"; "+hint
+	hasChanged := errors.Is(err, errorpolicy.ErrOutboxChanged)
 	switch {
 	case why == b.why:
-	case errors.Is(err, errorpolicy.ErrOutboxChanged):
+	case hasChanged:
 		s.log.Info("outbox has changed; reading it again", "table", name, "reason", err)
 	default:
 		s.log.Error("outbox is stopped", "table", name, "reason", err, "hint", hint)
@@ -107,7 +108,7 @@ func (s *setbacks) fail(name string, err error, final bool) {
 
 	b.postpone()
 	b.why, b.locked, b.lockSeen = why, false, false
-	b.failed, b.reopens, b.final = true, true, b.final || final
+	b.failed, b.reopens, b.final = !hasChanged, true, b.final || final
 	s.byTable[name] = b
 	showLock(s.health, name, "")
 	s.health.Degrade(health.ProblemOutbox+" "+name, why)

@@ -79,8 +79,8 @@ func TestAFaultOfOneOutboxStaysWithIt(t *testing.T) {
 			config, role := e.withTenants(1), strings.NewReplacer("ROLE", e.role.Name)
 			e.insertInto("t1", 1)
 			b := e.start(config)
-			e.WantEvents("t1", "1")
 			b.awaitReady()
+			e.WantEvents("t1", "1")
 
 			e.hold("LOCK t1; INSERT INTO t1 (aggregate_type, aggregate_id, event_type) VALUES ('order', 't1', '2');" + role.Replace(c.fault))()
 			testkit.Eventually(t, time.Minute, func() bool { return b.log.has(`"outbox is stopped" table=public.t1`) }, "the outbox is stopped")

@@ -18,8 +18,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
-// one that is needed.
+// retryIfAltered makes the error about a dropped or renamed column transient. The table is then described again, which reports
+// a column that is needed.
 func retryIfAltered(err error) error {
 	if pgerr.Is(err, pgerr.UndefinedColumn) {
 		return fmt.Errorf("a table was altered: %s: %w", err.Error(), errorpolicy.ErrOutboxChanged)
