@@ -58,15 +58,31 @@ type Access struct {
 
 // Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added. It must not be empty. CreateIndex and
 // AddIndex are filled even if the index exists, so check Indexed first.
-func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
+func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access, error) {
+	// Nearly always every condition fits, and one query is enough.
+	a, conditions, err := t.readAccess(ctx, q, order, nil)
+	if err != nil {
+		return a, err
+	}
+	unfit, err := t.unfitConditions(ctx, q, conditions)
+	if err == nil && len(unfit) > 0 {
+		a, _, err = t.readAccess(ctx, q, order, unfit)
+	}
+	if err != nil || a.Indexed {
+		return a, err
+	}
+
+	others, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
+	a.FindsPending = t.findsPending(others, unfit)
+	return a, err
+}
+
+// readAccess is Access without FindsPending. No index counts whose condition is among unfit. It also returns the results of conditionsOf.
+func (t *Table) readAccess(ctx context.Context, q Querier, order, unfit []string) (a Access, conditions []string, err error) {
 	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if t.Marks {
 		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + List(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
-	}
-	unfit, err := t.unfitConditions(ctx, q)
-	if err != nil {
-		return a, err
 	}
 	id := t.partitionField()
 	indexed := func(oid string) string {
@@ -83,11 +99,11 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
    FROM (SELECT oid FROM pg_class WHERE c.relkind = 'r' AND relkind = 'r' AND oid <> c.oid AND oid IN (`+pgcatalog.Parts("c.oid")+`) OFFSET 0) child
    WHERE NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
-   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`)
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+t.conditionsOf("c.oid")+`)
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).
-		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large)
+		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &conditions)
 	if err != nil {
-		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
+		return a, nil, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
 	keys := t.indexKeys(id, List(order, t.sortKey), t.markKind())
 	for _, leaf := range slices.Concat(children, large) { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
@@ -106,11 +122,5 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 		a.AddIndex = append(a.AddIndex, add)
 	}
 	a.Indexed = a.Indexed && len(children) == 0
-	if a.Indexed {
-		return a, nil
-	}
-
-	others, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
-	a.FindsPending = t.findsPending(others, unfit)
-	return a, err
+	return a, conditions, nil
 }

@@ -33,16 +33,11 @@ func (s Spec) conditionsOf(oid string) string {
       WHERE position(quote_ident(nullif(` + Literal(s.MarkColumn()) + `, '')) IN expr) > 0`
 }
 
-// unfitConditions returns the conditions of those indexes that the planner cannot use for the unpublished rows, as after a change of
+// unfitConditions returns those results of conditionsOf that the planner cannot use for the unpublished rows, as after a change of
 // published.pending. A condition that the role cannot read counts as fit.
-func (t *Table) unfitConditions(ctx context.Context, q Querier) ([]string, error) {
+func (t *Table) unfitConditions(ctx context.Context, q Querier, conditions []string) ([]string, error) {
 	if !t.Has(t.MarkColumn()) {
 		return nil, nil
-	}
-	rows, _ := q.Query(ctx, t.conditionsOf("("+oidOfName+")"), t.Name) // CollectRows returns its error
-	conditions, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("read indexes of %s: %w", t.Name, err)
 	}
 
 	var unfit []string
