@@ -25,6 +25,7 @@ func TestReleasedRowsAreNoInterruptedBatch(t *testing.T) {
 			first := e.start(config)
 			testkit.Eventually(t, time.Minute, func() bool { return len(e.Rows()) == 2 }, "two rows are parked")
 			e.RequestAndWait(parking.Discard, "6")
+			e.wantPending(4) // else the next row could share a batch with those that the discard has released
 			testkit.Exec(t, e.URL, mappedRows("c", 10, 10, 1))
 			e.wantPending(4)
 			noError(t, first.stop())
