@@ -99,7 +99,7 @@ func (t *Table) BoundaryAsOpened() (Boundary, error) {
 }
 
 // oidOfName selects the OID of the table $1. A cast to regclass would need a privilege on its schema.
-const oidOfName = "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = split_part($1, '.', 1) AND c.relname = substr($1, strpos($1, '.') + 1)"
+const oidOfName = "SELECT (" + oidOfNamed + ") FROM (SELECT $1::text AS name) AS named"
 
 // Applies reports whether a stored boundary describes the table and the settings of now, a result of NewBoundary.
 func (t *Table) Applies(stored, now Boundary) bool {

@@ -25,12 +25,13 @@ import (
 
 // nameCheck looks for another name under which the rows of an outbox were published.
 type nameCheck struct {
-	search    Search
-	sql       *pgx.Conn
-	tracer    tracer
-	ids       records.IDs
-	described source.Described
-	others    *answers
+	search Search
+	sql    *pgx.Conn
+	tracer tracer
+	ids    records.IDs
+	// configured holds the names of all outboxes, also of those that are not checked now.
+	configured map[string]bool
+	others     *answers
 
 	outbox *source.Outbox
 	table  *outboxsql.Table

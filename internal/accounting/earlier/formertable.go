@@ -78,7 +78,7 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	own := c.search.nameOf(c.outbox)
 	_, hasIDRecord := c.ids.ByTable[own.table]
 	sameOID := now.SameTable(c.ids.ByTable[former].Keys)
-	_, formerIsConfigured := c.described[former]
+	formerIsConfigured := c.configured[former]
 	switch {
 	case sameOID && !hasIDRecord:
 		return true, nil

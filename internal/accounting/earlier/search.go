@@ -38,7 +38,7 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	return s.CheckIDsOf(ctx, sql, described)
 }
 
-// CheckIDsOf is CheckIDs for a caller that has described the outboxes.
+// CheckIDsOf is CheckIDs for a caller that has described the outboxes. It checks only those that described has.
 func (s Search) CheckIDsOf(ctx context.Context, sql *pgx.Conn, described source.Described) error {
 	if err := s.source.CheckNested(ctx, sql); err != nil {
 		return err
@@ -52,7 +52,11 @@ func (s Search) CheckIDsOf(ctx context.Context, sql *pgx.Conn, described source.
 		return err
 	}
 
-	common := nameCheck{search: s, sql: sql, tracer: s.newTracer(), ids: all, described: described, others: &answers{}}
+	common := nameCheck{search: s, sql: sql, tracer: s.newTracer(), ids: all, configured: map[string]bool{}, others: &answers{}}
+	for _, o := range s.source.Outboxes {
+		common.configured[o.Table.Name] = true
+	}
+
 	var ofOneOutbox error
 	for _, o := range s.source.Outboxes {
 		t := described.Fitting(o)

@@ -116,3 +116,16 @@ func TestRowsWithAFormerMarkAreNotPublishedAgain(t *testing.T) {
 	s.exec("UPDATE b SET sent_at = now()")
 	s.wantRefusal("")
 }
+
+// A poller checks a single outbox when it opens that again. The others are still configured, so a row from a common template is no renaming.
+func TestCheckOfOneOutboxKnowsTheOthers(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, "poll")
+	s.exec("INSERT INTO b VALUES ('" + uuid(1) + "')")
+	s.store("B", "app/public.a/"+uuid(1), hour(1))
+
+	described, err := s.source.Describe(t.Context(), s.sql)
+	s.must(err)
+	delete(described, "public.a")
+	s.must(s.CheckIDsOf(t.Context(), s.sql, described))
+}

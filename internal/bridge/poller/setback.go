@@ -140,4 +140,4 @@ func whyLocked(name string) string {
 }
 
 // showLock reports that a table is locked. An empty reason ends the report.
-func showLock(h *health.Health, name, why string) { h.Degrade(health.ProblemLock+" on "+name, why) }
+func showLock(h *health.Health, name, why string) { h.Degrade(health.LockOn(name), why) }
