@@ -34,7 +34,7 @@ type System struct {
 }
 
 // positionSQL lets the bridge pass its own connection to Start, and exports nothing.
-type positionSQL = slotsql.Field
+type positionSQL = slotsql.Field //nolint:unused // package slotsql reaches it through a promoted method
 
 // Stream is one replication session. One goroutine calls Connect, optionally History, then Start,
 // Run and Finish, in this order. Once Start has succeeded, any goroutine may call Confirm, Wake, Progress and Close.
@@ -48,7 +48,7 @@ type Stream struct {
 	pid     uint32
 
 	walsender Walsender
-	positionSQL
+	positionSQL //nolint:unused // as its type
 
 	// pg is the connection until Start, and nil afterwards.
 	pg *pgconn.PgConn

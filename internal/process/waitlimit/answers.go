@@ -87,7 +87,7 @@ func awaitSilence(ctx context.Context, limit time.Duration) error {
 
 // answered is the context of WhileAnswered. One of context.WithCancel would end as cancelled, which callers do not take for a timeout.
 type answered struct {
-	context.Context
+	context.Context //nolint:containedctx // it is a context itself
 
 	done chan struct{}
 	err  error // is set before done is closed
