@@ -47,7 +47,7 @@ type Stream struct {
 	timeout time.Duration
 	pid     uint32
 
-	walsender Walsender
+	walsender   Walsender
 	positionSQL //nolint:unused // as its type
 
 	// pg is the connection until Start, and nil afterwards.
