@@ -31,7 +31,7 @@ import (
 
 // Source is a configuration, ready for use. It holds no connections.
 type Source struct {
-	// Shared is the connection of the recurring checks. It is nil except in a running bridge with a slot.
+	// Shared is the connection of the recurring checks. It is nil except in a running bridge.
 	Shared *pgsession.Shared
 	// OnlyReads lets ConnectSQL accept a standby. A command sets it if nothing is changed because of what it reads.
 	OnlyReads bool

@@ -108,10 +108,8 @@ func (s *Service) Routes(ctx context.Context) http.Handler {
 // Permanent errors are *exitcode.Error.
 func (s *Service) Publish(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	if !s.source.Polls() {
-		s.shareSQL()
-		defer s.source.Shared.Reset(ctx)
-	}
+	s.shareSQL()
+	defer s.source.Shared.Reset(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()

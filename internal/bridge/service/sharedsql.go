@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -12,8 +13,15 @@ import (
 // sqlTurn is how long one check may keep another from the shared connection. It leaves a request for /status time for its rounds.
 const sqlTurn = refreshAfter / 2
 
-// shareSQL makes the recurring checks use one connection.
+// briefTurn is sqlTurn with polling, where no request waits for the checks.
+const briefTurn = 5 * time.Second
+
+// shareSQL makes the recurring checks use one connection. With polling they are rare, so it is open only while one of them runs.
 func (s *Service) shareSQL() {
+	if s.source.Polls() {
+		s.source.Shared = pgsession.NewBrief(func(ctx context.Context) (*pgx.Conn, error) { return s.source.ConnectSQL(ctx, "checks") }, briefTurn)
+		return
+	}
 	s.source.Shared = pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) {
 		return source.ConnectPrimary(ctx, source.SlotConfig(s.config, s.log), s.source.GuardPurpose())
 	}, sqlTurn)

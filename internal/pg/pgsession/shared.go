@@ -15,6 +15,8 @@ type Shared struct {
 	connect func(context.Context) (*pgx.Conn, error)
 	// turn is how long a job may make others wait.
 	turn time.Duration
+	// brief means that no connection is kept between two jobs.
+	brief bool
 
 	mu   sync.Mutex
 	idle *pgx.Conn
@@ -38,6 +40,13 @@ const originKey = "tidegate.origin"
 // NewShared returns a Shared that is not connected yet.
 func NewShared(connect func(context.Context) (*pgx.Conn, error), turn time.Duration) *Shared {
 	return &Shared{connect: connect, turn: turn, returned: make(chan struct{})}
+}
+
+// NewBrief returns a Shared whose jobs take turns too, but which closes the connection after each.
+func NewBrief(connect func(context.Context) (*pgx.Conn, error), turn time.Duration) *Shared {
+	s := NewShared(connect, turn)
+	s.brief = true
+	return s
 }
 
 // Borrow returns a connection. The caller must not change the settings of its session, and must pass it to Return.
@@ -91,6 +100,10 @@ func (s *Shared) open(ctx context.Context, from origin) (*pgx.Conn, error) {
 // Return takes a connection back, in any state. It keeps none to a standby, because the address may soon lead to the primary again.
 // conn must not be nil. It is closed if it is busy, in a transaction or from before a Reset, or if another one is idle.
 func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
+	if s.brief { // before the turn ends, so that the next job's connection is not a second one
+		disconnect(ctx, conn)
+	}
+
 	pg := conn.PgConn()
 	usable := !pg.IsClosed() && !pg.IsBusy() && pg.TxStatus() == 'I'
 	s.mu.Lock()

@@ -2,6 +2,7 @@ package pgsession_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -53,5 +54,35 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 	shared.Return(ctx, unfinished)
 	if !unfinished.IsClosed() {
 		t.Error("an open transaction is passed on")
+	}
+}
+
+func TestBriefConnectionsFollowEachOther(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	var last *pgx.Conn
+	brief := pgsession.NewBrief(func(ctx context.Context) (_ *pgx.Conn, err error) {
+		if last != nil && !last.IsClosed() {
+			t.Error("a connection is opened while another is open")
+		}
+		last, err = pgx.Connect(ctx, url)
+		return last, err
+	}, time.Hour)
+
+	var jobs sync.WaitGroup
+	for range 4 {
+		jobs.Go(func() {
+			conn, err := brief.Borrow(ctx)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			brief.Return(ctx, conn)
+		})
+	}
+	jobs.Wait()
+	if !last.IsClosed() {
+		t.Error("a connection is kept after the last job")
 	}
 }
