@@ -25,7 +25,7 @@ func (c *chores) showBacklog(ctx context.Context) error {
 }
 
 // countBacklog counts the outboxes with the statements that the batches use now. For one that is set back, the number is unknown, and the
-// age is the time for which that has lasted.
+// age is the time for which that has lasted, or for which it has been behind.
 func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
 	if err := c.setPolling(ctx, true); err != nil { // a count that waited for a locked outbox would stop the chores
 		return all, err
@@ -47,7 +47,8 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 			}
 		}
 		if b, has := c.setbacks.of(t); has {
-			sum.Skip(b.why, time.Since(b.since))
+			behind := time.Duration(float64(c.timeBehind(t)) * float64(time.Second))
+			sum.Skip(b.why, max(time.Since(b.since), behind))
 		}
 	}
 	return c.counter.Total(ctx, c.sql, &sum)

@@ -35,7 +35,8 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 		return w.setBackLocked(ctx, t)
 	}
 	// Each try after a refused mark would send the rows again that their stream has removed meanwhile.
-	return w.stop(t, retryIfAltered(err), errorpolicy.IsCoded(err))
+	err = retryIfAltered(err)
+	return w.stop(t, err, errorpolicy.IsCoded(err))
 }
 
 // concernsOneOutbox reports whether other outboxes may work despite an error. A wrong true hides a fault of the server only until it has

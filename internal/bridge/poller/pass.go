@@ -82,10 +82,15 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Contex
 		if err := w.showPresence(ctx); err != nil {
 			return err
 		}
-		if w.adopt(t); t.described == nil || w.setbacks.has(t) {
+		w.adopt(t)
+		check := checkMapping
+		switch isSetBack := w.setbacks.has(t); {
+		case t.described == nil, isSetBack && !t.agreed:
 			continue
+		case isSetBack: // Without an answer, an instance with another mapping would take this one for stopped, and replace its mapping.
+			check = w.followMapping
 		}
-		if err := w.contain(ctx, t, checkMapping(ctx, t)); err != nil {
+		if err := w.contain(ctx, t, check(ctx, t)); err != nil {
 			return err
 		}
 	}
@@ -126,6 +131,7 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 			return nil, 0, err
 		}
 		if w.adopt(t); w.setbacks.has(t) {
+			w.full.record(t, 0, false) // no batch can show any more that its stream has room
 			continue
 		}
 

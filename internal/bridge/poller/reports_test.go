@@ -1,6 +1,8 @@
 package poller
 
 import (
+	"errors"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,5 +47,16 @@ func TestAnUncountedBacklogAgesFromTheFirstBatchThatLeftRows(t *testing.T) {
 				t.Errorf("%s: the backlog is %v s old, want 120", name, got)
 			}
 		})
+	}
+}
+
+func TestASuccessfulTryDoesNotEndAFinalSetback(t *testing.T) {
+	all := &setbacks{health: health.NewHealth(0), log: slog.New(slog.DiscardHandler), byTable: map[string]setback{}}
+	for name, final := range map[string]bool{"refused": true, "altered": false} {
+		all.fail(name, errors.New("no mark"), final)
+		all.end(name)
+		if _, has := all.byTable[name]; has != final {
+			t.Errorf("%s: the setback remains: %v", name, has)
+		}
 	}
 }

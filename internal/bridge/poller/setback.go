@@ -118,6 +118,9 @@ func (s *setbacks) fail(name string, err error, final bool) {
 func (s *setbacks) end(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.byTable[name].final { // another worker has met that error during this try
+		return
+	}
 	if s.byTable[name].reopens {
 		s.log.Info("outbox is polled again", "table", name)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -205,4 +206,25 @@ func TestLockedRowsOfOneOutboxLeaveAWorkerForTheOthers(t *testing.T) {
 	if err != nil || state.Last != 201 {
 		t.Errorf("the stream has %d messages, want 201: %v", state.Last, err)
 	}
+}
+
+func TestAnOutboxThatIsSetBackKeepsItsMapping(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	b := e.start(e.withTenants(1))
+	e.insertInto("t1", 1)
+	e.WantEvents("t1", "1")
+	testkit.Exec(t, e.URL, "ALTER TABLE t1 RENAME TO elsewhere")
+	b.awaitRestriction("outbox public.t1", true)
+
+	// This is how an instance with another mapping asks whether the recorded one is still in use.
+	key, conn := parking.MappingKey("app", "public.t1"), e.Operator()
+	record, err := conn.Get(t.Context(), key)
+	noError(t, err)
+	_, err = conn.Put(t.Context(), key, bytes.Replace(record.Data, []byte("{"), []byte(`{"asked":true,`), 1), record.Seq)
+	noError(t, err)
+	testkit.Eventually(t, 10*time.Second, func() bool {
+		now, err := conn.Get(t.Context(), key)
+		return err == nil && !bytes.Contains(now.Data, []byte("asked"))
+	}, "the instance answers")
 }

@@ -93,7 +93,9 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 
 	s.stopStandIn() // its connection may be one that a worker needs
 	session := newSession(s.res, &s.streams, s.presence)
-	err := session.run(ctx, s.res, found, !s.hasPolled)
+	// Only a source's first start can tell who has marked the rows of an outbox, so it leaves none out.
+	strict := !s.hasPolled || found.neverPolled
+	err := session.run(ctx, s.res, found, strict)
 	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
 	return err
 }
