@@ -25,7 +25,7 @@ func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.findersBy(indexes), nil
+	return t.FindersBy(indexes), nil
 }
 
 // FindersWith is Finders for a caller that has the table's part of FullIndexesOfAll. Only a table with a mark can use other indexes, and needs q.
@@ -33,12 +33,13 @@ func (t *Table) FindersWith(ctx context.Context, q Querier, full Indexes) ([]Fin
 	if t.MarkColumn() != "" {
 		return t.Finders(ctx, q)
 	}
-	return t.findersBy(full), nil
+	return t.FindersBy(full), nil
 }
 
 func (t *Table) findingColumns() []string { return append(t.Growing(), t.GrowingColumns()...) }
 
-func (t *Table) findersBy(indexes Indexes) (finders []Finder) {
+// FindersBy is Finders for a table with these indexes.
+func (t *Table) FindersBy(indexes Indexes) (finders []Finder) {
 	for _, name := range t.findingColumns() {
 		if !t.Has(name) || slices.ContainsFunc(finders, func(f Finder) bool { return f.Column == name }) {
 			continue

@@ -29,6 +29,10 @@ func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described so
 	if err := r.SQL.QueryRow(ctx, next).Scan(&xid); err != nil {
 		return // the first round tries again, and reports what fails
 	}
+	indexes, err := outboxsql.FullIndexesOfAll(ctx, r.SQL, r.Source.OutboxNames())
+	if err != nil {
+		return
+	}
 
 	var anew, obstructed []*source.Outbox
 	ends := map[string]streamEnd{}
@@ -36,10 +40,11 @@ func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described so
 		if _, known := ends[o.StreamName]; !known {
 			ends[o.StreamName] = r.openEnd(ctx, o.StreamName)
 		}
+		t := described.Fitting(o)
 		switch v := stored[i]; {
 		case v.Obstacle != "":
 			obstructed = append(obstructed, o)
-		case describesTable(v, described.Fitting(o)) && precedes(v, ends[o.StreamName], xid, cp):
+		case describesTable(v, t) && stillFinds(v.Scope.Column, t.FindersBy(indexes[t.Name])) && precedes(v, ends[o.StreamName], xid, cp):
 			r.Tally.Follow(o.Table.Name, positionOf(v))
 		default:
 			anew = append(anew, o)
@@ -76,6 +81,15 @@ func describesTable(v records.Verified, t *outboxsql.Table) bool {
 	now, was := outboxsql.Selection{Only: t.Only}, outboxsql.Selection{Only: v.Only}
 	sameFilter := now.Within(was) && was.Within(now)
 	return err == nil && v.Scope.Keys == keys && v.Scope.Type == t.TypeOf(v.Scope.Column) && sameFilter
+}
+
+// stillFinds reports whether the first round can go on by a column. If a migration has made it choose another one instead, it begins at that
+// column's highest value, and the rows since the restart would never be compared.
+func stillFinds(column string, finders []outboxsql.Finder) bool {
+	if slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed }) {
+		return slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed && f.Column == column })
+	}
+	return len(finders) > 0 && finders[0].Column == column
 }
 
 // precedes reports whether the last cut of a record is in the past of both servers, which it is not after a restore. xid is the next transaction id.
