@@ -38,3 +38,23 @@ func (d Described) Open(o *Outbox) (*outboxsql.Table, error) {
 
 // Fitting returns the table of an outbox, or nil if it is missing or does not fit, which other checks report.
 func (d Described) Fitting(o *Outbox) *outboxsql.Table { return d[o.Table.Name].Table }
+
+// WithOtherKeysThan returns the outboxes that fit, and whose table or key columns are not those of an earlier description.
+func (d Described) WithOtherKeysThan(earlier Described) Described {
+	changed := Described{}
+	for name, now := range d {
+		if now.Table != nil && !hasSameKeys(now.Table, earlier[name].Table) {
+			changed[name] = now
+		}
+	}
+	return changed
+}
+
+func hasSameKeys(now, earlier *outboxsql.Table) bool {
+	if earlier == nil {
+		return false
+	}
+	a, errA := now.KeyForm()
+	b, errB := earlier.KeyForm()
+	return errA == nil && errB == nil && a == b
+}

@@ -129,3 +129,18 @@ func TestCheckOfOneOutboxKnowsTheOthers(t *testing.T) {
 	delete(described, "public.a")
 	s.must(s.CheckIDsOf(t.Context(), s.sql, described))
 }
+
+func TestAStartSeesWhoseKeysAMigrationHasChanged(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, "wal")
+	before, err := s.source.Describe(t.Context(), s.sql)
+	s.must(err)
+	s.exec("ALTER TABLE a ADD note text; ALTER TABLE b ALTER id TYPE text")
+	after, err := s.source.Describe(t.Context(), s.sql)
+	s.must(err)
+
+	changed := after.WithOtherKeysThan(before)
+	if _, has := changed["public.b"]; !has || len(changed) != 1 {
+		t.Errorf("%d outboxes have other keys, want only public.b", len(changed))
+	}
+}

@@ -79,6 +79,9 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		if described, err = s.source.Describe(ctx, sql); err != nil { // again, because a migration may have ended meanwhile
 			return err
 		}
+		if err := s.checkChangedIDs(ctx, sql, found.described, described); err != nil {
+			return err
+		}
 		if err := s.recordOutboxes(ctx, next, cp, boundaries, described); err != nil || !lostHistory {
 			return err
 		}
@@ -178,6 +181,16 @@ func (s *Starter) rememberEnd(session *pipeline.Session, err error) {
 		// then.
 		s.featuresFrom = session.WALEnd()
 	}
+}
+
+// checkChangedIDs repeats the check of the message ids for the outboxes whose keys a migration has changed since the start checked them.
+// Otherwise their new form would be recorded unchecked, and no later start would refuse it.
+func (s *Starter) checkChangedIDs(ctx context.Context, sql *pgx.Conn, checked, now source.Described) error {
+	changed := now.WithOtherKeysThan(checked)
+	if len(changed) == 0 {
+		return nil
+	}
+	return s.res.Earlier().CheckIDsOf(ctx, sql, changed)
 }
 
 // recordOutboxes stores three records in NATS for each outbox, where they apply: how its message ids are made, which of
