@@ -11,7 +11,9 @@ import (
 // outbox. Without this, each of them would read the messages of all earlier ones.
 type searched struct {
 	part sequences
-	seed maphash.Seed
+	// compared is that of the requests. After another comparison, the same sequences may be those of a recreated stream.
+	compared *parking.StreamEnd
+	seed     maphash.Seed
 	// rows holds a hash of each row with a message there, except for the tables in unlisted. A collision only causes a needless search.
 	rows map[uint64]struct{}
 	// unlisted holds the tables about whose rows it says nothing.
@@ -21,8 +23,8 @@ type searched struct {
 // mostListed limits searched.rows.
 const mostListed = 200_000
 
-func newSearched(after uint64) *searched {
-	return &searched{part: sequences{after, after}, seed: maphash.MakeSeed(), rows: map[uint64]struct{}{}, unlisted: map[string]bool{}}
+func newSearched(after uint64, compared *parking.StreamEnd) *searched {
+	return &searched{part: sequences{after, after}, compared: compared, seed: maphash.MakeSeed(), rows: map[uint64]struct{}{}, unlisted: map[string]bool{}}
 }
 
 // add notes a row's message. After one of a replay, the table has to be searched in full: see StoredRows.overtaken.

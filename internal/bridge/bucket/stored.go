@@ -68,8 +68,9 @@ func (s *StoredRows) Find(ctx context.Context, res *instance.Resources, r *parki
 // skipSearched leaves out the beginning of s.unread if an earlier search shows that it has no row of the request.
 func (s *StoredRows) skipSearched(stream string) {
 	earlier := s.earlier[stream]
-	if earlier == nil || earlier.part.after != s.unread.after || earlier.part.last > s.unread.last {
-		earlier = newSearched(s.unread.after)
+	sameComparison := earlier != nil && earlier.compared.Equal(s.request.Compared)
+	if !sameComparison || earlier.part.after != s.unread.after || earlier.part.last > s.unread.last {
+		earlier = newSearched(s.unread.after, s.request.Compared)
 		s.earlier[stream] = earlier
 	}
 	if earlier.rulesOut(s.request) {

@@ -78,10 +78,15 @@ func (r *Request) Follows(earlier *Request) bool {
 	if !earlier.More || r.Table != earlier.Table {
 		return false
 	}
-	if r.Compared == nil || earlier.Compared == nil {
-		return r.Compared == earlier.Compared
+	return r.Compared.Equal(earlier.Compared)
+}
+
+// Equal reports whether two ends are the same message. Either may be nil.
+func (e *StreamEnd) Equal(other *StreamEnd) bool {
+	if e == nil || other == nil {
+		return e == other
 	}
-	return r.Compared.Seq == earlier.Compared.Seq && r.Compared.StoredAt.Equal(earlier.Compared.StoredAt)
+	return e.Seq == other.Seq && e.StoredAt.Equal(other.StoredAt)
 }
 
 // Answer is the progress of the bridge with a request. Its key contains the revision of the request.
