@@ -130,6 +130,9 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 
 	if b := f.Unpublished(); b != nil {
 		out.Backlog = &backlogJSON{b.Rows, b.More, b.LongestWait(), f.Slot != nil, b.NotDue, b.MoreNotDue}
+		if b.Why != "" { // the count lacks a locked outbox, and the page would show it as the whole
+			out.Backlog.Rows = slotmonitor.Unknown()
+		}
 	}
 	if r := f.Slot; r != nil && r.Exists {
 		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.Forecast(), Lost: r.Level == slotmonitor.Lost}
