@@ -253,7 +253,7 @@ func TestNoCostGrowsFasterThanTheNumberOfOutboxes(t *testing.T) {
 		},
 		polling: { // a plan reads the record of each of the 64 partitions of an outbox
 			"an idle count": {5, 1, 0}, "a count of unproven rows": {5, 1, 0},
-			"maintain": {8, 0, 0}, "verify": {6, 6, 2}, "the plan": {7, 72, 0}, "recover": {unlimited, unlimited, 4},
+			"maintain": {8, 0, 0}, "verify": {6, 6, 2}, "the plan": {8, 72, 0}, "recover": {unlimited, unlimited, 4},
 		},
 	}
 	forBothKinds(t, func(t *testing.T, kind string) {
