@@ -267,7 +267,7 @@ spec:
             group by (namespace, job) (tidegate:publishing:group)
               and tidegate:parked_rows:max > 0
               and max by (namespace, job) (outbox_unpublished_rows) <= tidegate:parked_rows:max + 1000
-              unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|mapping|record|foreign|mark"})
+              unless on (namespace, job) (tidegate_slot_active or tidegate_restriction{name=~"lock|outbox|mapping|record|foreign|mark"})
   
         # The rows that are parked, or wait behind one. With polling, the latter are only counted as unpublished.
         - record: tidegate:held_rows:max
@@ -290,7 +290,7 @@ spec:
             group by (namespace, job) (tidegate:only_parking:group or tidegate:held_rows:max > tidegate:held_rows:max offset 1m)
               and time() - tidegate:parking_began:timestamp >= 180
   
-        # The sources with evidence of health: a bridge stores events, or it is able to, and none waits. Rows of a locked outbox cannot be counted.
+        # The sources with evidence of health: a bridge stores events, or it is able to, and none waits. Rows of a locked or stopped outbox cannot be counted.
         - record: tidegate:events_flowing:group
           expr: |
             (
@@ -301,7 +301,7 @@ spec:
                     unless on (namespace, job) tidegate_heartbeat_seconds > 60
                     unless tidegate:only_parking:group
                 )
-            ) unless on (namespace, job) tidegate_restriction{name="lock"}
+            ) unless on (namespace, job) tidegate_restriction{name=~"lock|outbox"}
   
         # The last time with such evidence, or else the time at which Prometheus first saw the source.
         - record: tidegate:events_flowed:timestamp
