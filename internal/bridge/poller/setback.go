@@ -142,5 +142,5 @@ func whyLocked(name string) string {
 	return "rows of " + name + " are not published while another session locks the table"
 }
 
-// showLock reports that a table is locked. An empty reason ends the report.
-func showLock(h *health.Health, name, why string) { h.Degrade(health.LockOn(name), why) }
+// showLock reports that a table is locked, under the name health.LockOn. An empty reason ends the report.
+func showLock(h *health.Health, name, why string) { h.Degrade(health.ProblemLock+" on "+name, why) }

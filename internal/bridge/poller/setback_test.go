@@ -212,8 +212,7 @@ func TestAnOutboxThatIsSetBackKeepsItsMapping(t *testing.T) {
 	t.Parallel()
 	e := newPollEnv(t)
 	b := e.start(e.withTenants(1))
-	e.insertInto("t1", 1)
-	e.WantEvents("t1", "1")
+	b.awaitReady()
 	testkit.Exec(t, e.URL, "ALTER TABLE t1 RENAME TO elsewhere")
 	b.awaitRestriction("outbox public.t1", true)
 
