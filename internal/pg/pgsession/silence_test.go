@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -64,7 +65,9 @@ func connectSilent(t *testing.T, url, probeURL string) *silent {
 
 func (s *silent) start(t *testing.T, sql string) <-chan error {
 	done := make(chan error, 1)
-	go func() { done <- s.Exec(t.Context(), sql).Close() }()
+	var running sync.WaitGroup
+	running.Go(func() { done <- s.Exec(t.Context(), sql).Close() })
+	t.Cleanup(running.Wait) // before the connection is closed
 	return done
 }
 
