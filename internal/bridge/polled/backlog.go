@@ -103,11 +103,14 @@ type Sum struct {
 	backlog slotmonitor.Backlog
 	// dead counts the rows that wait for vacuum.
 	dead int64
+	// skipped is set if a table was not counted.
+	skipped bool
 }
 
-// Skip adds a table that cannot be counted. waited stands in for the age of its backlog, so that the ages of the others stay known.
-func (s *Sum) Skip(why string, waited time.Duration) {
-	s.backlog.Add(slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: slotmonitor.Number(waited.Seconds()), Why: why})
+// Skip adds a table that cannot be counted. behind is for how many seconds its rows are known to have waited, or 0.
+func (s *Sum) Skip(why string, behind slotmonitor.Number) {
+	s.backlog.Add(slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: behind, Why: why})
+	s.skipped = true
 }
 
 // Add counts a table. After an error, sum is as it was.
@@ -128,6 +131,9 @@ func (c *Counter) Add(ctx context.Context, sql *pgx.Conn, t Table, sum *Sum) err
 // Total returns the result of a count.
 func (c *Counter) Total(ctx context.Context, sql *pgx.Conn, sum *Sum) (all slotmonitor.Backlog, err error) {
 	all = sum.backlog
+	if sum.skipped && all.Age == 0 { // A higher age stays, so that it still raises its alert. But 0 would say that no row waits.
+		all.Age = slotmonitor.Unknown()
+	}
 	all.SlowedBy, err = c.oldest.describe(ctx, sql, sum.dead)
 	return all, err
 }

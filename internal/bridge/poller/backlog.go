@@ -24,8 +24,7 @@ func (c *chores) showBacklog(ctx context.Context) error {
 	return nil
 }
 
-// countBacklog counts the outboxes with the statements that the batches use now. For one that is set back, the number is unknown, and the
-// age is the time for which that has lasted, or for which it has been behind.
+// countBacklog counts the outboxes with the statements that the batches use now. For one that is set back, the number is unknown.
 func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
 	if err := c.setPolling(ctx, true); err != nil { // a count that waited for a locked outbox would stop the chores
 		return all, err
@@ -47,8 +46,7 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 			}
 		}
 		if b, has := c.setbacks.of(t); has {
-			behind := time.Duration(float64(c.timeBehind(t)) * float64(time.Second))
-			sum.Skip(b.why, max(time.Since(b.since), behind))
+			sum.Skip(b.why, c.timeBehind(t))
 		}
 	}
 	return c.counter.Total(ctx, c.sql, &sum)

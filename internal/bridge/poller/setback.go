@@ -20,9 +20,7 @@ const (
 
 // setback says why the passes leave an outbox out. Only the chores try it again: see retrySetbacks.
 type setback struct {
-	why string
-	// since is when the outbox was last polled without a setback.
-	since   time.Time
+	why     string
 	retryAt time.Time
 	// pause is how long the next failure postpones retryAt.
 	pause time.Duration
@@ -130,11 +128,7 @@ func (s *setbacks) end(name string) {
 }
 
 func (b *setback) postpone() {
-	now := time.Now()
-	if b.since.IsZero() {
-		b.since = now
-	}
-	b.retryAt = now.Add(b.pause)
+	b.retryAt = time.Now().Add(b.pause)
 	b.pause = min(max(2*b.pause, retryFirst), retryMost)
 }
 

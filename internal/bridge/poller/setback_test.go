@@ -157,8 +157,8 @@ func TestLockedOutboxesCostOneWaitAndNoRestart(t *testing.T) {
 	b.awaitRestriction("lock on public.t1", true)
 	testkit.Eventually(t, time.Minute, func() bool {
 		backlog := b.Resources.Metrics.Slot.Polled()
-		return backlog != nil && !backlog.Rows.Known() && backlog.Age > 0 && strings.Contains(backlog.Why, "public.t1")
-	}, "the backlog has the age of the lock")
+		return backlog != nil && !backlog.Rows.Known() && !backlog.Age.Known() && strings.Contains(backlog.Why, "public.t1")
+	}, "the backlog is unknown, and names a locked outbox")
 
 	commit()
 	e.WantEvents("t8", "1")
