@@ -124,6 +124,9 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 		m.confirmedAtStart = srv.Slot.Confirmed
 	}
 	columnsErr := m.readOutboxColumns(ctx, sql) // drift is reported first, because it may be the cause
+	if columnsErr != nil && sql.IsClosed() {
+		return columnsErr // the check would only say that the connection is closed
+	}
 	if err := m.check(ctx, sql); err != nil && !errors.Is(err, errAltering) {
 		return err
 	}
@@ -195,6 +198,8 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	case err == nil:
 		err = m.baseline.Compare(now)
 	case m.baseline.Publication() != now.Publication():
+		return err
+	case sql.IsClosed(): // a second check would only say that, and hide the cause
 		return err
 	default: // the publication is unfit, which is drift only if it concerns the tables of the baseline
 		known := m.source.EnsurePublication(ctx, sql, m.baseline.Names(), false)
