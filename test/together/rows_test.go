@@ -89,8 +89,12 @@ func (h *history) mayLack(r *row) bool {
 	return r.deleted && r.unfinished && !keepsSlot && h.wasInterrupted()
 }
 
-// mayHave reports whether one process could have published a row. Only recover publishes one that was left out, if it finds nothing of the source.
+// mayHave reports whether one process could have published a row. recover publishes one that was left out if it finds nothing of the source.
+// After a purge, nothing proves that a skipped row never had a message, so the commands that restore the stream publish it.
 func (h *history) mayHave(r *row) bool {
+	if wasSkipped := r.leftOut && r.beforeSlot; wasSkipped && h.state == purgedStream {
+		return h.anyActor(func(a *actor) bool { return a.role == recoverer || a.role == repairer || a.role == replayer })
+	}
 	return !r.leftOut || h.state == firstStart && h.anyActor(func(a *actor) bool { return a.role == recoverer && a.found == unstarted })
 }
 
