@@ -51,7 +51,8 @@ func (s *Search) DropStored(ctx context.Context, o *source.Outbox, keys *missing
 		return
 	}
 	s.waiting = append(s.waiting, wanted{outbox: o, keys: keys, then: then})
-	if s.rows += len(keys.Labels); s.rows > mostWaiting {
+	s.rows += len(keys.Labels)
+	if s.rows > mostWaiting {
 		s.readStreams(ctx)
 	}
 }

@@ -89,11 +89,7 @@ func (w *worker) setBackLocked(ctx context.Context, t *table) error {
 
 // findLocked is outboxsql.Locked for the outboxes of a source.
 func findLocked(ctx context.Context, sql *pgx.Conn, src *source.Source) (map[string]bool, error) {
-	names := make([]string, len(src.Outboxes))
-	for i, o := range src.Outboxes {
-		names[i] = o.Table.Name
-	}
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	return outboxsql.Locked(ctx, sql, names)
+	return outboxsql.Locked(ctx, sql, src.OutboxNames())
 }

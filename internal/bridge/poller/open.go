@@ -83,7 +83,9 @@ func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 			return err
 		}
 		_, err := polled.TableOf(s.described, t.Outbox)
-		if err == nil && (s.locked[t.Table.Name] || !s.neverPolled && c.setbacks.has(t)) {
+		lockedSince := !s.neverPolled && c.setbacks.has(t) // the wait for an earlier table has shown it
+		isLocked := s.locked[t.Table.Name] || lockedSince
+		if err == nil && isLocked {
 			c.setbacks.lock(t.Table.Name, true, false)
 			continue
 		}
@@ -173,7 +175,8 @@ func outboxesOf(tables []*table) (all []*source.Outbox) {
 
 // containUnopened is contain for an error in opening a table. It also keeps a refusal of the table with its outbox.
 func (c *chores) containUnopened(ctx context.Context, t *table, err error) error {
-	isRefused := errorpolicy.IsDrift(err) || errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
+	isWrongSetUp := errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
+	isRefused := errorpolicy.IsDrift(err) || isWrongSetUp
 	wasDropped := errors.Is(err, pgx.ErrNoRows) // since the survey
 	if isRefused || wasDropped || errorpolicy.IsSchema(err) {
 		return c.stop(t, err, false)

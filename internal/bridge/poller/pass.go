@@ -130,7 +130,8 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 		if err := w.showPresence(ctx); err != nil {
 			return nil, 0, err
 		}
-		if w.adopt(t); w.setbacks.has(t) {
+		w.adopt(t)
+		if w.setbacks.has(t) {
 			w.full.record(t, 0, false) // no batch can show any more that its stream has room
 			continue
 		}

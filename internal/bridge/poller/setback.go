@@ -81,7 +81,9 @@ func (s *setbacks) lock(name string, seen, tried bool) {
 		b.pause = max(b.pause, retryFirst)
 		b.postpone()
 	}
-	b.why, b.locked, b.lockSeen, b.failed = whyLocked(name), true, seen, false
+	b.why = whyLocked(name)
+	b.locked, b.lockSeen = true, seen
+	b.failed = false
 	s.byTable[name] = b
 	showLock(s.health, name, b.why)
 }
@@ -105,8 +107,11 @@ func (s *setbacks) fail(name string, err error, final bool) {
 	}
 
 	b.postpone()
-	b.why, b.locked, b.lockSeen = why, false, false
-	b.failed, b.reopens, b.final = !hasChanged, true, b.final || final
+	b.why = why
+	b.locked, b.lockSeen = false, false
+	b.failed = !hasChanged
+	b.reopens = true
+	b.final = b.final || final
 	s.byTable[name] = b
 	showLock(s.health, name, "")
 	s.health.Degrade(health.ProblemOutbox+" "+name, why)

@@ -135,7 +135,7 @@ func (s *session) measure(ctx context.Context, l layer, a access, id []byte) (ac
 	return a, nil
 }
 
-// explain runs statements of which n are EXPLAIN, and returns their plans. The caller classifies an error.
+// explain runs statements, and returns the plans of the n among them that are EXPLAIN. The caller classifies an error.
 func (s *session) explain(ctx context.Context, n int, sql ...string) (plans []planNode, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

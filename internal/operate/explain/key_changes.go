@@ -98,7 +98,8 @@ func (e *explaining) readChanges(ctx context.Context, stream *publish.Stream) (f
 		case action == changes.SnapshotEnd:
 			// Any message since the beginning keeps the row: a snapshot leaves out some of the rows that change meanwhile.
 			begin := begins[id.Run]
-			hasRow := copied == id.Run || begin > 0 && last > begin
+			changedMeanwhile := begin > 0 && last > begin
+			hasRow := copied == id.Run || changedMeanwhile
 			if exists && !hasRow {
 				found = append(found, keyChange{m, begin})
 			}
