@@ -268,9 +268,7 @@ func (n *NATSServer) Reload(t testing.TB, options ...NATSOption) {
 func (n *NATSServer) Connect(t testing.TB, options ...nats.Option) *nats.Conn {
 	t.Helper()
 	defaults := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond), nats.Timeout(Patience(answerTimeout))}
-	if certs := n.options.tls; certs != nil {
-		defaults = append(defaults, nats.RootCAs(certs.CAFile), nats.ClientCert(certs.ClientCertFile, certs.ClientKeyFile))
-	}
+	defaults = append(defaults, n.options.clientOptions()...)
 	conn, err := nats.Connect(n.URL(), append(defaults, options...)...)
 	if err != nil {
 		t.Fatal(err)

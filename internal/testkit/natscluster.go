@@ -70,7 +70,7 @@ func (c *NATSCluster) clusterConf(i, port int) string {
 // placesReplicas creates and deletes a stream on all servers, and reports whether that has worked. A new leader answers
 // before it knows of the third server.
 func (c *NATSCluster) placesReplicas() bool {
-	conn, err := nats.Connect(c.URL())
+	conn, err := nats.Connect(c.URL(), c.Servers[0].options.clientOptions()...)
 	if err != nil {
 		return false
 	}
@@ -108,7 +108,8 @@ func (c *NATSCluster) urls(of func(*NATSServer) string) string {
 // JetStream connects to any available server, until the test ends.
 func (c *NATSCluster) JetStream(t testing.TB) jetstream.JetStream {
 	t.Helper()
-	conn, err := nats.Connect(c.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.Timeout(time.Second))
+	options := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(50 * time.Millisecond), nats.Timeout(time.Second)}
+	conn, err := nats.Connect(c.URL(), append(options, c.Servers[0].options.clientOptions()...)...)
 	if err != nil {
 		t.Fatal(err)
 	}

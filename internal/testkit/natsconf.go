@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"github.com/nats-io/nats.go"
 )
 
 // NATSOption configures the server that NATS starts.
@@ -27,6 +30,10 @@ type natsOptions struct {
 	maxFileStore      string // in nats-server's notation; empty: 8GB
 	jetStream         string // more settings of JetStream, each after a comma
 	extra             []string
+
+	// trust has the settings of operator mode, and login the credentials of the test's own connections.
+	trust string
+	login []nats.Option
 }
 
 // NATSUser requires clients to log in with a user and a password. URL contains them.
@@ -107,7 +114,7 @@ func (n *NATSServer) BridgeURL() string {
 
 func (o *natsOptions) hasBridgeUser() bool {
 	extra := strings.Join(o.extra, "\n")
-	return o.bridgePermissions != "" && o.user == "" && o.token == "" && o.nkey == "" &&
+	return o.bridgePermissions != "" && o.user == "" && o.token == "" && o.nkey == "" && o.trust == "" &&
 		!strings.Contains(extra, "authorization") && !strings.Contains(extra, "accounts") && !strings.Contains(extra, "operator")
 }
 
@@ -120,6 +127,15 @@ func (n *NATSServer) BareURL() string {
 	return scheme + n.Address()
 }
 
+// clientOptions returns what the test's own connections need besides the URL.
+func (o *natsOptions) clientOptions() []nats.Option {
+	options := slices.Clone(o.login)
+	if o.tls != nil {
+		options = append(options, nats.RootCAs(o.tls.CAFile), nats.ClientCert(o.tls.ClientCertFile, o.tls.ClientKeyFile))
+	}
+	return options
+}
+
 // conf returns the text of the server's configuration file.
 func (o *natsOptions) conf(port int, dir string) string {
 	var text strings.Builder
@@ -129,6 +145,8 @@ func (o *natsOptions) conf(port int, dir string) string {
 			cmp.Or(o.store, filepath.Join(dir, "store")), cmp.Or(o.maxFileStore, "8GB"), o.jetStream)
 	}
 	switch {
+	case o.trust != "":
+		fmt.Fprintf(&text, "%sresolver { type: full, dir: %q }\n", o.trust, filepath.Join(dir, "accounts"))
 	case o.account != "":
 		fmt.Fprintf(&text, "no_auth_user: anyone\naccounts { APP { %s, users: [ { user: anyone, password: anyone } ] } }\n", o.account)
 	case o.user != "":
