@@ -43,6 +43,7 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		if c.isClosed() && errors.Is(err, net.ErrClosed) { // the last subscriptions end with the connection
 			return
 		}
+		defer c.reconnectWithNewCreds(err)
 		if c.optionalDenied(err) {
 			return
 		}
@@ -62,6 +63,7 @@ func (c *Conn) isClosed() bool {
 func (c *Conn) setUp() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.denied.Clear()
 	c.up, c.down = context.WithCancelCause(context.Background())
 }
 

@@ -60,12 +60,12 @@ func (r *reader) remove(ctx context.Context) {
 	c := r.conn
 	request := deleteConsumer + r.info.Stream
 	if !c.avoids(request) {
-		asking, done := c.optional(ctx, request+"."+r.info.Name)
+		asking, done := c.optional(ctx, c.prefix+request+"."+r.info.Name)
 		defer done()
 		if err := c.call(asking, request+"."+r.info.Name, nil, &struct{}{}); !errors.Is(err, nats.ErrPermissionViolation) {
 			return
 		}
-		c.avoid(request, avoidDenied)
+		c.noteDenied(request)
 	}
 	r.info.Config.InactiveThreshold = time.Millisecond
 	_, _ = c.js.UpdateConsumer(ctx, r.info.Stream, r.info.Config)

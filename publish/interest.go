@@ -21,8 +21,6 @@ import (
 type interest struct {
 	// reading is held during ReadInterest, so that an older answer never replaces a newer one.
 	reading sync.Mutex
-	// denied is set if the user may not list consumers.
-	denied  bool
 	filters atomic.Pointer[[]string]
 	missed  atomic.Pointer[missedSubject]
 }
@@ -80,16 +78,16 @@ func (s *Stream) ReadInterest(ctx context.Context) (Interest, error) {
 }
 
 // readFilters returns the subjects that consumers want, nil if there are no consumers or after an error. If the filters cannot be listed or
-// compared, unknown says why, and any consumer counts for all subjects. A denied listing is not tried again for this Stream. The caller
+// compared, unknown says why, and any consumer counts for all subjects. A denied listing is avoided for a while. The caller
 // holds interest.reading.
 func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown string, err error) {
-	if !s.transformed && !s.interest.denied {
+	if request := listConsumers + s.Name; !s.transformed && !s.conn.avoids(request) {
 		filters, err = s.conn.listFilters(ctx, s.Name)
 		notImported := errors.Is(err, nats.ErrNoResponders) && !strings.HasPrefix(s.conn.prefix, "$JS.")
-		s.interest.denied = notImported || errors.Is(err, nats.ErrPermissionViolation)
-		if !s.interest.denied {
+		if !notImported && !errors.Is(err, nats.ErrPermissionViolation) {
 			return filters, "", err
 		}
+		s.conn.noteDenied(request)
 	}
 	unknown = "the NATS user may not publish to " + s.conn.prefix + listConsumers + s.Name
 	if s.transformed {
@@ -104,7 +102,7 @@ func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown str
 
 // listFilters returns the filters of all consumers of a stream.
 func (c *Conn) listFilters(ctx context.Context, stream string) (filters []string, err error) {
-	ctx, done := c.optional(ctx, listConsumers+stream)
+	ctx, done := c.optional(ctx, c.prefix+listConsumers+stream)
 	defer done()
 	for offset := 0; ; {
 		var page struct {

@@ -169,7 +169,7 @@ func (c *Conn) getRaw(ctx context.Context, stream *jetstream.StreamConfig, q msg
 	m, err := c.getDirect(ctx, stream.Name, q)
 	switch {
 	case errors.Is(err, nats.ErrPermissionViolation):
-		c.avoid(request, avoidDenied)
+		c.noteDenied(request)
 	case errors.Is(err, context.DeadlineExceeded):
 		c.avoid(request+" first", avoidLost)
 		return nil, err
@@ -185,7 +185,7 @@ func (c *Conn) getDirect(ctx context.Context, stream string, q msgGet) (*Message
 	if err != nil {
 		return nil, err
 	}
-	ctx, done := c.optional(ctx, directGet+stream)
+	ctx, done := c.optional(ctx, c.prefix+directGet+stream)
 	defer done()
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()

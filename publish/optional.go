@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -18,16 +19,16 @@ const (
 	directGet      = "DIRECT.GET."
 )
 
-// How long a kind of request is avoided after it was denied, and after its answer was lost.
+// How long a kind of request is avoided after it was denied, and after its answer was lost. A reload of the server may end a denial unnoticed.
 const (
-	avoidDenied = time.Hour
+	avoidDenied = 10 * time.Minute
 	avoidLost   = time.Minute
 )
 
-// optional returns a context that ends when the server denies a request to subject, because no answer follows then.
+// optional returns a context that ends when the server denies a request to subject, because no answer follows then. subject is complete.
 func (c *Conn) optional(ctx context.Context, subject string) (context.Context, context.CancelFunc) {
 	ctx, deny := context.WithCancelCause(ctx)
-	c.asking.Store(&deny, strconv.Quote(c.prefix+subject))
+	c.asking.Store(&deny, strconv.Quote(subject))
 	return ctx, func() {
 		c.asking.Delete(&deny)
 		deny(nil)
@@ -38,7 +39,8 @@ func (c *Conn) optional(ctx context.Context, subject string) (context.Context, c
 // already, so that a late denial does not reach Hooks.Refused.
 func (c *Conn) optionalDenied(err error) bool {
 	names := func(subject string) bool { return strings.Contains(err.Error(), subject) }
-	if !errors.Is(err, nats.ErrPermissionViolation) || !slices.ContainsFunc([]string{"." + listConsumers, "." + deleteConsumer, "." + directGet}, names) {
+	requests := []string{"." + listConsumers, "." + deleteConsumer, "." + directGet, strconv.Quote(InfoSubject)}
+	if !errors.Is(err, nats.ErrPermissionViolation) || !slices.ContainsFunc(requests, names) {
 		return false
 	}
 	for key, value := range c.asking.Range {
@@ -52,8 +54,14 @@ func (c *Conn) optionalDenied(err error) bool {
 
 func (c *Conn) avoid(request string, d time.Duration) { c.avoided.Store(request, time.Now().Add(d)) }
 
+// noteDenied has a request avoided for avoidDenied, or until the next login, which may have other permissions.
+func (c *Conn) noteDenied(request string) { c.denied.Store(request, time.Now().Add(avoidDenied)) }
+
 func (c *Conn) avoids(request string) bool {
-	value, _ := c.avoided.Load(request)
-	until, _ := value.(time.Time)
-	return time.Now().Before(until)
+	lists := func(requests *sync.Map) bool {
+		value, _ := requests.Load(request)
+		until, _ := value.(time.Time)
+		return time.Now().Before(until)
+	}
+	return lists(&c.avoided) || lists(&c.denied)
 }

@@ -1,7 +1,9 @@
 package publish
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -55,5 +57,40 @@ func renewNKey(nc *nats.Conn, file string) {
 	var o nats.Options
 	if set, err := nats.NkeyOptionFromSeed(file); err == nil && set(&o) == nil {
 		nc.Opts.Nkey = o.Nkey
+	}
+}
+
+// credsFile is a credentials file, and its state when it was last looked at. Only the client's callbacks use it, and they run one at a time.
+type credsFile struct {
+	path string
+	seen os.FileInfo
+}
+
+// followCreds returns nil if there is no such file, or credentials are not renewed. Call it before the login reads the file.
+func followCreds(cfg Config) *credsFile {
+	info, err := os.Stat(cfg.CredsFile)
+	if cfg.Current == nil || err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	return &credsFile{path: cfg.CredsFile, seen: info}
+}
+
+// hasChanged reports whether the file was written or replaced since the last call.
+func (f *credsFile) hasChanged() bool {
+	now, err := os.Stat(f.path)
+	if err != nil {
+		return false
+	}
+	before := f.seen
+	f.seen = now
+	return !os.SameFile(before, now) || !before.ModTime().Equal(now.ModTime()) || before.Size() != now.Size()
+}
+
+// reconnectWithNewCreds logs in again if err is a denial, and the credentials file has changed. The permissions are in that file, and a
+// connection keeps those with which it has logged in.
+func (c *Conn) reconnectWithNewCreds(err error) {
+	if errors.Is(err, nats.ErrPermissionViolation) && c.creds != nil && c.creds.hasChanged() {
+		c.log.Info("nats credentials file has changed; reconnecting", "file", c.creds.path)
+		c.Drop()
 	}
 }

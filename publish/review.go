@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"time"
 
@@ -112,7 +113,7 @@ func (g Grant) Allows(subject string) bool {
 }
 
 // Grants asks the server for the permissions of the connection's user. This needs nats-server 2.10 or later, and permission to
-// publish to InfoSubject.
+// publish to InfoSubject. Without that, the error matches nats.ErrPermissionViolation, and Hooks.Refused is not called.
 func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 	type list struct {
 		Allow []string `json:"allow"`
@@ -129,11 +130,9 @@ func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 		} `json:"data"`
 	}
 
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-	m, err := c.nc.RequestMsgWithContext(ctx, &nats.Msg{Subject: InfoSubject})
+	m, err := c.requestUserInfo(ctx)
 	if err != nil {
-		return nil, causeOf(ctx, err)
+		return nil, err
 	}
 	if err := json.Unmarshal(m.Data, &answer); err != nil {
 		return nil, err
@@ -150,6 +149,24 @@ func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 		g.Publish, g.Subscribe = grant(p.Publish), grant(p.Subscribe)
 	}
 	return g, nil
+}
+
+// requestUserInfo makes the request of Grants, unless it was denied lately.
+func (c *Conn) requestUserInfo(ctx context.Context) (*nats.Msg, error) {
+	if c.avoids(InfoSubject) {
+		return nil, fmt.Errorf("publish to %s: %w", InfoSubject, nats.ErrPermissionViolation)
+	}
+	ctx, done := c.optional(ctx, InfoSubject)
+	defer done()
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+
+	m, err := c.nc.RequestMsgWithContext(ctx, &nats.Msg{Subject: InfoSubject})
+	err = causeOf(ctx, err)
+	if errors.Is(err, nats.ErrPermissionViolation) {
+		c.noteDenied(InfoSubject)
+	}
+	return m, err
 }
 
 // InfoSubject is the subject on which users request their own name, account and permissions.

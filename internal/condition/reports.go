@@ -38,6 +38,7 @@ var reports = map[string]report{
 	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},
 	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer, needsWhy: true},
 	health.ProblemSetup:      {title: "This instance could not publish"},
+	health.ProblemPermission: {title: "The bridge cannot publish, because NATS refuses a subject"},
 	health.ProblemPostgres:   {title: "The bridge waits for an answer from PostgreSQL", hint: checkStatement, needsWhy: true},
 
 	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},

@@ -185,18 +185,18 @@ func (c *Consumer) begins() time.Time {
 }
 
 // readPage reads one page of a stream's consumers. It records a denial in the Reader. In the background, it then returns the same error for
-// retryDenied without asking.
+// retryDenied without asking, or until the next login.
 func (s *survey) readPage(ctx context.Context, stream string, offset int) (p page, err error) {
 	subject := source.API(s.conn) + "CONSUMER.LIST." + stream
 	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: natsuser.NeedsOperator + ". Either may publish to " + subject}
+	if present := (login{s.conn, s.conn.NATS().Stats().Reconnects}); present != s.reader.deniedLogin {
+		s.reader.deniedLogin, s.reader.deniedAt = present, map[string]time.Time{}
+	}
 	if s.reader.Background && time.Since(s.reader.deniedAt[stream]) < retryDenied {
 		return p, denied
 	}
 	m, err := request(ctx, s.conn.NATS(), subject, fmt.Appendf(nil, `{"offset":%d}`, offset))
 	if errors.Is(err, nats.ErrPermissionViolation) {
-		if s.reader.deniedAt == nil {
-			s.reader.deniedAt = map[string]time.Time{}
-		}
 		s.reader.deniedAt[stream] = time.Now()
 		return p, denied
 	}

@@ -29,6 +29,13 @@ type Reader struct {
 	oldest         map[unread]position
 	checkedFilters map[streamFilter]checkedFilter
 	deniedAt       map[string]time.Time // by stream: when the list of its consumers was denied
+	deniedLogin    login                // the login of deniedAt
+}
+
+// login tells the logins to NATS apart. Each may have other permissions.
+type login struct {
+	conn       *publish.Conn
+	reconnects uint64
 }
 
 // survey is the work on one Report.

@@ -227,6 +227,11 @@ func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func
 	return s.dialAndCheck(ctx, h, fence, natsuser.BridgeIsRefused)
 }
 
+// TryNATS makes one attempt to connect with the present credentials. Its failure does not count as a refused login of this process.
+func (s *Source) TryNATS(ctx context.Context) (*publish.Conn, error) {
+	return s.connect(ctx, s.NATSConfig(), publish.Hooks{})
+}
+
 // dialAndCheck connects, and returns a *publish.RefusedError with the advice fix if the user may not read replies.
 func (s *Source) dialAndCheck(ctx context.Context, h publish.Hooks, fence func() error, fix string) (*publish.Conn, error) {
 	conn, err := s.dial(ctx, h, fence)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -24,18 +25,19 @@ const CheckEvery = 2 * time.Second
 
 // Checker checks one configuration, again and again. Only one goroutine may use it at a time.
 type Checker struct {
-	config *config.Config
-	link   *liveness.Link
+	config      *config.Config
+	link        *liveness.Link
+	permissions *permissions.Watcher
 
 	// denied holds the optional requests that NATS has denied.
-	denied map[string]bool
+	denied map[string]denial
 	// replicates is set once a replication connection has worked.
 	replicates bool
 }
 
 // New returns a Checker. link belongs to the connections that are passed to its methods.
-func New(cfg *config.Config, link *liveness.Link) *Checker {
-	return &Checker{config: cfg, link: link, denied: map[string]bool{}}
+func New(cfg *config.Config, link *liveness.Link, watcher *permissions.Watcher) *Checker {
+	return &Checker{config: cfg, link: link, permissions: watcher, denied: map[string]denial{}}
 }
 
 // source returns a source that no session uses, and that logs nothing.
@@ -44,7 +46,8 @@ func (c *Checker) source() (*source.Source, error) {
 }
 
 // Standby returns why this instance could not take over from the bridge that writes cp. shared lists the faults of single outboxes and
-// tables that this bridge has too. They are no error, because a takeover would make nothing worse.
+// tables that this bridge has too. They are no error, because a takeover would make nothing worse. A denied subject is no error either:
+// the watcher of permissions reports it.
 func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
 	src, err := c.source()
 	if err != nil {
@@ -82,26 +85,20 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	}
 	shared = append(outboxes, tables...)
 
+	c.permissions.Check(ctx, conn, src)
 	if err := c.checkStreams(ctx, src, conn, cp); err != nil {
 		return shared, errorpolicy.FromNATS(err)
 	}
 	if err := c.checkReplication(ctx, src); err != nil {
 		return shared, err
 	}
-	return shared, c.checkFirstRow(ctx, src, conn)
+	return shared, checkLookups(ctx, src)
 }
 
 // FirstRow returns a fault that a session does not notice while there is nothing to publish.
-func (c *Checker) FirstRow(ctx context.Context, conn *publish.Conn) error {
+func (c *Checker) FirstRow(ctx context.Context) error {
 	src, err := c.source()
 	if err != nil {
-		return err
-	}
-	return c.checkFirstRow(ctx, src, conn)
-}
-
-func (c *Checker) checkFirstRow(ctx context.Context, src *source.Source, conn *publish.Conn) error {
-	if err := c.checkGrants(ctx, src, conn); err != nil {
 		return err
 	}
 	return checkLookups(ctx, src)

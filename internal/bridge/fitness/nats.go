@@ -5,24 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// optional makes a request that a session does not need, and reports whether it was answered. A denied one is not made again.
-func (c *Checker) optional(ctx context.Context, name string, request func(context.Context) error) bool {
-	if c.denied[name] {
-		return false
+// denial is a request that NATS has denied. It holds for one login, and for a while, because the server may be reloaded.
+type denial struct {
+	drops uint64 // of the link
+	until time.Time
+}
+
+// avoidDenied is how long a denied request is not made again. Each denial is an error in the server's log.
+const avoidDenied = 10 * time.Minute
+
+// optional makes a request that a session does not need, unless it was denied lately.
+func (c *Checker) optional(ctx context.Context, name string, request func(context.Context) error) {
+	drops := c.link.State().Drops
+	if last := c.denied[name]; last.drops == drops && time.Now().Before(last.until) {
+		return
 	}
-	err := c.link.Ask(ctx, request)
-	c.denied[name] = errors.Is(err, nats.ErrPermissionViolation)
-	return err == nil
+	if err := c.link.Ask(ctx, request); errors.Is(err, nats.ErrPermissionViolation) {
+		c.denied[name] = denial{drops: drops, until: time.Now().Add(avoidDenied)}
+	}
 }
 
 // checkStreams checks that each stream takes its subjects, or may be created or extended.
@@ -106,47 +116,13 @@ func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, 
 			}
 		}
 	}
-	return c.mayPublish(ctx, conn, source.API(conn)+"STREAM."+request+"."+stream)
+	return mayPublish(ctx, conn, source.API(conn)+"STREAM."+request+"."+stream)
 }
 
-// checkGrants checks that the user may publish events, check them, and save its progress.
-func (c *Checker) checkGrants(ctx context.Context, src *source.Source, conn *publish.Conn) error {
-	var subjects []string
-	for _, o := range src.All() {
-		if o.Refused == nil {
-			subjects = append(subjects, o.Route.Subjects(), source.API(conn)+"STREAM.MSG.GET."+o.StreamName)
-		}
-	}
-	if !src.Polls() {
-		key := source.CheckpointSubject(conn, c.config.Source.Name)
-		subjects = append(subjects, key, source.API(conn)+"STREAM.INFO."+publish.ParkedStream)
-	}
-	return c.mayPublish(ctx, conn, subjects...)
-}
-
-// mayPublish returns an error if the server says that one of the patterns is denied as a whole. A part may be all that the rows need. If the
-// server does not tell the permissions, it returns nil.
-func (c *Checker) mayPublish(ctx context.Context, conn *publish.Conn, patterns ...string) error {
-	var grants *publish.Grants
-	known := c.optional(ctx, "grants", func(ctx context.Context) (err error) {
-		grants, err = conn.Grants(ctx)
-		return err
-	})
-	for _, pattern := range patterns {
-		if known && deniesAll(grants.Publish, pattern) {
-			return &publish.RefusedError{
-				Doing: "check permissions", Err: fmt.Errorf("the NATS user may not publish to %s", pattern),
-				Fix: natsuser.BridgeIsRefused,
-			}
-		}
+// mayPublish returns an error if the server says that a subject is denied. If the server does not tell the permissions, it returns nil.
+func mayPublish(ctx context.Context, conn *publish.Conn, subject string) error {
+	if grant := permissions.Ask(ctx, conn); grant != nil && permissions.DeniesAll(*grant, subject) {
+		return permissions.Denial(subject)
 	}
 	return nil
-}
-
-func deniesAll(g publish.Grant, pattern string) bool {
-	within := func(list []string) []string { return event.IntersectSubjects([]string{pattern}, list) }
-	if slices.Contains(within(g.Deny), pattern) {
-		return true
-	}
-	return !g.Everything && len(within(g.Allow)) == 0
 }

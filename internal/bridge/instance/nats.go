@@ -12,15 +12,18 @@ import (
 // CloseRefused closes a connection on which the server has refused something. It may be closed for good, or have lost its subscriptions. Without
 // such a refusal, CloseRefused does nothing. Otherwise it clears the link's Fatal, and r.Conn is nil until the next DialNATS.
 func (r *Resources) CloseRefused() {
-	refused := r.Link.State().Fatal
-	if refused == nil {
-		return
+	if refused := r.Link.State().Fatal; refused != nil {
+		r.CloseNATS(refused)
 	}
+}
+
+// CloseNATS closes the connection for a reason, so that the next DialNATS logs in again.
+func (r *Resources) CloseNATS(why error) {
 	if r.Conn != nil {
 		r.retireConn()
 		r.Conn.Close()
 	}
-	r.Link.Closed(refused)
+	r.Link.Closed(why)
 	r.Conn, r.Checkpoints = nil, nil
 }
 
@@ -40,6 +43,13 @@ func (r *Resources) DialNATS(ctx context.Context) error {
 	r.retireConn = retire
 	r.Link.Back()
 	return nil
+}
+
+// CheckPermissions reports a subject that the session about to begin may not publish to. A command has no readiness, and so does not ask.
+func (r *Resources) CheckPermissions(ctx context.Context) {
+	if !r.ForCommand {
+		r.Permissions.Check(ctx, r.Conn, r.Source)
+	}
 }
 
 // DisconnectedSince reports whether the connection is lost, or was lost since the link had counted drops. It is false if r.Conn is nil.

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
@@ -40,10 +41,11 @@ type Resources struct {
 	Link   *liveness.Link
 	Stall  *liveness.StallDetector
 
-	Health  *health.Health
-	Metrics *metrics.Metrics
-	Stats   *metrics.Stats
-	Parked  atomic.Pointer[ParkedStats]
+	Health      *health.Health
+	Permissions *permissions.Watcher
+	Metrics     *metrics.Metrics
+	Stats       *metrics.Stats
+	Parked      atomic.Pointer[ParkedStats]
 	// Copying is true until the active bridge has stored all rows that are older than the slot.
 	Copying atomic.Bool
 	// OwesComparison is true while a gap is open because a replay has not compared the older rows.
@@ -86,6 +88,7 @@ func NewResources(src *source.Source) *Resources {
 		Health:  health.NewHealth(src.Config.HTTP.ReadyGrace),
 		Metrics: metrics.New(src.Config.Slot.Name),
 	}
+	r.Permissions = permissions.NewWatcher(r.Health, r.Log)
 	r.Metrics.Registry.MustRegister(r.Health.Collector(), health.ConnectionFaults(r.ConnectionFaults))
 	r.Parked.Store(&ParkedStats{})
 	return r
@@ -104,7 +107,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
 		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Tally: r.Tally, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
-		layers: r.layers,
+		layers: r.layers, Permissions: r.Permissions,
 	}, nil
 }
 

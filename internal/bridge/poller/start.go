@@ -32,7 +32,7 @@ type Starter struct {
 
 // NewStarter returns a starter. Nothing is connected yet.
 func NewStarter(res *instance.Resources) *Starter {
-	return &Starter{res: res, fitness: fitness.New(res.Config, res.Link), stopStandIn: func() {}}
+	return &Starter{res: res, fitness: fitness.New(res.Config, res.Link, res.Permissions), stopStandIn: func() {}}
 }
 
 // Run publishes without a slot until something fails. Other instances may do the same at the same time.
@@ -88,6 +88,7 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	if err := s.res.ShowGap(ctx); err != nil {
 		return err
 	}
+	s.res.CheckPermissions(ctx)
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
 
@@ -196,7 +197,7 @@ func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[s
 func (s *Starter) checkPoller(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := func() bool {
-		err := s.fitness.FirstRow(ctx, s.res.Conn)
+		err := s.fitness.FirstRow(ctx)
 		return ctx.Err() != nil || fitness.Show(s.res.Health, s.res.Log, err)
 	}
 	var checking sync.WaitGroup

@@ -74,6 +74,7 @@ func (r *Relay) RunSessions(ctx context.Context) error {
 	beating, stop := context.WithCancel(context.WithoutCancel(ctx)) // stall detection goes on during the shutdown, which still sends messages
 	var watching sync.WaitGroup
 	watching.Go(func() { r.Resources.Stall.Watch(beating) })
+	watching.Go(func() { r.Resources.Permissions.Run(beating, r.Resources.Source.TryNATS) })
 	defer watching.Wait()
 	defer stop()
 	return r.retrySessions(ctx)
@@ -99,6 +100,7 @@ func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, l
 
 // attempt starts one session, and returns why it has ended.
 func (r *Relay) attempt(ctx context.Context) error {
+	r.Resources.Permissions.Attempting()
 	if r.Resources.Source.Polls() {
 		return r.polling.Run(ctx)
 	}

@@ -39,7 +39,9 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		if wasRunning && !res.ForCommand { // a command reports its errors at once
 			policy.Running()
 		}
-		if res.Health.WasReady() {
+		// An instance that has worked waits for a permission, also if the lack of it was known first, and has kept it unready.
+		awaitsGrant := res.Health.Proven() && res.Health.Reported(health.ProblemPermission)
+		if res.Health.WasReady() || awaitsGrant {
 			policy.Ready()
 		}
 
@@ -61,6 +63,7 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		if refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) {
 			err = errorpolicy.Closed(refused)
 			res.CloseRefused()
+			res.Permissions.Refused(refused)
 		}
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
 		slotJustLost := source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)

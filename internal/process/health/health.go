@@ -91,6 +91,13 @@ func (h *Health) WasReady() bool {
 	return h.wasReady
 }
 
+// Proven reports whether Prove was called since the start, or since Disprove.
+func (h *Health) Proven() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.proven
+}
+
 // Carry turns problems that nothing watches any more into ProblemSession, with the age of the oldest. They then last until Prove.
 // The oldest also gives its reason, and an existing ProblemSession takes part in that choice. names must not include ProblemSession.
 func (h *Health) Carry(names ...string) {

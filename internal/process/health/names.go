@@ -13,7 +13,8 @@ const (
 	ProblemParking    = "parking"
 	ProblemConsumers  = "consumers"
 	ProblemSetup      = "setup"
-	ProblemPostgres   = "postgres" // a start waits for a lock, or the server cannot tell whether it is working on a statement
+	ProblemPermission = "permission" // NATS refuses a subject that the bridge needs
+	ProblemPostgres   = "postgres"   // a start waits for a lock, or the server cannot tell whether it is working on a statement
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,

@@ -3,14 +3,17 @@ package start
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -37,7 +40,8 @@ type standbyCheck struct {
 	// unfit is the result of the last check of the configuration.
 	unfit error
 	// due is when the configuration is checked again.
-	due time.Time
+	due    time.Time
+	logins permissions.Logins
 
 	// progress is how far the checkpoint shows the active bridge to be, and movedAt is when it last moved or had nothing to do.
 	progress string
@@ -80,6 +84,7 @@ func (s *Starter) checkStandby(ctx context.Context, srv *slot.Server) {
 // ends a statement whose answer was lost.
 func (c *standbyCheck) run(ctx context.Context) error {
 	s, r := c.starter, c.starter.res
+	c.logInAgainIfRefused()
 	sql, cp, err := c.askServers(ctx)
 	if err != nil {
 		return err
@@ -98,6 +103,16 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		}
 	}
 	return c.unfit
+}
+
+// logInAgainIfRefused closes the connection to NATS now and then while a permission is missing, because new credentials may have it.
+func (c *standbyCheck) logInAgainIfRefused() {
+	r := c.starter.res
+	refused := errors.Is(c.unfit, nats.ErrPermissionViolation) || r.Health.Reported(health.ProblemPermission)
+	if c.logins.Due(refused, time.Now()) {
+		r.CloseNATS(errors.New("logging in again, for new permissions"))
+		c.due = time.Time{}
+	}
 }
 
 // askServers checks that both servers answer, and that the checkpoint is this slot's. The connection stays c's.

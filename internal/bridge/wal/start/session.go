@@ -114,6 +114,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		}
 	}
 	s.ownsSlot = true
+	s.res.CheckPermissions(ctx)
 	s.Observer.BeforeSession(ctx)
 	err = session.Run(ctx)
 	s.rememberEnd(session, err)

@@ -100,7 +100,7 @@ func New(res *instance.Resources) *Starter {
 	return &Starter{
 		Observer: noObserver{},
 		res:      res, source: res.Source, config: res.Config, log: res.Log, health: res.Health,
-		drift: drift.New(res.Source), tableWatcher: drift.NewTableWatcher(res.Source), fitness: fitness.New(res.Config, res.Link),
+		drift: drift.New(res.Source), tableWatcher: drift.NewTableWatcher(res.Source), fitness: fitness.New(res.Config, res.Link, res.Permissions),
 	}
 }
 

@@ -1,0 +1,83 @@
+package permissions
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// need holds patterns of which the user must be allowed at least a part. A part may be all that the rows use.
+type need []string
+
+func (n need) String() string { return strings.Join(n, ", ") }
+
+func (n need) isDenied(g publish.Grant) bool {
+	return len(n) > 0 && !slices.ContainsFunc(n, func(pattern string) bool { return !DeniesAll(g, pattern) })
+}
+
+// needsOf returns what a bridge needs to publish events, check them, and save its progress.
+func needsOf(src *source.Source, conn *publish.Conn) (needs []need) {
+	api := source.API(conn)
+	for _, o := range src.All() {
+		if o.Refused != nil {
+			continue
+		}
+		var events need
+		for _, filter := range o.Filters() {
+			events = append(events, src.Config.SubjectsWithin(o.StreamName, filter)...)
+		}
+		needs = append(needs, events, need{api + "STREAM.MSG.GET." + o.StreamName})
+	}
+
+	if !src.Polls() {
+		needs = append(needs, need{source.CheckpointSubject(conn, src.Config.Source.Name)}, need{api + "STREAM.INFO." + publish.ParkedStream})
+	}
+	return needs
+}
+
+// DeniesAll reports whether g allows no subject of a pattern.
+func DeniesAll(g publish.Grant, pattern string) bool {
+	allowed := []string{pattern}
+	if !g.Everything {
+		allowed = event.IntersectSubjects(allowed, g.Allow)
+	}
+	return !slices.ContainsFunc(allowed, func(part string) bool { return !wildcard.AnyCovers(g.Deny, part) })
+}
+
+// allows reports whether g allows the subject of a message.
+func allows(g publish.Grant, subject string) bool {
+	matches := func(pattern string) bool { return wildcard.Matches(pattern, subject) }
+	isListed := g.Everything || slices.ContainsFunc(g.Allow, matches)
+	return isListed && !slices.ContainsFunc(g.Deny, matches)
+}
+
+// Denial returns the error for a subject that the user may not publish to. It matches nats.ErrPermissionViolation.
+func Denial(subject string) error {
+	return &publish.RefusedError{Doing: "check permissions", Err: deniedError(subject), Fix: natsuser.BridgeIsRefused}
+}
+
+type deniedError string
+
+func (e deniedError) Error() string { return "the NATS user may not publish to " + string(e) }
+
+func (deniedError) Unwrap() error { return nats.ErrPermissionViolation }
+
+// refusedSubject returns the subject to which the server has refused a message, or "" for any other error. The protocol has it only in the text.
+func refusedSubject(err error) string {
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		return ""
+	}
+	_, rest, _ := strings.Cut(err.Error(), "Violation for Publish to ")
+	quoted, _ := strconv.QuotedPrefix(rest)
+	subject, _ := strconv.Unquote(quoted)
+	return subject
+}
