@@ -105,7 +105,7 @@ type Grant struct {
 // Allows reports whether all of subject, which may have wildcards, is allowed.
 func (g Grant) Allows(subject string) bool {
 	for _, d := range g.Deny {
-		if wildcard.Covers(d, subject) || wildcard.Covers(subject, d) {
+		if wildcard.Intersect(d, subject) != "" {
 			return false
 		}
 	}

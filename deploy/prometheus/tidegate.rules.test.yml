@@ -1281,6 +1281,25 @@ tests:
           - {labels: '{alertname="TidegateOldestUnpublished",job="tidegate"}', value: 1}
           - {labels: '{alertname="TidegateOldestUnpublishedLong",job="tidegate"}', value: 1}
 
+  - name: a refused subject pages once, whether the sessions fail all the time or make progress in between
+    interval: 1m
+    input_series:
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="permission"}'
+        values: '1x10'
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="session"}'
+        values: '1 stale 1 stale 1x6'
+      - series: 'tidegate_problem_cause{instance="a",job="tidegate",name="session",cause="nats_permission"}'
+        values: '1 stale 1 stale 1x6'
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (name) (ALERTS{alertstate="firing",alertname="TidegateProblem"})
+        exp_samples:
+          - {labels: '{name="permission"}', value: 1}
+      - eval_time: 10m
+        expr: count by (name) (ALERTS{alertstate="firing",alertname="TidegateProblem"})
+        exp_samples:
+          - {labels: '{name="permission"}', value: 1}
+
   - name: a parked row does not explain a large backlog
     interval: 1m
     input_series:

@@ -396,12 +396,16 @@ spec:
             summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times in 15 minutes: its last log line says why'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterestarting
   
-        # A NATS that stores no message stores no checkpoint either. The cause is no label, because a changing label would restart the alert.
+        # A NATS that stores no message stores no checkpoint either, and a refused subject also ends sessions.
+        # The cause is no label, because a changing label would restart the alert.
         - alert: TidegateProblem
           expr: |
             group by (namespace, job, name) (
               tidegate_problem
                 unless (tidegate_problem{name="checkpoint"} and on (namespace, job, instance) tidegate_problem{name="publish"})
+                unless on (namespace, job, instance, name) (
+                  tidegate_problem_cause{name=~"session|setup", cause="nats_permission"} and on (namespace, job, instance) tidegate_problem{name="permission"}
+                )
                 unless on (namespace, job) ALERTS{alertstate="firing", severity="critical", alertname=~"Tidegate(SlotLost|Drift|BridgeDown)"}
                 unless on (namespace, job, instance) (
                   tidegate_connection_fault and on (namespace, job)

@@ -104,7 +104,7 @@ func (f *Facts) inDomain() string {
 
 // checkPermissions compares the permissions that the server reports for the user with those that the bridge needs. If
 // the server does not report them, it uses the permission errors of the earlier requests.
-func checkPermissions(_ context.Context, f *Facts) []Finding {
+func checkPermissions(ctx context.Context, f *Facts) []Finding {
 	if f.asOperator {
 		return one(couldNotCheck("the bridge's permissions, because this is not the bridge's user", nil, asBridge()))
 	}
@@ -122,6 +122,9 @@ func checkPermissions(_ context.Context, f *Facts) []Finding {
 			continue
 		}
 		return one(found(Fail, oneLine(refused), permissions(need)))
+	}
+	if why := f.refusalOfBridge(ctx); why != "" {
+		return one(found(Fail, "the bridge reports: "+why, permissions(need)))
 	}
 	return one(couldNotCheck("whether the user may publish: nats-server before 2.10 does not report permissions, "+
 		"and later versions only to users that may request them", nil,

@@ -1,0 +1,88 @@
+package permissions
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+func TestOnlyAPatternThatIsDeniedAsAWholeIsReportedWithoutARow(t *testing.T) {
+	for _, c := range []struct {
+		grant publish.Grant
+		want  bool
+	}{
+		{publish.Grant{Everything: true}, false},
+		{publish.Grant{Everything: true, Deny: []string{"outbox.secret.*"}}, false},
+		{publish.Grant{Everything: true, Deny: []string{"other", "outbox.>"}}, true},
+		{publish.Grant{Allow: []string{"other", "outbox.order.*"}}, false},
+		{publish.Grant{Allow: []string{"other"}}, true},
+		{publish.Grant{Allow: []string{">"}, Deny: []string{"outbox.*.*"}}, true},
+		{publish.Grant{Allow: []string{"outbox.order.>"}, Deny: []string{"*.order.*"}}, true},
+	} {
+		if got := DeniesAll(c.grant, "outbox.*.*"); got != c.want {
+			t.Errorf("%+v: got %t", c.grant, got)
+		}
+	}
+}
+
+func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
+	const subject = `outbox.secret."ä\`
+	denying := func(pattern string) *publish.Grant { return &publish.Grant{Everything: true, Deny: []string{pattern}} }
+	for _, c := range []struct {
+		name         string
+		grant        *publish.Grant
+		sessionFails bool
+		after        time.Duration
+		want         string
+	}{
+		{name: "still denied", grant: denying("outbox.secret.>"), after: time.Hour, want: subject},
+		{name: "still not allowed", grant: &publish.Grant{Allow: []string{"outbox.order.*"}}, after: time.Hour, want: subject},
+		{name: "all denied", grant: denying("outbox.>"), want: "outbox.*.*"},
+		{name: "allowed", grant: denying("outbox.other.>")},
+		{name: "not told, soon after", want: subject},
+		{name: "not told, and sessions fail", sessionFails: true, after: time.Hour, want: subject},
+		{name: "not told, and sessions work", after: calmFor},
+	} {
+		h := health.NewHealth(0)
+		w := NewWatcher(h, slog.New(slog.DiscardHandler))
+		w.needs = []need{{"outbox.*.*"}}
+		w.Refused(fmt.Errorf("%w: Permissions Violation for Publish to %q", nats.ErrPermissionViolation, subject))
+		h.Prove() // other rows make progress
+		if c.sessionFails {
+			h.Report(health.ProblemSession, "PostgreSQL is down")
+		}
+
+		w.judge(c.grant, w.calmSince.Add(c.after))
+		got := ""
+		for _, p := range h.Readiness().Problems {
+			if p.What == health.ProblemPermission {
+				_, got, _ = strings.Cut(p.Why, "may not publish to ")
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: reported %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestARefusedInstanceLogsInAgainLessAndLessOften(t *testing.T) {
+	var logins Logins
+	var due []int
+	for second := range 130 {
+		refused := second != 100
+		if logins.Due(refused, time.Unix(int64(second), 0)) {
+			due = append(due, second)
+		}
+	}
+	if want := []int{2, 6, 14, 30, 60, 90, 103, 107, 115}; !slices.Equal(due, want) {
+		t.Errorf("logins after %v seconds, want %v", due, want)
+	}
+}
