@@ -100,6 +100,23 @@ func (c *Config) Routed() []Outbox {
 	return all
 }
 
+// OwnSubjects returns the wildcard subjects of the table with its collection filled in, also if its stream keeps a wildcard there.
+func (t Table) OwnSubjects() (subjects []string) {
+	t.token = t.collectionToken()
+	for _, o := range t.Outboxes() {
+		subjects = append(subjects, SubjectsOf(o))
+	}
+	return subjects
+}
+
+// collectionToken returns the collection as a token of a subject, or "" if a template cannot hold it.
+func (t Table) collectionToken() string {
+	if strings.ContainsAny(t.Collection, "{}") {
+		return ""
+	}
+	return string(router.AppendToken(nil, []byte(t.Collection)))
+}
+
 func (l *loader) deriveTables(c *Config) {
 	for i := range c.Tables {
 		t, path := &c.Tables[i], fmt.Sprintf("tables[%d].", i)
@@ -111,8 +128,8 @@ func (l *loader) deriveTables(c *Config) {
 
 		_, name, _ := strings.Cut(t.Table, ".")
 		l.setDefault(path+"collection", &t.Collection, name, "default, the table's name")
-		if len(c.Streams) > 1 && !strings.ContainsAny(t.Collection, "{}") {
-			t.token = string(router.AppendToken(nil, []byte(t.Collection)))
+		if len(c.Streams) > 1 {
+			t.token = t.collectionToken()
 		}
 	}
 }

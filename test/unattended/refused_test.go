@@ -2,17 +2,22 @@ package unattended_test
 
 import (
 	"encoding/json"
+	"log/slog"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 const (
@@ -150,11 +155,10 @@ func TestNewTableWaitsForItsPermissions(t *testing.T) {
 	})
 	s.Role.Expect(`"table.piers`)
 	old := s.Start(t)
-	before := s.Config
-	s.Config = strings.Replace(before, "streams: [", "tables: [{table: public.piers, columns: [id], stream: PIERS}]\nstreams: [{name: PIERS}, ", 1)
+	s.Config += "tables: [{table: public.piers, columns: [id]}]\n"
 	s.Role.Grant(t, s.Config, nil)
 	granted := leastprivilege.Permissions(t, s.Config, nil).Block("  ")
-	s.NATS.Permit(t, strings.ReplaceAll(granted, `"table.piers`, `"other.piers`))
+	s.NATS.Permit(t, strings.ReplaceAll(granted, `"table.*`, `"table.docks`))
 
 	bridge := s.Launch(t)
 	since := awaitRefused(t, bridge, "table.piers")
@@ -168,35 +172,62 @@ func TestNewTableWaitsForItsPermissions(t *testing.T) {
 	s.NATS.Permit(t, granted)
 	awaitAllowed(t, bridge)
 	writer.End()
-	s.AwaitAll(t, timeout)
-	wantClean(t, s)
+	const copied = 4 // two rows and two markers
+	want := uint64(s.Rows(t) + copied)
 	testkit.Eventually(t, timeout, func() bool {
-		piers, err := s.JS.Stream(t.Context(), "PIERS")
-		if err != nil {
-			return false
+		stored, known := s.Stored()
+		return known && stored >= want
+	}, "the outbox and the table are stored")
+	s.AwaitConfirmed(t, timeout)
+	if stored, _ := s.Stored(); stored != want {
+		t.Errorf("the stream has %d messages, want %d", stored, want)
+	}
+}
+
+// narrowCreds returns a server in operator mode, a credentials file that may not publish events, and a function that replaces the file by one
+// that may.
+func narrowCreds(t *testing.T) (server *testkit.NATSServer, file string, grant func()) {
+	t.Helper()
+	operator := testkit.NewNATSOperator(t)
+	server = testkit.NATS(t, testkit.NATSTrusts(t, operator))
+	operator.Script(t, "nsc add user --name before --deny-pub 'outbox.>'\nnsc add user --name after")
+	file = filepath.Join(t.TempDir(), "bridge.creds")
+	install := func(user string) {
+		if err := os.Rename(operator.CredsFile(user), file); err != nil {
+			t.Fatal(err)
 		}
-		_, err = piers.GetLastMsgForSubject(t.Context(), "table.piers.2")
+	}
+	install("before")
+	return server, file, func() { install("after") }
+}
+
+// The console and tidegate deliver keep such a connection.
+func TestRefusedConnectionFollowsItsCredentialsFile(t *testing.T) {
+	t.Parallel()
+	server, file, grant := narrowCreds(t)
+	server.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}})
+	config := publish.Config{URL: server.BareURL(), CredsFile: file}
+	config.Current = func() publish.Config { return config }
+	conn, err := publish.Connect(t.Context(), config, slog.New(slog.DiscardHandler), publish.Hooks{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	isStored := func() bool {
+		_, err := conn.NATS().Request("outbox.order.1", nil, 200*time.Millisecond)
 		return err == nil
-	}, "the table is copied")
+	}
+
+	if isStored() || conn.NATS().Stats().Reconnects > 0 {
+		t.Fatal("the message is not refused, or the client has reconnected with the same file")
+	}
+	grant()
+	testkit.Eventually(t, timeout, isStored, "the connection has the new permissions")
 }
 
 func TestNewCredentialsFileBringsItsPermissions(t *testing.T) {
 	eachKind(t, func(t *testing.T, mode env.Mode) {
-		operator := testkit.NewNATSOperator(t)
-		server := testkit.NATS(t, testkit.NATSTrusts(t, operator))
-		operator.Script(t, "nsc add user --name before --deny-pub 'outbox.>'\nnsc add user --name after")
-		file := t.TempDir() + "/bridge.creds"
-		install := func(user string) {
-			creds, err := os.ReadFile(operator.CredsFile(user))
-			if err == nil {
-				err = os.WriteFile(file, creds, 0o600)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-
-		install("before")
+		server, file, grant := narrowCreds(t)
 		config := strings.Replace(env.Config, "nats: {", "nats: {creds_file: "+file+", ", 1)
 		s := env.New(t, env.Options{Mode: mode, Config: config, NATSURL: server.BareURL(), JS: server.JetStream(t)})
 		var bridges []*testkit.Process
@@ -206,7 +237,7 @@ func TestNewCredentialsFileBringsItsPermissions(t *testing.T) {
 			bridges = append(bridges, bridge)
 		}
 
-		install("after")
+		grant()
 		awaitAllowed(t, bridges...)
 		testkit.Exec(t, s.URL, insertSecret)
 		s.AwaitAll(t, timeout)

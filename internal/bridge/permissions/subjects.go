@@ -35,6 +35,9 @@ func needsOf(src *source.Source, conn *publish.Conn) (needs []need) {
 		for _, filter := range o.Filters() {
 			events = append(events, src.Config.SubjectsWithin(o.StreamName, filter)...)
 		}
+		if o.Changes != nil { // the tables of a stream may share one filter
+			events = event.IntersectSubjects(events, o.Changes.OwnSubjects())
+		}
 		needs = append(needs, events, need{api + "STREAM.MSG.GET." + o.StreamName})
 	}
 
