@@ -18,7 +18,7 @@ import (
 // read anywhere, and so may the constants of internal/text/pinned.
 var readsText = map[string][]string{
 	"a server's text that has no code": {
-		"internal/deliver/page.go",
+		"internal/bridge/permissions/subjects.go refusedSubject", "internal/deliver/page.go",
 		"event/timestamp.go", "inbox/pull.go", "internal/consumers/durable.go request", "internal/geo/lookup/refused.go giveUp",
 		"internal/operate/doctor/connection.go refusedNetwork", "internal/operate/doctor/sink.go checkPermissions", "internal/pg/pgjson",
 		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/ensure.go lacksStorage", "publish/optional.go", "slot/catalog.go take",

@@ -10,7 +10,7 @@ import (
 )
 
 // checkEvery is the interval at which the permissions are read. A reload of the server changes them without telling its clients.
-const checkEvery = 3 * time.Second
+const checkEvery = 5 * time.Second
 
 // Logins paces the new logins of a refused instance. A JWT and an auth callout fix the permissions at the login, so only a new one shows a grant.
 // The zero value is ready for use.
