@@ -168,6 +168,9 @@ func TestNewTableWaitsForItsPermissions(t *testing.T) {
 	if now := refusedSince(t, bridge, "table.piers"); !now.Equal(since) || bridge.IsReady() {
 		t.Errorf("the progress of the outbox has ended the problem:\n%s", bridge.Log())
 	}
+	if _, status := bridge.Get(t, "/status"); strings.Contains(status, "NATS is not connected") {
+		t.Errorf("the refusal is called an outage: %s", status)
+	}
 
 	s.NATS.Permit(t, granted)
 	awaitAllowed(t, bridge)

@@ -2,7 +2,10 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"sync"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -22,6 +25,9 @@ func (r *Resources) CloseNATS(why error) {
 	if r.Conn != nil {
 		r.retireConn()
 		r.Conn.Close()
+	}
+	if errors.Is(why, nats.ErrPermissionViolation) { // NATS was reached, although the session has dropped the connection afterwards
+		r.Config.NATSLogin(nil)
 	}
 	r.Link.Closed(why)
 	r.Conn, r.Checkpoints = nil, nil

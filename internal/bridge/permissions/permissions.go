@@ -3,6 +3,7 @@
 package permissions
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -38,6 +39,8 @@ type Watcher struct {
 	needs []need
 	// refused is the subject whose refusal last ended a session, or "" once it is allowed.
 	refused string
+	// lacking is the need that the server's last answer denied, or "".
+	lacking string
 	// calmSince is when a session last began or failed, or the server last showed a denial.
 	calmSince time.Time
 }
@@ -72,7 +75,7 @@ func (w *Watcher) Refused(err error) {
 	defer w.mu.Unlock()
 	w.refused = subject
 	w.calmSince = time.Now()
-	w.report(subject)
+	w.report(cmp.Or(w.lacking, subject))
 }
 
 // check asks the server for the permissions, and reports the result.
@@ -101,12 +104,17 @@ func (w *Watcher) connection() *publish.Conn {
 func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.lacking = ""
+	if grant != nil {
+		w.lacking = w.deniedNeed(*grant)
+	}
+
 	switch {
-	case grant != nil && w.denied(*grant) != "":
-		w.calmSince = now
-		w.report(w.denied(*grant))
-	case grant != nil:
+	case grant != nil && w.isEnough(*grant):
 		w.clear()
+	case grant != nil:
+		w.calmSince = now
+		w.report(cmp.Or(w.lacking, w.refused))
 	case w.health.Reported(health.ProblemSession):
 		w.calmSince = now
 	case now.Sub(w.calmSince) >= calmFor:
@@ -114,15 +122,18 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 	}
 }
 
-// denied returns a subject that the bridge needs and grant denies, or "". The caller holds mu.
-func (w *Watcher) denied(grant publish.Grant) string {
+// deniedNeed returns a need that grant denies, or "". The caller holds mu.
+func (w *Watcher) deniedNeed(grant publish.Grant) string {
 	if i := slices.IndexFunc(w.needs, func(n need) bool { return n.isDenied(grant) }); i >= 0 {
 		return w.needs[i].String()
 	}
-	if w.refused != "" && !allows(grant, w.refused) {
-		return w.refused
-	}
 	return ""
+}
+
+// isEnough reports whether grant would end the problem. The caller holds mu.
+func (w *Watcher) isEnough(grant publish.Grant) bool {
+	stillRefuses := w.refused != "" && !allows(grant, w.refused)
+	return !stillRefuses && w.deniedNeed(grant) == ""
 }
 
 func (w *Watcher) report(subject string) {

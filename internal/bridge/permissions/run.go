@@ -57,7 +57,7 @@ func (w *Watcher) reconnectIfGranted(ctx context.Context, dial func(context.Cont
 		return
 	}
 	present := Ask(ctx, conn)
-	if present == nil || w.isEnough(*present) {
+	if present == nil || w.accepts(*present) {
 		return
 	}
 
@@ -66,14 +66,15 @@ func (w *Watcher) reconnectIfGranted(ctx context.Context, dial func(context.Cont
 		return
 	}
 	defer trial.Close()
-	if granted := Ask(ctx, trial); granted != nil && w.isEnough(*granted) {
+	if granted := Ask(ctx, trial); granted != nil && w.accepts(*granted) {
 		w.log.Info("a new nats login has the missing permissions; reconnecting")
 		conn.Drop()
 	}
 }
 
-func (w *Watcher) isEnough(grant publish.Grant) bool {
+// accepts is isEnough for a caller that does not hold mu.
+func (w *Watcher) accepts(grant publish.Grant) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.denied(grant) == ""
+	return w.isEnough(grant)
 }
