@@ -2,7 +2,6 @@ package grants
 
 import (
 	"cmp"
-	"encoding/csv"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
 )
@@ -112,8 +110,18 @@ func consumer(c *config.Config, api string) User {
 	u := User{Name: natsuser.Consumer, Subscribe: []Subject{{Name: sharedInbox + ".>", For: "events and API replies"}}}
 	for _, s := range c.Streams {
 		u.Publish = append(u.Publish, ConsumerRequests(api, s.Name)...)
+		u.replies(s.Name)
 	}
 	return u
+}
+
+// replies allows the answers to the messages of a stream's consumers. The server chooses their subjects, so they take no API prefix.
+// In their longer form, a domain and a hash of the account come before the stream.
+func (u *User) replies(stream string) {
+	u.publish("$JS.ACK."+stream+".>", "acknowledges events")
+	u.publish("$JS.ACK.*.*."+stream+".>", "the same")
+	u.publish("$JS.FC."+stream+".>", "answers the flow control of a push consumer")
+	u.publish("$JS.FC.*.*."+stream+".>", "the same")
 }
 
 // ConsumerRequests returns the requests with which the package inbox and tidegate deliver read a stream.
@@ -310,7 +318,7 @@ authorization {
 		`    # For people who run "tidegate parked" and "tidegate console". Remove it if they use the bridge's user.
 ` + p.Operator.entry("$TIDEGATE_OPERATOR_PASSWORD") +
 		`    # Two more users are optional. To add one, remove the ## before its lines, and set the variable of its password.
-    # For "tidegate deliver" and the Go package inbox. It reads events, and cannot publish any.
+    # For "tidegate deliver", the Go package inbox and other consumers. It reads events, and cannot publish any.
 ` + commentedOut(p.Consumer.entry("$TIDEGATE_CONSUMER_PASSWORD")) +
 		`    # For "nats stream edit", "nats stream rm" and "nats kv del". The rules above also deny these to an administrator
     # that has no permissions of its own. If you have such a user, give it these permissions instead.
@@ -334,29 +342,4 @@ func commentedOut(text string) string {
 
 func quoteConf(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
-}
-
-// NSC returns the same as nsc commands, for a server that uses JWTs.
-func (p *Permissions) NSC() string {
-	list := func(subjects []Subject) string {
-		names := make([]string, len(subjects))
-		for i, s := range subjects {
-			names[i] = s.Name
-		}
-		var line strings.Builder
-		_ = csv.NewWriter(&line).WriteAll([][]string{names}) // as nsc reads a list; a Builder does not fail
-		return shquote.Quoted(strings.TrimSuffix(line.String(), "\n"))
-	}
-	add := func(u User) string {
-		return fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", shquote.Quoted(u.Name), list(u.Publish), list(u.Subscribe))
-	}
-
-	text := add(p.User) + add(p.Operator)
-	text += "# Optional, for tidegate deliver and the Go package inbox:\n" + commentedOut(add(p.Consumer))
-	text += "# Optional, for nats stream edit, nats stream rm and nats kv del:\n" + commentedOut(add(p.Administrator))
-	text += "# For every user of the account that has no permissions of its own:\nnsc edit account \\\n  --deny-pub " + list(p.OthersPublish)
-	if len(p.OthersSubscribe) > 0 {
-		text += " \\\n  --deny-sub " + list(p.OthersSubscribe)
-	}
-	return text + "\n"
 }

@@ -114,7 +114,7 @@ nats: {user: "b\"ri dge", password: x}`)
 			t.Errorf("the server reads %+v, %+v", as.Publish, as.Subscribe)
 		}
 	}
-	args, err := exec.Command("sh", "-c", "nsc() { printf '%s\\n' \"$@\"; }; "+p.NSC()).Output()
+	args, err := exec.Command("sh", "-c", "nsc() { [ $1 != describe ] && printf '%s\\n' \"$@\"; }\n"+p.NSC()).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,9 +122,11 @@ nats: {user: "b\"ri dge", password: x}`)
 		return strings.Replace(strings.Join(names(subjects), ","), `it's"\.*`, `"it's""\.*"`, 1)
 	}
 	want := []string{
-		"add", "user", "--name", p.Name, "--allow-pub", asList(p.Publish), "--allow-sub", asList(p.Subscribe),
-		"add", "user", "--name", p.Operator.Name, "--allow-pub", asList(p.Operator.Publish), "--allow-sub", asList(p.Operator.Subscribe),
-		"edit", "account", "--deny-pub", asList(p.OthersPublish), "--deny-sub", asList(p.OthersSubscribe),
+		"add", "user", "--name", p.Name,
+		"edit", "user", "--name", p.Name, "--allow-pub", asList(p.Publish), "--allow-sub", asList(p.Subscribe),
+		"add", "user", "--name", p.Operator.Name,
+		"edit", "user", "--name", p.Operator.Name, "--allow-pub", asList(p.Operator.Publish), "--allow-sub", asList(p.Operator.Subscribe),
+		"edit", "account", "--deny-pub", asList(p.OthersPublish), "--deny-sub", asList(p.OthersSubscribe), "--disallow-bearer=false", "--wildcard-exports=false",
 	}
 	if got := strings.Split(strings.TrimSpace(string(args)), "\n"); !slices.Equal(got, want) {
 		t.Errorf("nsc is called with\n%q, want\n%q", got, want)
