@@ -61,7 +61,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
 	flags.StringVar(&f.passwordFile, "password-file", "", "file with the password of --role; if it is missing, a random one is written, which the SQL sets")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
-	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
+	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (a script for operator mode, which uses .creds files)")
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -205,6 +205,10 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	text, err := f.access(cfg, setup.ConfigFlag(cmd.Flag("config").Value.String()))
 	if err != nil {
 		return err
+	}
+
+	if f.nats && cfg.NATS.CredsFile != "" && !cmd.Flag("format").Changed {
+		s.errs.Warn("the NATS login is a .creds file, so the server's file has no users: add --format nsc")
 	}
 
 	name := cmp.Or(f.output, setup.Stdout)

@@ -94,7 +94,7 @@ func TestCommandsWorkOrNameTheirNATSUser(t *testing.T) {
 	t.Parallel()
 	t.Run("today", func(t *testing.T) {
 		t.Parallel()
-		s := newSecured(t, "today", func(s *secured) string { return leastprivilege.WithAllNATSUsers(s.printUsers("")) })
+		s := newSecured(t, "today", func(s *secured) testkit.NATSOption { return serverFile(s.printUsers("")) })
 		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge, natsuser.Administrator)
 		s.checkInit()
 		s.checkOnlyBridgePublishes()
@@ -102,17 +102,43 @@ func TestCommandsWorkOrNameTheirNATSUser(t *testing.T) {
 	})
 	t.Run("ca2df8c3", func(t *testing.T) {
 		t.Parallel()
-		released, err := os.ReadFile(filepath.Join("testdata", "nats", "ca2df8c3.conf"))
-		if err != nil {
-			t.Fatal(err)
-		}
 		// In that release, a consumer is one of the existing users, and has no permissions of its own.
 		existing := fmt.Sprintf("users: [ {user: %[1]s, password: %[1]s}", natsuser.Consumer)
-		s := newSecured(t, "released", func(*secured) string {
-			return leastprivilege.WithAllNATSUsers(strings.Replace(string(released), "users: [", existing, 1))
+		s := newSecured(t, "released", func(*secured) testkit.NATSOption {
+			return serverFile(strings.Replace(releasedUsers(t, "ca2df8c3.conf"), "users: [", existing, 1))
 		})
 		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge)
 	})
+	t.Run("0fa3493b", func(t *testing.T) {
+		t.Parallel()
+		s := newSecured(t, "0fa3493b", func(*secured) testkit.NATSOption { return serverFile(releasedUsers(t, "0fa3493b.conf")) })
+		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge)
+	})
+	t.Run("0fa3493b in operator mode", func(t *testing.T) {
+		t.Parallel()
+		operator := testkit.NewNATSOperator(t)
+		operator.Script(t, withOptionalUsers(releasedUsers(t, "0fa3493b.nsc")))
+		s := newSecured(t, "jwt", func(s *secured) testkit.NATSOption {
+			s.operator = operator
+			return testkit.NATSTrusts(t, operator)
+		})
+		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge)
+		s.checkOnlyBridgePublishes()
+	})
+}
+
+// releasedUsers returns what init --nats of a release has printed for securedConfig.
+func releasedUsers(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", "nats", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func serverFile(printed string) testkit.NATSOption {
+	return testkit.NATSConf(leastprivilege.WithAllNATSUsers(printed))
 }
 
 // secured is a running bridge whose NATS server has only the printed users. Each user's password is its name.
@@ -122,6 +148,8 @@ type secured struct {
 	config string
 	bridge *testkit.Process
 	words  *strings.Replacer
+	// operator is set if the users log in with .creds files instead.
+	operator *testkit.NATSOperator
 }
 
 const securedConfig = `
@@ -133,7 +161,7 @@ tables: [{table: public.piers, columns: [name]}]
 retention: {keep: 192h}
 `
 
-func newSecured(t *testing.T, name string, serverConf func(*secured) string) *secured {
+func newSecured(t *testing.T, name string, users func(*secured) testkit.NATSOption) *secured {
 	t.Helper()
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
@@ -141,7 +169,7 @@ func newSecured(t *testing.T, name string, serverConf func(*secured) string) *se
 	}
 	testkit.Exec(t, url, "ALTER TABLE outbox ALTER event_type DROP NOT NULL; CREATE TABLE piers (id int PRIMARY KEY, name text)")
 	s := &secured{t: t, config: fmt.Sprintf(securedConfig, url, "nats_users_"+name)}
-	s.nats = testkit.NATS(t, testkit.NATSConf(serverConf(s)))
+	s.nats = testkit.NATS(t, users(s))
 
 	s.bridge = s.start(natsuser.Bridge, "run")
 	s.bridge.WaitReady(t, time.Minute)
@@ -164,6 +192,9 @@ func newSecured(t *testing.T, name string, serverConf func(*secured) string) *se
 
 func (s *secured) start(user, line string) *testkit.Process {
 	env := map[string]string{"TIDEGATE_NATS_URL": s.nats.BareURL(), "TIDEGATE_NATS_USER": user, "TIDEGATE_NATS_PASSWORD": user}
+	if s.operator != nil {
+		env = map[string]string{"TIDEGATE_NATS_URL": s.nats.BareURL(), "TIDEGATE_NATS_CREDS_FILE": s.operator.CredsFile(user)}
+	}
 	if line == "status" || line == "monitor --once" {
 		env["TIDEGATE_HTTP_LISTEN"] = strings.TrimPrefix(s.bridge.URL(""), "http://")
 	}
@@ -196,7 +227,7 @@ func (s *secured) runAll(users ...string) {
 var (
 	refusedByNATS = regexp.MustCompile(`(?i)permissions violation|NATS user may not`)
 	// rightToPublish matches a permission for the subjects of events, and advice to add a permission that does not say to which user.
-	rightToPublish = regexp.MustCompile(`"outbox\.[^"]*" #|publish:? (to )?outbox\.|allow (it|the user) to publish`)
+	rightToPublish = regexp.MustCompile(`"outbox\.[^"]*" #|publish:? (to )?outbox\.|allow (it|the user) to publish|--allow-pub`)
 )
 
 func (s *secured) check(use natsUse, user string) {
@@ -252,7 +283,11 @@ func (s *secured) checkInit() {
 
 func (s *secured) checkOnlyBridgePublishes() {
 	for _, user := range []string{natsuser.Operator, natsuser.Consumer} {
-		conn := s.nats.Connect(s.t, nats.UserInfo(user, user), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		login := nats.UserInfo(user, user)
+		if s.operator != nil {
+			login = nats.UserCredentials(s.operator.CredsFile(user))
+		}
+		conn := s.nats.Connect(s.t, login, nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 		if err := errors.Join(conn.Publish("outbox.order.0", nil), conn.Flush()); err != nil {
 			s.t.Fatal(err)
 		}

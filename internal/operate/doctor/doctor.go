@@ -35,7 +35,7 @@ const (
 	Restart  Kind = "restart"     // restart PostgreSQL
 	HBA      Kind = "pg_hba.conf" // a line to insert before all others
 	Config   Kind = "config"      // a key of tidegate's configuration, as path: value
-	NATS     Kind = "nats"        // a command of the nats CLI
+	NATS     Kind = "nats"        // a command of the nats CLI, or of nsc
 	NATSConf Kind = "nats.conf"   // for nats-server's configuration: at the top, but permissions in the user's own block
 	Command  Kind = "command"     // a tidegate command
 	Do       Kind = "do"          // manual work

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -58,7 +59,8 @@ type Facts struct {
 
 	nats          *publish.Conn // nil if natsErr is set
 	natsErr       error
-	asOperator    bool // the NATS user is not the bridge's, so a refusal says nothing about the bridge
+	asOperator    bool          // the NATS user is not the bridge's, so a refusal says nothing about the bridge
+	jwt           *natsuser.JWT // nil unless the login is a JWT
 	refusals      *refusals
 	grants        *publish.Grants // nil if grantsErr is set
 	grantsErr     error

@@ -124,7 +124,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 	f.readAccount(ctx)
 }
 
-// dialNATS connects to NATS, and sets f.asOperator. An operator is known by its name, or because it may read only the replies to operators.
+// dialNATS connects to NATS, and sets f.jwt and f.asOperator. An operator is known by its name, or because it may read only the replies to operators.
 // A user that may read no replies stays connected, since it may be the bridge's: checkPermissions then says what it lacks.
 func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -134,6 +134,7 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 		return nil, err
 	}
 
+	f.jwt = natsuser.JWTOf(conn.NATS())
 	f.asOperator = natsuser.MustNotPublish(f.natsUser())
 	refusal := natsuser.CheckInbox(ctx, conn.NATS())
 	if refusal == nil {
@@ -152,8 +153,12 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 	return conn, nil
 }
 
-// natsUser returns the configured name of the NATS user. It is "" with a key, a JWT or a context.
+// natsUser returns the name of the NATS user, from its JWT or the configuration. It is "" if neither has one.
 func (f *Facts) natsUser() string {
+	if f.jwt != nil {
+		return f.jwt.Name
+	}
+
 	first, _, _ := strings.Cut(f.config.NATS.URL, ",")
 	if u, err := url.Parse(first); err == nil && u.User != nil {
 		return u.User.Username()

@@ -36,7 +36,8 @@ type setup struct {
 	url    string // of the database, as its owner
 	config map[string]any
 	option doctor.Options
-	user   string // NATS user, if the server requires a login; a fix may change its permissions
+	nsc    *testkit.NATSOperator // nil unless the server is in operator mode
+	user   string                // NATS user, if the server requires a login; a fix may change its permissions
 }
 
 const outboxSQL = `CREATE TABLE outbox (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, aggregate_type text NOT NULL,
@@ -231,7 +232,11 @@ func (s *setup) apply(step doctor.Step) {
 		}
 		s.set(path, value)
 	case doctor.NATS:
-		s.natsCommand(step.Text)
+		if strings.HasPrefix(step.Text, "nsc ") {
+			s.nsc.Script(s, step.Text)
+		} else {
+			s.natsCommand(step.Text)
+		}
 	case doctor.NATSConf:
 		s.natsConf(step.Text)
 	case doctor.Command:

@@ -110,8 +110,13 @@ func consumer(c *config.Config, api string) User {
 	u := User{Name: natsuser.Consumer, Subscribe: []Subject{{Name: sharedInbox + ".>", For: "events and API replies"}}}
 	for _, s := range c.Streams {
 		u.Publish = append(u.Publish, ConsumerRequests(api, s.Name)...)
+		u.publish(api+"CONSUMER.CREATE."+s.Name, "creates a consumer without a name")
+		u.publish(api+"CONSUMER.DURABLE.CREATE."+s.Name+".*", "creates a durable consumer, in the form that some clients use")
+		u.publish(api+"CONSUMER.NAMES."+s.Name, "lets the nats tool find a consumer")
 		u.replies(s.Name)
 	}
+	u.publish(api+"INFO", "lets a client check that JetStream is enabled")
+	u.publish(api+"STREAM.NAMES", "lets a client find a stream")
 	return u
 }
 

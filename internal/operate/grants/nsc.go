@@ -1,8 +1,11 @@
 package grants
 
 import (
+	"encoding/base64"
 	"encoding/csv"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -30,7 +33,23 @@ func (p *Permissions) NSC() string {
 		"# For \"tidegate deliver\", the Go package inbox and other consumers. It reads events, and cannot publish any.\n" + p.Consumer.nscOptional() +
 		"\n# For \"nats stream edit\", \"nats stream rm\" and \"nats kv del\".\n" + p.Administrator.nscOptional() +
 		"\n# For every user of the account that has no permissions of its own, even an administrator.\n" + p.nscOthers() +
-		")\n"
+		p.nscSizeWarning() + ")\n"
+}
+
+// nscSizeWarning returns a command that warns if the bridge's JWT, which is the largest, may not fit into the line with which a client logs in.
+func (p *Permissions) nscSizeWarning() string {
+	const (
+		defaultLimit = 4096 // max_control_line of nats-server
+		restOfLine   = 1100 // the other claims, two signatures and the client's options
+	)
+	subjects, _ := json.Marshal(names(slices.Concat(p.Publish, p.Subscribe))) // strings do not fail
+	size := restOfLine + base64.RawURLEncoding.EncodedLen(len(subjects))
+	if size <= defaultLimit {
+		return ""
+	}
+
+	warning := fmt.Sprintf("The bridge's login takes about %d bytes. Set max_control_line to %d on each NATS server: its default is %d.", size, 2*size, defaultLimit)
+	return "\necho " + shquote.Quoted(warning) + " >&2\n"
 }
 
 func (u *User) nscRequired() string {
@@ -46,12 +65,17 @@ func (u *User) nscAdd() string {
 }
 
 func (u *User) nscEdit(indent string) string {
-	return continued(indent, "nsc edit user --name "+shquote.Quoted(u.Name), "--allow-pub "+nscList(u.Publish), "--allow-sub "+nscList(u.Subscribe))
+	return continued(indent, append([]string{"nsc edit user --name " + shquote.Quoted(u.Name)}, u.NSCFlags()...)...)
+}
+
+// NSCFlags returns the flags with which nsc allows the user's subjects, quoted for a shell.
+func (u *User) NSCFlags() []string {
+	return []string{"--allow-pub " + NSCList(names(u.Publish)), "--allow-sub " + NSCList(names(u.Subscribe))}
 }
 
 func (p *Permissions) nscOthers() string {
 	return "# The last two flags repeat settings of the account, which nsc would reset otherwise.\n" +
-		continued("", "nsc edit account", "--deny-pub "+nscList(p.OthersPublish), "--deny-sub "+nscList(p.OthersSubscribe),
+		continued("", "nsc edit account", "--deny-pub "+NSCList(names(p.OthersPublish)), "--deny-sub "+NSCList(names(p.OthersSubscribe)),
 			`--disallow-bearer="$(is_on disallow_bearer)" --wildcard-exports="$(is_on wildcards)"`)
 }
 
@@ -60,14 +84,17 @@ func continued(indent string, lines ...string) string {
 	return indent + strings.Join(lines, " \\\n  "+indent) + "\n"
 }
 
-// nscList returns subjects as one argument of nsc, which reads it as CSV.
-func nscList(subjects []Subject) string {
-	names := make([]string, len(subjects))
+func names(subjects []Subject) []string {
+	list := make([]string, len(subjects))
 	for i, s := range subjects {
-		names[i] = s.Name
+		list[i] = s.Name
 	}
+	return list
+}
 
+// NSCList returns subjects as one argument of nsc, which reads it as CSV.
+func NSCList(subjects []string) string {
 	var line strings.Builder
-	_ = csv.NewWriter(&line).WriteAll([][]string{names}) // a Builder does not fail
+	_ = csv.NewWriter(&line).WriteAll([][]string{subjects}) // a Builder does not fail
 	return shquote.Quoted(strings.TrimSuffix(line.String(), "\n"))
 }

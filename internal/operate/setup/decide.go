@@ -72,9 +72,7 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 		d.tell("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
 			". To search it, run init again with --force --url URL, which overwrites the file.")
 	}
-	if f.NATS.WantsLogin && o.File != Stdout {
-		d.tell("NATS wants a login. tidegate init --nats" + ConfigFlag(o.File) + " prints the users to add to it.")
-	}
+	d.pointToNATSUsers()
 	d.addReplicas()
 	if err := d.addPasswordFile(); err != nil {
 		return nil, err
@@ -82,6 +80,21 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 
 	d.finishReport()
 	return &d.Result, nil
+}
+
+// pointToNATSUsers names the command that prints the users, if NATS has logins. That command needs a file.
+func (d *decision) pointToNATSUsers() {
+	if d.options.File == Stdout {
+		return
+	}
+
+	flag := ConfigFlag(d.options.File)
+	switch {
+	case d.facts.NATS.HasJWT:
+		d.tell("The NATS login is a .creds file. tidegate init --nats --format nsc" + flag + " prints a script that adds the users.")
+	case d.facts.NATS.WantsLogin:
+		d.tell("NATS wants a login. tidegate init --nats" + flag + " prints the users to add to it. If it takes .creds files, add --format nsc.")
+	}
 }
 
 // decision is the working state of Decide.

@@ -312,6 +312,16 @@ func TestAdviceForOneTimeStaysOutOfTheFile(t *testing.T) {
 	}
 }
 
+func TestCredsFileGetsAPointerToTheScriptForNSC(t *testing.T) {
+	result, err := given{func(in *input) { in.NATS.HasJWT = true }}.decide(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if notes := strings.Join(result.Report.Notes, " "); !strings.Contains(notes, "init --nats --format nsc") {
+		t.Errorf("the notes are %q", notes)
+	}
+}
+
 func TestNATSThatWantsALoginGetsAPointerToItsUsers(t *testing.T) {
 	for _, wants := range []bool{true, false} {
 		result, err := given{func(in *input) { in.NATS.WantsLogin = wants }}.decide(t)

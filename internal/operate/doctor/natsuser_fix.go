@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
+)
+
+// The fixes here change a user or its account. For a JWT user they are commands of nsc, because the server's file has neither.
+
+// permit returns the steps that give the user the bridge's permissions.
+func (f *Facts) permit(need *grants.Permissions) []Step {
+	switch {
+	case f.jwt == nil:
+		first, rest, _ := strings.Cut(need.Block(""), "\n")
+		return []Step{step(NATSConf, "%s\n  # Only for the bridge's user, because these let a user publish events.\n%s", first, rest)}
+	case f.jwt.Scope != "":
+		return f.permitScope()
+	}
+	return f.permitJWT(need)
+}
+
+// permitScope prints no command to copy, because the key may also sign an operator or a consumer.
+func (f *Facts) permitScope() []Step {
+	return []Step{
+		step(Do, "the user has the permissions of the scoped signing key %s. If that key signs other users too, give the bridge's user a key of its own, "+
+			"because its permissions let a user publish events", f.jwt.Scope),
+		step(Do, "add the bridge's lists in tidegate init --nats --format nsc to its key, with nsc edit signing-key and then nsc push, or at your provider"),
+	}
+}
+
+// permitJWT needs no push: the permissions are in the user's JWT, which only the .creds file holds.
+func (f *Facts) permitJWT(need *grants.Permissions) []Step {
+	user := "--account " + f.jwt.Account + " --name " + shquote.Word(f.jwt.Name)
+	file := cmp.Or(f.config.NATS.CredsFile, f.jwt.Name+".creds")
+
+	fix := []Step{step(Do, "only if %s is the bridge's user, run these commands, because they let it publish events", f.jwt.Name)}
+	if denied := slices.Concat(inTheWay(f.jwt.DeniedPublish, need.Publish), inTheWay(f.jwt.DeniedSubscribe, need.Subscribe)); len(denied) > 0 {
+		fix = append(fix, step(NATS, "nsc edit user %s --rm %s", user, grants.NSCList(denied))) // on its own, or it would undo what is allowed with it
+	}
+	return append(fix,
+		step(NATS, "nsc edit user %s %s", user, strings.Join(need.NSCFlags(), " ")),
+		step(NATS, "nsc generate creds %s --output-file %s", user, shquote.Word(file)),
+		step(Do, "give that file to each bridge, and restart those that run"))
+}
+
+// inTheWay returns the denied subjects that take away a required permission, or a part of it.
+func inTheWay(denied []string, need []grants.Subject) (list []string) {
+	for _, d := range denied {
+		blocks := func(s grants.Subject) bool {
+			return !s.IsOptional() && (wildcard.Covers(d, s.Name) || wildcard.Covers(s.Name, d))
+		}
+		if slices.ContainsFunc(need, blocks) {
+			list = append(list, d)
+		}
+	}
+	return list
+}
+
+// addUsers returns the steps that set up tidegate's users, and restrict all others.
+func (f *Facts) addUsers() []Step {
+	if f.jwt == nil {
+		return []Step{step(Command, "tidegate init --nats")}
+	}
+	return []Step{
+		step(Command, "tidegate init --nats --format nsc"),
+		step(Do, "run that script, give the bridge its new .creds file, and then run nsc push"),
+	}
+}
+
+// enableJetStream returns the steps that give the user's account JetStream.
+func (f *Facts) enableJetStream() []Step {
+	if f.jwt == nil {
+		return []Step{step(NATSConf, "jetstream: enabled")}
+	}
+	return []Step{
+		step(NATS, "nsc edit account --name %s --js-disk-storage=-1", f.jwt.Account),
+		step(NATS, "nsc push --account %s", f.jwt.Account),
+		step(Do, "if the account has --disallow-bearer or --wildcard-exports=false, repeat that flag in the first command: nsc resets it otherwise"),
+	}
+}
