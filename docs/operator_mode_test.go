@@ -29,9 +29,9 @@ func TestOperatorModeWorksAsDocumented(t *testing.T) {
 	m.configure("", "")
 	m.follow("Set the users up.")
 	m.configure(submatch("(?s)```yaml\n(.*?)```", m.section), "")
-	bridge := m.startBridge()
-	m.follow("Log in.")
+	bridge := m.start("exec tidegate run")
 	m.expectEvent("outbox", "first")
+	m.follow("Log in.")
 
 	bridge.Signal(t, syscall.SIGTERM)
 	bridge.Wait(t, time.Minute)
@@ -39,7 +39,7 @@ func TestOperatorModeWorksAsDocumented(t *testing.T) {
 	m.configure(submatch("(?s)```yaml\n(.*?)```", m.section), `, {table: public.later, kind: event, subject: "later.{aggregate_id}"}`)
 	m.want("tidegate doctor", 3, `nsc edit user`)
 	m.follow("Add permissions.")
-	bridge = m.startBridge()
+	bridge = m.start("exec tidegate run")
 	m.expectEvent("later", "added")
 
 	m.want("cp tidegate.creds old.creds", 0, "")
@@ -70,7 +70,7 @@ func newOperatorMode(t *testing.T) *operatorMode {
 
 // configure writes tidegate.yaml, with a section for NATS and further outboxes.
 func (m *operatorMode) configure(natsSection, outboxes string) {
-	text := "source: {name: app}\npostgres: {url: '" + m.database + "'}\nslot: {name: tidegate, publication: tidegate}\n" +
+	text := "source: {name: app}\npostgres: {url: '" + m.database + "'}\nslot: {name: tidegate, publication: tidegate, snapshot: publish}\n" +
 		"outboxes: [{table: public.outbox, kind: event}" + outboxes + "]\n" + natsSection
 	if err := os.WriteFile(filepath.Join(m.dir, "tidegate.yaml"), []byte(text), 0o600); err != nil {
 		m.t.Fatal(err)
@@ -92,12 +92,6 @@ func (m *operatorMode) follow(bold string) {
 	}
 }
 
-func (m *operatorMode) startBridge() *testkit.Process {
-	bridge := m.start("exec tidegate run")
-	bridge.WaitReady(m.t, time.Minute)
-	return bridge
-}
-
 func (m *operatorMode) login(creds string) nats.Option {
 	return nats.UserCredentials(filepath.Join(m.dir, creds))
 }
@@ -109,10 +103,13 @@ func (m *operatorMode) expectEvent(table, aggregate string) {
 	testkit.Exec(t, m.database, "INSERT INTO "+table+" (aggregate_type, aggregate_id, event_type) VALUES ('order', '"+aggregate+"', 'Placed')")
 
 	js := m.server.JetStream(t, m.login("consumer.creds"))
-	consumer, err := js.CreateOrUpdateConsumer(t.Context(), "OUTBOX", jetstream.ConsumerConfig{Durable: "town", MaxAckPending: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	var consumer jetstream.Consumer
+	testkit.Eventually(t, time.Minute, func() bool {
+		var err error
+		consumer, err = js.CreateOrUpdateConsumer(t.Context(), "OUTBOX", jetstream.ConsumerConfig{Durable: "town", MaxAckPending: 1})
+		return err == nil
+	}, "the bridge has created the stream, and the consumer's user may read it")
+
 	message, err := consumer.Next(jetstream.FetchMaxWait(time.Minute))
 	if err != nil {
 		t.Fatalf("event %s: %v", aggregate, err)

@@ -112,7 +112,7 @@ func TestCommandsWorkOrNameTheirNATSUser(t *testing.T) {
 	t.Run("0fa3493b", func(t *testing.T) {
 		t.Parallel()
 		s := newSecured(t, "0fa3493b", func(*secured) testkit.NATSOption { return serverFile(releasedUsers(t, "0fa3493b.conf")) })
-		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge)
+		s.runAsNamed()
 	})
 	t.Run("0fa3493b in operator mode", func(t *testing.T) {
 		t.Parallel()
@@ -122,7 +122,7 @@ func TestCommandsWorkOrNameTheirNATSUser(t *testing.T) {
 			s.operator = operator
 			return testkit.NATSTrusts(t, operator)
 		})
-		s.runAll(natsuser.Consumer, natsuser.Operator, natsuser.Bridge)
+		s.runAsNamed()
 		s.checkOnlyBridgePublishes()
 	})
 }
@@ -222,6 +222,19 @@ func (s *secured) runAll(users ...string) {
 		}
 	}
 	s.checkOptionalNATS(users)
+}
+
+// runAsNamed runs each use as the user that the manual names. The two that advise permissions also run as those that must not get them.
+func (s *secured) runAsNamed() {
+	for _, use := range natsUses() {
+		users := []string{use.user}
+		if use.line == "run" || use.line == "doctor" {
+			users = []string{natsuser.Consumer, natsuser.Operator, natsuser.Bridge}
+		}
+		for _, user := range users {
+			s.check(use, user)
+		}
+	}
 }
 
 var (

@@ -15,7 +15,7 @@ import (
 const nscStart = `# The users of tidegate, and what all other users must not do. Printed by "tidegate init --nats --format nsc".
 # Run it with sh. It changes the account that "nsc env" shows, which must be the one that has the streams.
 # You can run it again. It adds what is missing, and removes nothing, because another bridge may need the other permissions.
-# Then give each program its new .creds file, which holds its permissions, and run "nsc push".
+# Then give each program its new .creds file, which holds its permissions, and run "nsc push". See "Operator mode" in docs/security.md.
 # A scoped signing key refuses permissions for a single user. Give the lists below to one such key for each user instead.
 (
 set -e
@@ -48,7 +48,7 @@ func (p *Permissions) nscSizeWarning() string {
 		return ""
 	}
 
-	warning := fmt.Sprintf("The bridge's login takes about %d bytes. Set max_control_line to %d on each NATS server: its default is %d.", size, 2*size, defaultLimit)
+	warning := fmt.Sprintf("The login of the bridge takes about %d bytes. Set max_control_line to %d on each NATS server: its default is %d.", size, 2*size, defaultLimit)
 	return "\necho " + shquote.Quoted(warning) + " >&2\n"
 }
 

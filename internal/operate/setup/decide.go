@@ -90,7 +90,7 @@ func (d *decision) pointToNATSUsers() {
 
 	flag := ConfigFlag(d.options.File)
 	switch {
-	case d.facts.NATS.HasJWT:
+	case d.facts.HasCredsFile:
 		d.tell("The NATS login is a .creds file. tidegate init --nats --format nsc" + flag + " prints a script that adds the users.")
 	case d.facts.NATS.WantsLogin:
 		d.tell("NATS wants a login. tidegate init --nats" + flag + " prints the users to add to it. If it takes .creds files, add --format nsc.")

@@ -313,7 +313,7 @@ func TestAdviceForOneTimeStaysOutOfTheFile(t *testing.T) {
 }
 
 func TestCredsFileGetsAPointerToTheScriptForNSC(t *testing.T) {
-	result, err := given{func(in *input) { in.NATS.HasJWT = true }}.decide(t)
+	result, err := given{func(in *input) { in.HasCredsFile = true }}.decide(t)
 	if err != nil {
 		t.Fatal(err)
 	}

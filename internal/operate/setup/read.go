@@ -22,7 +22,9 @@ type Facts struct {
 	// SearchError is why an optional search has failed.
 	SearchError error
 	NATS        NATS
-	Password    PasswordFile
+	// HasCredsFile means that the login to NATS is a .creds file, whether or not NATS takes it.
+	HasCredsFile bool
+	Password     PasswordFile
 }
 
 // PasswordFile describes the file of Options.PasswordFile.
@@ -54,6 +56,7 @@ func Read(ctx context.Context, o Options, flags *pflag.FlagSet) (Facts, error) {
 	if f.Database != nil || o.Keys["nats.url"] != "" {
 		f.NATS = readNATS(ctx, flags)
 	}
+	f.HasCredsFile = os.Getenv("TIDEGATE_NATS_CREDS_FILE") != "" // the key has no flag
 
 	var err error
 	f.Password, err = readPasswordFile(o)

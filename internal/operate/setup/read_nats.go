@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -26,8 +25,6 @@ const natsTimeout = 5 * time.Second
 type NATS struct {
 	// WantsLogin means that NATS has refused the connection for its credentials, or for lack of any. All else is zero then.
 	WantsLogin bool
-	// HasJWT means that the login is a JWT, as in operator mode.
-	HasJWT bool
 
 	// Stream is the name of the stream.
 	Stream string
@@ -56,7 +53,6 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 	}
 	defer conn.Close()
 	n := NATS{Stream: wanted.Name, StandsAlone: conn.StandsAlone() && !conn.BehindLeaf()}
-	n.HasJWT = natsuser.JWTOf(conn.NATS()) != nil
 
 	stream, err := conn.JetStream().Stream(ctx, wanted.Name)
 	if err == nil {
