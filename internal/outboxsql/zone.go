@@ -64,7 +64,7 @@ func ReadServerZone(ctx context.Context, q Querier) (name string, zone *time.Loc
 	}
 
 	// PostgreSQL also accepts a name in any case, and a POSIX zone. Its list of names is slow to read.
-	const query = `SELECT rule, (SELECT min(name) FROM pg_timezone_names WHERE upper(name COLLATE "C") = upper(ltrim(rule, ':') COLLATE "C")),
+	query := `SELECT rule, (SELECT min(name) FROM pg_timezone_names WHERE upper(name COLLATE "C") = upper(ltrim(rule, ':') COLLATE "C")),
 		extract(epoch FROM (now() AT TIME ZONE rule) - (now() AT TIME ZONE 'UTC'))::int FROM ` + serverZoneRule + ` AS server (rule)`
 	var (
 		rule   string
