@@ -80,6 +80,7 @@ SLOW := \
 	./test/repair \
 	./test/consumers \
 	./test/owner \
+	./test/accounts \
 	./test/tenants \
 	./test/deliver \
 	./test/unattended \

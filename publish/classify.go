@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 )
 
 // Class is how the bridge has to react to an error.
@@ -156,25 +158,17 @@ func classifyClient(err error) (Class, string) {
 		return Fatal, ReasonPermission
 	case isAny(err, nats.ErrNoResponders, jetstream.ErrNoStreamResponse):
 		return Transient, ReasonNoResponders
-	case isAny(err, nats.ErrTimeout, context.DeadlineExceeded, errSlowLogin):
+	case isAny(err, nats.ErrTimeout, context.DeadlineExceeded), natsfault.IsSlowLogin(err):
 		return Transient, ReasonTimeout
-	case isAtConnectionLimit(err), isAny(err, nats.ErrConnectionClosed, nats.ErrConnectionReconnecting, nats.ErrDisconnected, nats.ErrReconnectBufExceeded,
+	case natsfault.Of(err) == natsfault.ConnectionLimit:
+		return Transient, ReasonDisconnected
+	case isAny(err, nats.ErrConnectionClosed, nats.ErrConnectionReconnecting, nats.ErrDisconnected, nats.ErrReconnectBufExceeded,
 		nats.ErrNoServers, nats.ErrStaleConnection, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed):
 		return Transient, ReasonDisconnected
 	case errors.As(err, &network):
 		return Transient, ReasonDisconnected
 	}
 	return Fatal, ReasonUnexpected
-}
-
-// The client has no variables for these answers to a login. Its error for an answer is any error with the same text in lower case.
-var (
-	errSlowLogin      = errors.New("nats: authentication timeout")
-	errMaxConnections = errors.New("nats: " + nats.MAX_CONNECTIONS_ERR)
-)
-
-func isAtConnectionLimit(err error) bool {
-	return isAny(err, errMaxConnections, nats.ErrMaxConnectionsExceeded, nats.ErrMaxAccountConnectionsExceeded)
 }
 
 func isAny(err error, targets ...error) bool {

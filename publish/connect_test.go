@@ -75,7 +75,7 @@ func TestEveryWayToAuthenticate(t *testing.T) {
 			c.config.URL, c.wrong.URL = s.URL(), strings.Replace(s.URL(), "nats://", "nats://gate:wrong-secret@", 1)
 			ensure(t, connectWith(t, c.config, Hooks{}), StreamConfig{Name: "S"}, "x")
 			_, err := Connect(testContext(t), c.wrong, quiet(), Hooks{})
-			wantConnectError(t, err, "refused the credentials", Fatal)
+			wantConnectError(t, err, "renew the credentials", Fatal)
 		})
 	}
 }

@@ -2,18 +2,21 @@ package publish
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 )
 
 func (c *Conn) onDisconnect(h Hooks) nats.ConnErrHandler {
 	return func(_ *nats.Conn, err error) {
+		fault := natsfault.Of(err)
+		c.outage.begin(fault)
 		if !c.isClosed() {
-			c.log.Warn("nats connection lost", "error", err)
+			c.log.Warn("nats connection lost", "error", err, "cause", fault.Title(), "hint", fault.Step())
 		}
 		c.setDown()
 		if h.Disconnected != nil {
@@ -32,10 +35,6 @@ func (c *Conn) onReconnect(h Hooks) nats.ConnHandler {
 	}
 }
 
-// bridgeIsRefused names the user to log in as, because more permissions for an operator or a consumer could let it publish events.
-const bridgeIsRefused = "log in to NATS as the bridge's user (tidegate in tidegate init --nats). If that user lacks the permission, " +
-	"grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs"
-
 // onError handles the errors that the client reports asynchronously. Only a missing permission reaches Hooks.Refused, and not one for an
 // optional request.
 func (c *Conn) onError(h Hooks) nats.ErrHandler {
@@ -49,7 +48,7 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		}
 		c.log.Warn("nats reported an error", "error", err)
 		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
-			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: bridgeIsRefused})
+			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})
 		}
 	}
 }
@@ -118,38 +117,6 @@ func (c *Conn) onClosed(h Hooks) nats.ConnHandler {
 		if err == nil {
 			err = nats.ErrConnectionClosed
 		}
-		h.Refused(&RefusedError{Doing: "reconnect to NATS", Err: err, Fix: connectHint(err)})
+		h.Refused(&RefusedError{Doing: "reconnect to NATS", Err: err, Fix: Explain(err)})
 	}
-}
-
-// connectHint returns what an operator can do about a failed connection, "" if nothing is known to help.
-func connectHint(err error) string {
-	var (
-		unknownCA *tls.CertificateVerificationError
-		hostname  x509.HostnameError
-		record    tls.RecordHeaderError
-		peer      *net.OpError
-	)
-	switch {
-	case errors.As(err, &peer) && peer.Op == "remote error":
-		return "the server rejected the TLS handshake; set nats.tls.cert and nats.tls.key to a certificate signed by the server's CA"
-	case isAny(err, nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired):
-		return "the server refused the credentials; check nats.user, nats.token, nats.nkey_file or nats.creds_file"
-	case errors.Is(err, nats.ErrSecureConnWanted), errors.Is(err, nats.ErrSecureConnRequired):
-		return "one side wants TLS and the other does not; set nats.tls.ca, or use a tls:// URL"
-	case errors.As(err, &hostname):
-		return "the server's certificate is for another name; use that name in nats.url"
-	case errors.As(err, &unknownCA):
-		return "the server's certificate is not trusted; set nats.tls.ca to the CA that signed it"
-	case errors.As(err, &record):
-		return "the server does not speak TLS from the first byte; unset nats.tls.first, or set handshake_first on the server"
-	case isAtConnectionLimit(err):
-		return "close other connections, or raise max_connections of the server or the account"
-	case isAny(err, nats.ErrNoServers, nats.ErrTimeout):
-		return "check that the server is running and that nats.url is correct"
-	}
-	if class, _ := classifyClient(err); class == Transient {
-		return "check that the server is running and that nats.url is correct"
-	}
-	return ""
 }

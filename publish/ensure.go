@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
@@ -259,11 +260,11 @@ func streamError(name string, err error) error {
 	case code == codeNoPeers:
 		e.Reason = "the cluster has too few servers for its replicas: " + api.Description
 		e.Fix = "start the missing servers, or lower streams[].replicas"
-	case code == codeUnavailable, isAny(err, context.DeadlineExceeded, nats.ErrTimeout):
+	case natsfault.Of(err) == natsfault.NoHub, code == codeUnavailable, isAny(err, context.DeadlineExceeded, nats.ErrTimeout):
 		e.Reason = "JetStream does not answer"
-		e.Fix = "start a majority of the cluster's servers"
+		e.Fix = natsfault.Of(err).Step()
 	case isAny(err, jetstream.ErrJetStreamNotEnabled, jetstream.ErrJetStreamNotEnabledForAccount, nats.ErrNoResponders):
-		e.Fix = enableJetStream
+		e.Fix = natsfault.EnableJetStream
 	}
 	return e
 }

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -26,13 +25,11 @@ func Explain(err error) string {
 		return ""
 	case errors.As(err, &h) && h.Hint() != "":
 		return h.Hint()
-	case isAny(err, jetstream.ErrJetStreamNotEnabled, jetstream.ErrJetStreamNotEnabledForAccount):
-		return enableJetStream
+	case natsfault.Of(err) == natsfault.Subject: // the step depends on the user, and a *RefusedError has it
+		return ""
 	}
-	return connectHint(err)
+	return natsfault.Of(err).Step()
 }
-
-const enableJetStream = "enable JetStream: start nats-server with -js. If it has accounts, also set jetstream: enabled for this one"
 
 // LimitError means that a message can never be stored: it exceeds a limit, or its subject is invalid.
 type LimitError struct {

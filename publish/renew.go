@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 )
 
 // renewOptions make each reconnect use the current credentials. The client itself reads certificates and a credentials file again.
@@ -18,12 +20,11 @@ func (c *Conn) renewOptions(cfg Config, h Hooks) []nats.Option {
 	urls := cfg.URL
 	opts := []nats.Option{
 		nats.IgnoreAuthErrorAbort(),
+		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { c.outage.note(cfg.TLS.blame(err)) }),
 		// The client calls this without its lock, in the goroutine that then logs in.
 		nats.CustomReconnectDelay(func(attempts int) time.Duration {
 			if nc := c.dialed.Load(); nc != nil && !c.isClosed() { // Close begins by breaking the connection
-				if err := nc.LastError(); err != nil && h.Disconnected != nil {
-					h.Disconnected(fmt.Errorf("reconnect: %w", err))
-				}
+				c.reportRound(cfg.TLS.blame(nc.LastError()), h)
 				urls = c.renewServers(nc, urls, cfg.Current().URL)
 				renewNKey(nc, cfg.NKeyFile)
 			}
@@ -37,6 +38,20 @@ func (c *Conn) renewOptions(cfg Config, h Hooks) []nats.Option {
 		opts = append(opts, nats.Token(""), nats.TokenHandler(func() string { return cfg.Current().Token }))
 	}
 	return opts
+}
+
+// reportRound reports a round through all servers that has failed. last is the error of its last attempt, and nil if that has reached no
+// server. Such a round is reported only if its fault is new.
+func (c *Conn) reportRound(last error, h Hooks) {
+	c.outage.note(last)
+	changed, err := c.outage.endRound()
+	if changed {
+		fault := natsfault.Of(err)
+		c.log.Warn("cannot reconnect to nats", "error", err, "cause", fault.Title(), "hint", fault.Step())
+	}
+	if (changed || last != nil) && h.Disconnected != nil {
+		h.Disconnected(fmt.Errorf("reconnect: %w", err))
+	}
 }
 
 // renewServers replaces URLs that have changed, and returns those in use.

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
+	"github.com/tidegate-cdc/tidegate/internal/process/certfault"
 )
 
 // hinted is an error that carries its fix.
@@ -48,8 +49,8 @@ func hintTLS(err error) string {
 	if strings.Contains(err.Error(), pgsession.DeclinedTLS) {
 		return "the server has no TLS: set ssl = on there, or sslmode=disable in postgres.url if you trust the network"
 	}
-	if strings.Contains(err.Error(), "remote error") {
-		return "the server rejected the TLS handshake: set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"
+	if fault := certfault.Of(err); fault != "" {
+		return certfault.Postgres().Step(fault)
 	}
 	return "set sslrootcert in postgres.url to the CA that signed the server's certificate, and use the host name in that certificate (sslmode=verify-full)"
 }

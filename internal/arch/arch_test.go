@@ -147,11 +147,13 @@ var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
+		"internal/process/certfault",
 		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
+		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser",
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},
 	"outbox": {"internal/pg/pgquote"},
@@ -166,7 +168,8 @@ var private = map[string][]string{
 	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 
-	"internal/process/natspull": {"internal/process/natsreply", "internal/retry"},
+	"internal/process/natspull":  {"internal/process/natsreply", "internal/retry"},
+	"internal/process/natsfault": {"internal/process/certfault", "internal/process/natsuser"},
 }
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.

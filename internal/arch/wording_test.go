@@ -26,7 +26,7 @@ var readsText = map[string][]string{
 	"a library's error that has no type": {
 		"internal/config/address.go", "internal/config/yaml.go", "internal/operate/doctor/doctor.go oneLine",
 		"internal/process/login", "internal/text/screen/cause.go", "outbox/check.go notJSON", "publish/classify.go classifyClient",
-		"publish/connevents.go connectHint", "slot/classify.go tlsTrouble", "slot/hints.go",
+		"internal/process/certfault/certfault.go Of", "slot/classify.go tlsTrouble", "slot/hints.go",
 	},
 	"the syntax of SQL or JSON": {
 		"internal/operate/detect/predicate.go", "internal/operate/detect/zone.go", "internal/operate/doctor/escape.go",

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
@@ -130,16 +131,18 @@ func TestWhenATroubleIsCritical(t *testing.T) {
 			"a lesser consumer problem":   consumer(""),
 		},
 		"critical@0": {
-			"NATS":                     func(f *Facts) { f.NATSErr = failure },
-			"PostgreSQL":               func(f *Facts) { f.PostgresErr = failure },
-			"a lock":                   func(f *Facts) { f.PostgresErr = &pgconn.PgError{Code: pgerr.LockNotAvailable} },
-			"a monitor on a standby":   func(f *Facts) { f.Server = &slotmonitor.Server{Standby: true} },
-			"a gap":                    func(f *Facts) { f.Bridge.Degraded = named(health.ProblemGap) },
-			"a restore":                func(f *Facts) { f.Bridge.Degraded = named(health.ProblemRollback) },
-			"undecodable WAL":          func(f *Facts) { f.Undecodable = "it is damaged" },
-			"an unreadable stream":     func(f *Facts) { f.StreamErrs = []error{failure} },
-			"a bridge without NATS":    func(f *Facts) { f.Bridge.NATSDown = "EOF" },
-			"no JetStream":             func(f *Facts) { f.Bridge.Problems, f.NoJetStream = named(health.ProblemPublish), failure },
+			"NATS":                   func(f *Facts) { f.NATSErr = failure },
+			"PostgreSQL":             func(f *Facts) { f.PostgresErr = failure },
+			"a lock":                 func(f *Facts) { f.PostgresErr = &pgconn.PgError{Code: pgerr.LockNotAvailable} },
+			"a monitor on a standby": func(f *Facts) { f.Server = &slotmonitor.Server{Standby: true} },
+			"a gap":                  func(f *Facts) { f.Bridge.Degraded = named(health.ProblemGap) },
+			"a restore":              func(f *Facts) { f.Bridge.Degraded = named(health.ProblemRollback) },
+			"undecodable WAL":        func(f *Facts) { f.Undecodable = "it is damaged" },
+			"an unreadable stream":   func(f *Facts) { f.StreamErrs = []error{failure} },
+			"a bridge without NATS":  func(f *Facts) { f.Bridge.NATSDown = "EOF" },
+			"no JetStream": func(f *Facts) {
+				f.Bridge.Problems, f.JetStreamFault = named(health.ProblemPublish), natsfault.NoJetStream
+			},
 			"nothing is stored":        func(f *Facts) { f.Bridge.Problems = named(health.ProblemPublish) },
 			"an unknown problem":       func(f *Facts) { f.Bridge.Problems = named("new") },
 			"a stuck active bridge":    func(f *Facts) { f.Bridge.Degraded = named(health.ProblemActive) },

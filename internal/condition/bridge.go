@@ -1,10 +1,12 @@
 package condition
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -13,13 +15,13 @@ import (
 func (f *Facts) bridge() (all []Finding) {
 	b := f.Bridge
 	if b == nil {
-		return []Finding{f.noBridge()}
+		return f.withoutBridge()
 	}
 
 	for _, err := range f.StreamErrs {
-		unreadable := finding(StreamUnreadable, slotmonitor.Critical, "a stream cannot be read", err.Error(), runDoctor)
-		unreadable.Hint = publish.Explain(err)
-		all = append(all, unreadable)
+		if fault := natsfault.Of(err); fault == "" || fault != f.natsFault() { // otherwise a problem of the bridge says it
+			all = append(all, ownNATSFailure(StreamUnreadable, slotmonitor.Critical, "a stream cannot be read", err))
+		}
 	}
 
 	for _, p := range b.Problems {
@@ -75,10 +77,14 @@ func (f *Facts) readiness() []Finding {
 	case b.NATSDown != "":
 		down := finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, "")
 		down.Hint = restartNATS
-		return []Finding{down}
+		return []Finding{f.withNATSFault(down)}
 	case f.ParkedUnknown != "":
 		unknown := finding(Restriction, slotmonitor.Warn, "it is not known whether rows are parked or missing", f.ParkedUnknown, "")
 		unknown.Hint = askActive
+		if fault := natsfault.Of(f.StoredErr); fault.IsNamed() {
+			unknown.Title += ", because " + fault.Title()
+			unknown.Hint = cmp.Or(publish.Explain(f.StoredErr), askActive)
+		}
 		return []Finding{unknown}
 	}
 	return nil
@@ -101,8 +107,8 @@ func (f *Facts) explained(p health.Problem) Finding {
 	switch fault := postgresFault(f.Bridge, p); {
 	case fault != "":
 		return withPostgresFault(found, fault)
-	case f.NoJetStream != nil && NeedsJetStream(f.Bridge, p):
-		return f.withoutJetStream(found)
+	case f.natsFault() != "" && (p.What == health.ProblemNATS || NeedsJetStream(f.Bridge, p)):
+		return f.withNATSFault(found)
 	case f.Bridge.NATSDown != "" && isFailedWrite(p): // a server with a full disk stays connected
 		found.Kind, found.Hint = NotStored, restartNATS
 	}

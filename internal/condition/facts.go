@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
@@ -38,8 +39,10 @@ type Facts struct {
 	// NoCheckpoint and HasCheckpoint are read only if no active bridge answers. Neither is set if NATS cannot be read.
 	NoCheckpoint, HasCheckpoint bool
 
-	// NoJetStream is the answer of NATS if JetStream is switched off. It is read only if the bridge has a problem.
-	NoJetStream error
+	// JetStreamFault is what this process has found. It asks only if the bridge has a problem, and names no fault itself.
+	JetStreamFault natsfault.Fault
+	// StoredErr is why this process could not read from NATS what no bridge has reported.
+	StoredErr error
 
 	// Only the console reads NATS for its own sake.
 	NATSErr    error

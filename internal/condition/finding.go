@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -37,6 +38,8 @@ type Finding struct {
 	// forecast means that what makes it grave may be only a burst of WAL.
 	forecast bool
 	full     bool // NATS has no room. Several problems can say so.
+	// natsFault is set if the title names it. Several problems can have the same.
+	natsFault natsfault.Fault
 	// namesServer means that the finding says what is wrong with a server. That may explain a missing slot, or a backlog.
 	namesServer bool
 }

@@ -41,6 +41,8 @@ var plainCauses = map[slotmonitor.Kind]string{
 func (f *Facts) holderOf(r *slotmonitor.Report) string {
 	c, known := firstCause(r)
 	switch {
+	case known && c.Kind == slotmonitor.CauseNATSDown && f.natsFault() != "":
+		return "Cause: " + f.natsFault().Title()
 	case known:
 		return "Cause: " + cmp.Or(plainCauses[c.Kind], c.Text)
 	case !r.Active:

@@ -60,8 +60,8 @@ func Shown(f *Facts) []Finding {
 // saysTheSame reports whether two findings name the same fault of NATS.
 func saysTheSame(a, b Finding) bool {
 	bothFull := a.full && b.full
-	bothNoJetStream := a.Kind == NoJetStream && b.Kind == NoJetStream
-	return bothFull || bothNoJetStream
+	sameFault := a.natsFault != "" && a.natsFault == b.natsFault && a.Kind == b.Kind
+	return bothFull || sameFault
 }
 
 // urgency ranks a finding by its level. Within a level, one that explains others ranks higher.

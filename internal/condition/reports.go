@@ -2,11 +2,8 @@ package condition
 
 import (
 	"cmp"
-	"errors"
 	"strings"
 	"time"
-
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -163,31 +160,5 @@ func withPostgresFault(found Finding, fault string) Finding {
 	case errorpolicy.PostgresUnavailable:
 		found.Hint = "check that PostgreSQL is running, and that the bridge can reach it. The bridge then goes on by itself"
 	}
-	return found
-}
-
-// NeedsJetStream reports whether a problem of a bridge may come from the lack of JetStream.
-func NeedsJetStream(b *slotmonitor.Bridge, p health.Problem) bool {
-	if p.What == health.ProblemSession {
-		return b.PostgresFault == ""
-	}
-	return p.What == health.ProblemPublish || p.What == health.ProblemCheckpoint || p.What == health.ProblemSetup
-}
-
-// withoutJetStream returns the finding for a problem that comes from the lack of JetStream.
-func (f *Facts) withoutJetStream(found Finding) Finding {
-	found.Kind = NoJetStream
-	found.Command = ""
-	found.namesServer = true
-
-	if errors.Is(f.NoJetStream, jetstream.ErrJetStreamNotEnabledForAccount) {
-		found.Title = "The bridge cannot publish, because JetStream is switched off for its NATS account"
-		found.Hint = "enable JetStream for the account, with jetstream: enabled in the configuration of nats-server, or with limits in its JWT"
-		return found
-	}
-
-	found.Title = "The bridge cannot publish, because JetStream is switched off on the NATS server"
-	found.Hint = publish.Explain(f.NoJetStream) + ". If the server has switched it off by itself, its log says why. " +
-		"If a hub or other servers of a cluster provide JetStream, check that they run"
 	return found
 }

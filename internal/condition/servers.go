@@ -8,8 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -33,9 +33,7 @@ func (f *Facts) stored() (all []Finding) {
 // servers judges whether this process can read NATS and PostgreSQL. A bridge that answers reports whether it is affected too.
 func (f *Facts) servers() (all []Finding) {
 	if f.NATSErr != nil {
-		down := finding(NATSDown, slotmonitor.Critical, "NATS cannot be reached", f.NATSErr.Error(), runDoctor)
-		down.Hint = publish.Explain(f.NATSErr)
-		all = append(all, down)
+		all = append(all, ownNATSFailure(NATSDown, slotmonitor.Critical, natsfault.NoAnswer.Title(), f.NATSErr))
 	}
 
 	for _, lock := range f.Locks {

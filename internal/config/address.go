@@ -114,17 +114,10 @@ func isMeantAsURL(conn string, parts []part) bool {
 
 // checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it. It refuses a pipe too, because pgx
 // reads these files many times, and would wait for a writer.
-// Other faults, such as a missing file, are left to pgx. The last setting in conn overrides the PG* variable.
+// Other faults, such as a missing file, are left to pgx.
 func checkTLSFiles(conn string) error {
-	parts, _ := splitAddress(conn)
 	for _, name := range []string{"sslrootcert", "sslcert", "sslkey"} {
-		file := os.Getenv("PG" + strings.ToUpper(name))
-		for _, p := range parts {
-			if p.name == name {
-				file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
-			}
-		}
-
+		file := TLSFile(conn, name)
 		if isPipe(file) {
 			return fmt.Errorf("cannot be used: the file of %s is a pipe, and each connection must read it again", name)
 		}
@@ -133,6 +126,18 @@ func checkTLSFiles(conn string) error {
 		}
 	}
 	return nil
+}
+
+// TLSFile returns the file that a setting such as sslcert names, or "". The last setting in conn overrides the PG* variable.
+func TLSFile(conn, name string) string {
+	file := os.Getenv("PG" + strings.ToUpper(name))
+	parts, _ := splitAddress(conn)
+	for _, p := range parts {
+		if p.name == name {
+			file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
+		}
+	}
+	return file
 }
 
 // checkTLS refuses a connection to another machine that is tried both with and without TLS. An attacker in between could refuse

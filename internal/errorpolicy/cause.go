@@ -10,6 +10,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// CauseNATSPermission is the Cause of a subject or a login that NATS refuses.
+const CauseNATSPermission = "nats_permission"
+
 // Cause returns the name of an error's cause, as the label of tidegate_problem_cause. It returns "" if the cause has no name.
 func Cause(err error) string {
 	side, reason := Reason(err)
@@ -17,7 +20,7 @@ func Cause(err error) string {
 	case isFull(err):
 		return publish.ReasonStreamFull
 	case errors.Is(err, nats.ErrPermissionViolation), reason == publish.ReasonPermission:
-		return "nats_permission"
+		return CauseNATSPermission
 	case isDenied(err):
 		return "postgres_permission"
 	case pgsession.IsStandby(err):

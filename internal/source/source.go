@@ -314,6 +314,14 @@ func (s *Source) connect(ctx context.Context, c publish.Config, h publish.Hooks)
 	return r.conn, r.err
 }
 
+// ProbedStreams returns the streams that show whether JetStream works for the source. The bridge and operators may ask for each.
+func (s *Source) ProbedStreams() (names []string) {
+	for _, stream := range s.Config.Streams {
+		names = append(names, stream.Name)
+	}
+	return append(names, publish.ParkedStream)
+}
+
 // StreamConfig converts the configuration of a stream for package publish.
 func StreamConfig(s config.Stream) publish.StreamConfig {
 	return publish.StreamConfig{

@@ -22,15 +22,18 @@ type Certs struct {
 	CA, ServerCert, ServerKey, ClientCert, ClientKey []byte
 
 	CAFile, ServerCertFile, ServerKeyFile, ClientCertFile, ClientKeyFile string
+
+	authority  *authority
+	commonName string
 }
 
 // NewCerts creates certificates that are valid for the duration of a test. commonName is the client's name.
 func NewCerts(t testing.TB, commonName string) *Certs {
 	t.Helper()
 	a := newAuthority(t)
-	c := &Certs{CA: encode("CERTIFICATE", a.cert.Raw)}
-	c.ServerCert, c.ServerKey = a.issue(t, "localhost", x509.ExtKeyUsageServerAuth)
-	c.ClientCert, c.ClientKey = a.issue(t, commonName, x509.ExtKeyUsageClientAuth)
+	c := &Certs{CA: encode("CERTIFICATE", a.cert.Raw), authority: a, commonName: commonName}
+	c.ServerCert, c.ServerKey = a.issue(t, certificate("localhost"), x509.ExtKeyUsageServerAuth)
+	c.ClientCert, c.ClientKey = a.issue(t, certificate(commonName), x509.ExtKeyUsageClientAuth)
 	dir := t.TempDir()
 	for _, file := range []struct {
 		path *string
@@ -49,6 +52,22 @@ func NewCerts(t testing.TB, commonName string) *Certs {
 		}
 	}
 	return c
+}
+
+// ReissueServer replaces the server's certificate and key, also in their files. from and until count from now.
+func (c *Certs) ReissueServer(t testing.TB, from, until time.Duration) {
+	t.Helper()
+	c.ServerCert, c.ServerKey = c.authority.issue(t, validFor("localhost", from, until), x509.ExtKeyUsageServerAuth)
+	writeFile(t, c.ServerCertFile, string(c.ServerCert))
+	writeFile(t, c.ServerKeyFile, string(c.ServerKey))
+}
+
+// ReissueClient is ReissueServer for the client.
+func (c *Certs) ReissueClient(t testing.TB, from, until time.Duration) {
+	t.Helper()
+	c.ClientCert, c.ClientKey = c.authority.issue(t, validFor(c.commonName, from, until), x509.ExtKeyUsageClientAuth)
+	writeFile(t, c.ClientCertFile, string(c.ClientCert))
+	writeFile(t, c.ClientKeyFile, string(c.ClientKey))
 }
 
 type authority struct {
@@ -73,10 +92,9 @@ func newAuthority(t testing.TB) *authority {
 }
 
 // issue returns a new certificate and its key.
-func (a *authority) issue(t testing.TB, name string, usage x509.ExtKeyUsage) (cert, key []byte) {
+func (a *authority) issue(t testing.TB, template *x509.Certificate, usage x509.ExtKeyUsage) (cert, key []byte) {
 	t.Helper()
 	private := newKey(t)
-	template := certificate(name)
 	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{usage}
 	template.DNSNames, template.IPAddresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1)}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, private.Public(), a.key)
@@ -90,13 +108,15 @@ func (a *authority) issue(t testing.TB, name string, usage x509.ExtKeyUsage) (ce
 	return encode("CERTIFICATE", der), encode("PRIVATE KEY", pkcs8)
 }
 
-func certificate(name string) *x509.Certificate {
+func certificate(name string) *x509.Certificate { return validFor(name, -time.Hour, 24*time.Hour) }
+
+func validFor(name string, from, until time.Duration) *x509.Certificate {
 	now := time.Now()
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()),
 		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    now.Add(-time.Hour),
-		NotAfter:     now.Add(24 * time.Hour),
+		NotBefore:    now.Add(from),
+		NotAfter:     now.Add(until),
 	}
 }
 

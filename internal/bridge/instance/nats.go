@@ -46,6 +46,7 @@ func (r *Resources) DialNATS(ctx context.Context) error {
 	}
 
 	r.Conn = conn
+	r.dialed.Store(conn)
 	r.retireConn = retire
 	r.Link.Back()
 	return nil

@@ -33,6 +33,10 @@ type Resources struct {
 
 	// Conn is nil before DialNATS, and after CloseRefused has closed it.
 	Conn *publish.Conn
+	// dialed is the latest Conn, for other goroutines. It may be closed.
+	dialed atomic.Pointer[publish.Conn]
+	// jetStreamFault holds a natsfault.Fault.
+	jetStreamFault atomic.Value
 	// retireConn keeps Conn from updating Link any longer.
 	retireConn  func()
 	Checkpoints *publish.Checkpoints

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 )
 
 // Link is the state of the NATS connection. Callbacks of the client update it, and the loop reads it. Disconnections are counted,
@@ -18,6 +20,7 @@ type Link struct {
 	lost  bool
 	drops uint64
 	why   string
+	fault natsfault.Fault
 	fatal error
 	// asking ends the request that Ask is making. It is nil if there is none.
 	asking context.CancelCauseFunc
@@ -37,7 +40,7 @@ func (l *Link) Lost(err error) {
 	l.change(func() {
 		l.up = false
 		l.lost = true
-		l.why = why
+		l.why, l.fault = why, natsfault.Of(err)
 		l.drops++
 	})
 }
@@ -50,7 +53,7 @@ func (l *Link) Unreached(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.up {
-		l.why = err.Error()
+		l.why, l.fault = err.Error(), natsfault.Of(err)
 	}
 }
 
@@ -71,7 +74,7 @@ func (l *Link) Closed(why error) {
 	l.change(func() {
 		l.up = false
 		l.lost = false
-		l.why = why.Error()
+		l.why, l.fault = why.Error(), natsfault.Of(why)
 		l.drops++
 		l.fatal = nil
 	})
@@ -109,6 +112,8 @@ type LinkState struct {
 	Drops uint64
 	// Why is the reason why the connection was last down.
 	Why string
+	// Fault names that reason.
+	Fault natsfault.Fault
 	// Fatal is set if the connection cannot be used any more.
 	Fatal error
 }
@@ -116,5 +121,5 @@ type LinkState struct {
 func (l *Link) State() LinkState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return LinkState{l.up, l.lost, l.drops, l.why, l.fatal}
+	return LinkState{l.up, l.lost, l.drops, l.why, l.fault, l.fatal}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -27,6 +28,8 @@ type Relay struct {
 
 	// postgresFault holds the errorpolicy.PostgresFault of the last session.
 	postgresFault atomic.Value
+	// natsFault holds the natsfault.Of the last session.
+	natsFault atomic.Value
 }
 
 // New returns the relay for a configuration that config.Load has validated. Nothing is connected yet.
@@ -62,6 +65,12 @@ func (r *Relay) SetReplay(o *oldrows.ReplayOptions) {
 
 // MayReplaceSlot reports whether the relay replaces a lost slot.
 func (r *Relay) MayReplaceSlot() bool { return r.withSlot.MayReplaceSlot() }
+
+// NATSFault returns the fault that the error of the last session shows, if that came from NATS. It is safe for concurrent use.
+func (r *Relay) NATSFault() natsfault.Fault {
+	fault, _ := r.natsFault.Load().(natsfault.Fault)
+	return fault
+}
 
 // PostgresFault returns the errorpolicy.PostgresFault of the last session. It is safe for concurrent use.
 func (r *Relay) PostgresFault() string {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -68,6 +69,7 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
 		slotJustLost := source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
 		retryable := r.withSlot.AwaitsPromotion(err) || slotJustLost
+		r.natsFault.Store(natsfault.Of(err))
 		if fatal := policy.Fatal(err); fatal != nil && !retryable {
 			return fatal
 		}
@@ -119,10 +121,26 @@ func (r *Relay) reportRetry(err error, delay time.Duration) {
 		res.Health.Disprove()
 	}
 	log := res.Log
-	if hint := errorpolicy.WaitingHint(err); hint != "" {
+	if hint := r.waitingHint(err); hint != "" {
 		log = log.With("hint", hint)
 	}
 	log.Warn("session failed; retrying", "error", err, "retry_in", delay.Round(time.Millisecond).String())
+}
+
+// waitingHint is errorpolicy.WaitingHint. If NATS has only left a request unanswered, the link or a probe may know why.
+func (r *Relay) waitingHint(err error) string {
+	fault := r.Resources.JetStreamFault()
+	if link := r.Resources.Link.State(); !link.Up {
+		fault = link.Fault
+	}
+
+	side, _ := errorpolicy.Reason(err)
+	own := natsfault.Of(err)
+	isSilence := own == natsfault.NoAnswer || own == natsfault.Unanswered
+	if side == errorpolicy.SideNATS && isSilence && fault != "" {
+		return fault.Step()
+	}
+	return errorpolicy.WaitingHint(err)
 }
 
 const (

@@ -118,6 +118,7 @@ func (s *Service) Publish(ctx context.Context) error {
 	} else {
 		watching.Go(func() { s.watchSlot(ctx) })
 	}
+	watching.Go(func() { s.watchJetStream(ctx) })
 	if s.source.VerifiesNewRows() {
 		watching.Go(func() { s.verifyNewRows(ctx) })
 	}

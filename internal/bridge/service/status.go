@@ -80,6 +80,7 @@ func (s *Service) bridgeStatus() slotmonitor.Bridge {
 	if l := s.link.State(); !l.Up {
 		g.NATSDown = l.Why
 	}
+	g.NATSFault = s.natsFault(r.Problems)
 	if s.health.Reported(health.ProblemSession) {
 		g.PostgresFault = s.Relay.PostgresFault()
 	}

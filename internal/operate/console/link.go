@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -58,7 +59,7 @@ func (l *link) answering(ctx context.Context) (*publish.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	if err := conn.JetStream().Conn().FlushWithContext(ctx); err != nil {
-		return nil, fmt.Errorf("NATS does not answer: %w", err)
+		return nil, natsfault.Mark(fmt.Errorf("NATS does not answer: %w", err), natsfault.NoAnswer)
 	}
 	return conn, nil
 }

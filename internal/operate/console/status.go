@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -171,14 +172,14 @@ func (s *Server) readNATS(ctx context.Context, f *condition.Facts) natsJSON {
 	out.Up, out.Text = true, "nats-server "+conn.ServerVersion()
 	for _, c := range s.config.Streams {
 		st := streamJSON{Name: c.Name}
-		state, err := streamState(ctx, conn, c.Name)
+		info, err := natsfault.ReadStream(ctx, conn.JetStream(), c.Name)
 		switch {
 		case errors.Is(err, jetstream.ErrStreamNotFound):
 			f.StreamErrs = append(f.StreamErrs, &publish.LostError{Stream: c.Name, Reason: "the stream does not exist"})
 		case err != nil:
 			f.StreamErrs = append(f.StreamErrs, fmt.Errorf("read stream %s: %w", c.Name, err))
 		default:
-			st.Messages, st.Bytes = &state.Msgs, &state.Bytes
+			st.Messages, st.Bytes = &info.State.Msgs, &info.State.Bytes
 		}
 		out.Streams = append(out.Streams, st)
 	}

@@ -11,7 +11,7 @@ func checks() []check {
 
 func connectionCheck() check {
 	return check{
-		"postgres-connection", "whether the bridge can connect: role, password, TLS, `pg_hba.conf`, database", "the bridge needs SQL access, and so do most other checks", nil, checkConnection,
+		"postgres-connection", "whether the bridge can connect: role, password, TLS, `pg_hba.conf`, database; and whether a certificate expires within two weeks", "the bridge needs SQL access, and so do most other checks", nil, checkConnection,
 	}
 }
 
@@ -278,7 +278,7 @@ func natsChecks() []check {
 	nats, sql, server := natsConnected(), connected(), inspected()
 	return []check{
 		{
-			"nats-connection", "whether the bridge can connect: address, TLS, credentials; and whether the server [cuts subjects with `@`](messages.md#older-servers-and-the-at-sign)", "nothing can be published without it", nil, checkNATS,
+			"nats-connection", "whether the bridge can connect: address, TLS, credentials; whether a certificate expires within two weeks; and whether the server [cuts subjects with `@`](messages.md#older-servers-and-the-at-sign)", "nothing can be published without it", nil, checkNATS,
 		},
 		{
 			"nats-login", "whether the server requires a login, and whether the bridge's password is sent encrypted",
@@ -287,7 +287,7 @@ func natsChecks() []check {
 			checkLogin,
 		},
 		{
-			"nats-jetstream", "whether the account has JetStream", "messages are stored there",
+			"nats-jetstream", "whether the account has JetStream, and whether that answers: a leaf node needs its link to the hub, and a cluster its quorum", "messages are stored there",
 			[]need{nats},
 			checkJetStream,
 		},

@@ -32,7 +32,8 @@ func checkConnection(_ context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the settings and tables", f.sqlLate))
 	}
 	c := f.sql.Config()
-	return one(ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User))
+	reached := ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User)
+	return append(one(reached), f.postgresCertificates()...)
 }
 
 // checkReplication reports the outcome of readReplication.

@@ -72,7 +72,7 @@ func (f *Facts) reservedStorage(server monitored) []Finding {
 	}
 
 	level := Fail
-	if !f.nats.StandsAlone() { // another server may have room
+	if !f.natsIsStandalone() { // another server may have room
 		level = Warn
 	}
 	seen := fmt.Sprintf("the server has no room for the new streams and buckets: the max_bytes of others have reserved %s of %s",

@@ -50,7 +50,8 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		have := s.info.Config.Replicas
 		want := f.config.Streams[f.streamAt(s.name)].Replicas
-		if want > 1 && f.natsIsStandalone() {
+		isReplicated := s.review.Exists && have > 1
+		if want > 1 && !isReplicated && f.natsIsStandalone() {
 			return f.noCluster(s, want)
 		}
 		if have < want {
@@ -68,7 +69,7 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	})
 }
 
-// natsIsStandalone reports whether the connected server is neither in a cluster nor a leaf node.
+// natsIsStandalone reports whether the connected server runs JetStream for the streams, and is in no cluster.
 func (f *Facts) natsIsStandalone() bool { return f.nats.StandsAlone() && !f.nats.BehindLeaf() }
 
 // noCluster returns the finding for a stream that is configured with several replicas on a single server.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -18,6 +20,9 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 		seen := oneLine(f.natsErr)
 		if errors.As(f.natsErr, &connect) {
 			seen = connect.Servers + ": " + oneLine(connect.Err)
+		}
+		if fault := natsfault.Of(f.natsErr); fault.IsNamed() {
+			seen = fault.Title() + ": " + seen
 		}
 		return one(found(Fail, seen, step(Do, "%s", publish.Explain(f.natsErr))))
 	}
@@ -30,24 +35,42 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 	if f.nats.NATS().TLSRequired() {
 		seen += ", TLS"
 	}
-	return append(one(ok("%s", seen)), f.atSign()...)
+	return slices.Concat(one(ok("%s", seen)), f.atSign(), f.natsCertificates())
 }
 
-// checkJetStream detects a server without JetStream by the errors of the earlier requests for streams. The first conclusive one decides. It makes
-// no request, so withJetStream can call it for every check. With a connection, f.streams is not empty.
+// checkJetStream judges the answers to the earlier requests for streams. It makes no request, so withJetStream can call it for every check.
+// With a connection, f.streams is not empty.
 func checkJetStream(_ context.Context, f *Facts) []Finding {
+	answered := false
 	for _, s := range f.streams {
-		switch {
-		case s.err == nil:
-			return one(ok("enabled"))
-		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabledForAccount):
-			return one(found(Fail, "it is not enabled for the user's account", f.enableJetStream()...))
-		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabled), errors.Is(s.err, nats.ErrNoResponders):
+		err := natsfault.At(f.nats.JetStream(), s.err)
+		if err == nil {
+			answered, err = true, s.checkLeader()
+		}
+
+		switch fault := natsfault.Of(err); {
+		case fault == natsfault.NoHub, fault == natsfault.NoQuorum:
+			return one(found(Fail, fault.Title()+": request"+f.inDomain()+": "+oneLine(err), step(Do, "%s", fault.Step())))
+		case fault == natsfault.NoAccountJetStream:
+			return one(found(Fail, fault.Title(), f.enableJetStream()...))
+		case fault == natsfault.NoJetStream, errors.Is(err, nats.ErrNoResponders):
 			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(),
-				step(Do, "start nats-server with -js, or with this setting"), step(NATSConf, "jetstream: enabled")))
+				step(Do, "%s", natsfault.NoJetStream.Step()), step(NATSConf, "jetstream: enabled")))
 		}
 	}
+
+	if answered {
+		return one(ok("enabled"))
+	}
 	return one(couldNotCheck("whether JetStream is enabled", f.streams[0].err))
+}
+
+// checkLeader returns an error if the stream exists, and has no leader.
+func (s *stream) checkLeader() error {
+	if s.info == nil {
+		return nil
+	}
+	return natsfault.CheckLeader(s.info)
 }
 
 func (f *Facts) inDomain() string {

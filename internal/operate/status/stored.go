@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -39,10 +40,11 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 	}
 	defer conn.Close()
 	source.CountAnswers(ctx, conn)
-	return read(ctx, src, conn)
+	result, err := read(ctx, src, conn)
+	return result, natsfault.At(conn.JetStream(), err)
 }
 
-// addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds nothing.
+// addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds only that error.
 func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	gap, err := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
@@ -54,6 +56,7 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 		return records.Of(src, conn).ReadGap(ctx)
 	})
 
+	s.Facts.StoredErr = err
 	if gap != nil {
 		s.Facts.Gap = gap.String()
 	} else if kvrecord.Damage(err) != nil { // it may have been open
@@ -86,7 +89,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *brid
 		return parking.List(ctx, conn, cfg.Source.Name)
 	})
 	if err != nil {
-		s.Facts.ParkedUnknown = err.Error()
+		s.Facts.ParkedUnknown, s.Facts.StoredErr = err.Error(), err
 		return
 	}
 	countParked(b, rows)

@@ -25,7 +25,11 @@ const (
 	NeedsConsumer = "log in to NATS as a consumer's user (" + Consumer + " in tidegate init --nats)"
 
 	// BridgeIsRefused is for a permission that only the bridge's user may get.
-	BridgeIsRefused = NeedsBridge + ". If that user lacks the permission, grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs"
+	BridgeIsRefused = NeedsBridge + ". If that user lacks the permission, " + GrantToBridge
+
+	// GrantToBridge says how the bridge's user gets a permission.
+	GrantToBridge = "grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs. " +
+		"For a user with a JWT, add --format nsc, run that script, and give the bridge the new .creds file"
 )
 
 // MustNotPublish reports whether name is that of the operator's or the consumer's user.
