@@ -107,7 +107,7 @@ func (f *Facts) explained(p health.Problem) Finding {
 	switch fault := postgresFault(f.Bridge, p); {
 	case fault != "":
 		return withPostgresFault(found, fault)
-	case f.natsFault() != "" && (p.What == health.ProblemNATS || NeedsJetStream(f.Bridge, p)):
+	case f.hasNATSFault(p):
 		return f.withNATSFault(found)
 	case f.Bridge.NATSDown != "" && isFailedWrite(p): // a server with a full disk stays connected
 		found.Kind, found.Hint = NotStored, restartNATS

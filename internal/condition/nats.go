@@ -25,6 +25,24 @@ func (f *Facts) natsFault() natsfault.Fault {
 	return f.JetStreamFault
 }
 
+// hasNATSFault reports whether natsFault explains a problem. A refused subject outlasts other faults, which do not explain it.
+func (f *Facts) hasNATSFault(p health.Problem) bool {
+	if p.What == health.ProblemPermission {
+		return f.natsFault() == natsfault.Subject
+	}
+	return f.natsFault() != "" && (p.What == health.ProblemNATS || NeedsJetStream(f.Bridge, p))
+}
+
+// refusedSubject returns the text of the bridge that names the subject, or "".
+func (f *Facts) refusedSubject() string {
+	for _, p := range f.Bridge.Problems {
+		if p.What == health.ProblemPermission {
+			return p.Why
+		}
+	}
+	return ""
+}
+
 // withNATSFault returns a finding about the bridge with the title and the step of natsFault. Without one, it returns found.
 func (f *Facts) withNATSFault(found Finding) Finding {
 	fault := f.natsFault()
@@ -44,7 +62,10 @@ func (f *Facts) withNATSFault(found Finding) Finding {
 	switch {
 	case fault == natsfault.NoJetStream, fault == natsfault.NoAccountJetStream:
 		found.Kind = NoJetStream
-	case fault == natsfault.Subject, fault.IsOfJetStream():
+	case fault == natsfault.Subject:
+		found.Kind = NotStored
+		found.Why = cmp.Or(f.refusedSubject(), found.Why)
+	case fault.IsOfJetStream():
 		found.Kind = NotStored
 	default:
 		found.Kind = BridgeWithoutNATS

@@ -26,6 +26,7 @@ func TestFaultOfNATSIsShownOnceWhateverProblemsItCauses(t *testing.T) {
 		"a slot":         {NATSDown: secret, NATSFault: natsfault.ExpiredCertificate, Problems: problems("checkpoint", "nats", "publish")},
 		"a start":        {Role: "starting", NATSFault: natsfault.NoHub, Problems: problems("session")},
 		"a standby":      {Role: "standby", NATSFault: natsfault.Subject, Problems: problems("setup")},
+		"a new table":    {NATSFault: natsfault.Subject, Problems: problems("checkpoint", "permission", "session")},
 		"a cluster":      {NATSFault: natsfault.NoQuorum, Problems: problems("checkpoint", "publish")},
 	} {
 		facts := Facts{Config: &config.Config{}, Bridge: &b}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -35,7 +36,7 @@ var reports = map[string]report{
 	health.ProblemParking:    {title: "The bridge cannot publish, because too many rows are parked", command: "tidegate parked"},
 	health.ProblemConsumers:  {title: "The bridge cannot publish, because the stream has no consumer for a subject", hint: createConsumer, needsWhy: true},
 	health.ProblemSetup:      {title: "This instance could not publish"},
-	health.ProblemPermission: {title: "The bridge cannot publish, because NATS refuses a subject"},
+	health.ProblemPermission: {title: "The bridge cannot publish, because " + natsfault.Subject.Title(), kind: NotStored, hint: natsfault.Subject.Step()},
 	health.ProblemPostgres:   {title: "The bridge waits for an answer from PostgreSQL", hint: checkStatement, needsWhy: true},
 
 	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},
