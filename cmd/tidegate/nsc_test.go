@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -105,7 +106,13 @@ func TestScriptForNSCWarnsBeforeTheLoginIsTooLong(t *testing.T) {
 		if warned == c.fits || (err == nil) != c.fits {
 			t.Errorf("with %d outboxes, the script warns: %t. The login: %v", c.outboxes, warned, err)
 		}
+		if err != nil && natsfault.Of(err) != natsfault.LongLogin {
+			t.Errorf("%v is taken for %q", err, natsfault.Of(err))
+		}
 	}
+
+	server.Reload(t, testkit.NATSConf("max_control_line: 16384"))
+	server.Connect(t, nats.UserCredentials(operator.CredsFile(natsuser.Bridge)))
 	if _, err := os.Stat(operator.CredsFile(natsuser.Administrator)); err == nil {
 		t.Error("the script has added an optional user")
 	}

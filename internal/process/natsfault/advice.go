@@ -27,6 +27,7 @@ var advice = map[Fault]struct{ title, step string }{
 		"correct or renew the credentials in nats.user, nats.token, nats.nkey_file or nats.creds_file. " +
 			"The JWT of the user or of its account may also have expired or been revoked, or an auth callout may have failed: the log of nats-server says more",
 	},
+	LongLogin:       {"the login is too long for NATS", "raise max_control_line on each NATS server, and reload it. A JWT with many permissions needs more than the default of 4096"},
 	ConnectionLimit: {"NATS accepts no more connections", "close other connections, or raise max_connections of the server or the account"},
 
 	Subject: {"NATS refuses a subject", "the bridge's user lacks a permission: " + natsuser.GrantToBridge},

@@ -30,6 +30,7 @@ const (
 	TLSMismatch          Fault = "tls_mismatch"
 	TLSFirst             Fault = "tls_first"
 	Login                Fault = "login"
+	LongLogin            Fault = "long_login"
 	ConnectionLimit      Fault = "connection_limit"
 )
 
@@ -53,6 +54,7 @@ const (
 // The client has no variables for these answers to a login. Its error for an answer is any error with the same text in lower case.
 var (
 	errSlowLogin      = errors.New("nats: authentication timeout")
+	errLongLine       = errors.New("nats: maximum control line exceeded")
 	errMaxConnections = errors.New("nats: " + nats.MAX_CONNECTIONS_ERR)
 )
 
@@ -70,6 +72,8 @@ func Of(err error) Fault {
 		return ""
 	case isAny(err, nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired):
 		return Login
+	case errors.Is(err, errLongLine):
+		return LongLogin
 	case errors.Is(err, nats.ErrPermissionViolation):
 		return Subject
 	case isAny(err, nats.ErrSecureConnWanted, nats.ErrSecureConnRequired):
