@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
@@ -15,12 +16,9 @@ import (
 func (c *Consumer) createConsumer(ctx context.Context, stream jetstream.Stream, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	cfg.Description = pinned.InboxReader + c.cfg.Name
 	cfg.InactiveThreshold = inactiveThreshold(stream)
-	cfg.AckPolicy = jetstream.AckNonePolicy
-	cfg.MemoryStorage = true
-	cfg.Replicas = 1
-	consumer, err := stream.CreateConsumer(ctx, cfg)
+	consumer, err := natstier.CreateReader(ctx, c.js, c.cfg.Stream, cfg)
 	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) && deleteAbandoned(ctx, stream, cfg.Description) {
-		return stream.CreateConsumer(ctx, cfg)
+		return natstier.CreateReader(ctx, c.js, c.cfg.Stream, cfg)
 	}
 	return consumer, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natspull"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 )
 
 // consumerGrace is how long the server keeps the consumer of a killed process.
@@ -26,14 +27,11 @@ type reader struct {
 func (c *Conn) newReader(ctx context.Context, stream string, config jetstream.ConsumerConfig, batch int) (*reader, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	config.AckPolicy = jetstream.AckNonePolicy
-	config.MemoryStorage = true
-	config.Replicas = 1
 	config.InactiveThreshold = consumerGrace
-	consumer, err := c.js.CreateConsumer(ctx, stream, config)
+	consumer, err := natstier.CreateReader(ctx, c.js, stream, config)
 	if hasCode(err, codeInactiveThreshold) {
 		config.InactiveThreshold = 0 // the stream's limit
-		consumer, err = c.js.CreateConsumer(ctx, stream, config)
+		consumer, err = natstier.CreateReader(ctx, c.js, stream, config)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create consumer: %w", causeOf(ctx, err))

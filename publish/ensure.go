@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
@@ -255,6 +256,8 @@ func streamError(name string, err error) error {
 			"`nats account info` shows what the account has reserved. If " + sizingOf(name).key + " is set, a smaller size may fit"
 	case code == codeMaxBytesTooHigh:
 		e.Fix = "set " + sizingOf(name).key + " to a size that the account has room for; `nats account info` shows its limits"
+	case code == natstier.Code:
+		e.Fix = noTier
 	case code == codeMaxStreams:
 		e.Fix = "raise the account's max_streams, or ask the owners of its streams whether one can go; each KV bucket counts as a stream"
 	case code == codeNoPeers:

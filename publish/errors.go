@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -27,8 +28,18 @@ func Explain(err error) string {
 		return h.Hint()
 	case natsfault.Of(err) == natsfault.Subject: // the step depends on the user, and a *RefusedError has it
 		return ""
+	case lacksTier(err):
+		return noTier
 	}
 	return natsfault.Of(err).Step()
+}
+
+const noTier = "the account has no tier for the replicas of a stream or bucket: run tidegate doctor, which prints the change"
+
+// lacksTier reports whether a request or a message was refused because the account has no tier for a number of replicas.
+func lacksTier(err error) bool {
+	refused, is := errors.AsType[*AckError](err)
+	return natstier.IsMissing(err) || is && refused.ErrCode == natstier.Code
 }
 
 // LimitError means that a message can never be stored: it exceeds a limit, or its subject is invalid.

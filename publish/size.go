@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 )
 
 // sizing chooses max_bytes where the account requires it and none is configured.
@@ -30,7 +32,7 @@ func sizingOf(stream string) sizing {
 // createSized calls create with size. If the account refuses a stream without a size, it calls it again with one that fits.
 func (c *Conn) createSized(ctx context.Context, stream string, replicas int, size int64, create func(size int64) error) error {
 	if err := create(size); !hasCode(err, codeMaxBytesRequired) {
-		return err
+		return c.explainTier(ctx, stream, replicas, err)
 	}
 	account, err := c.js.AccountInfo(ctx)
 	if err != nil {
@@ -51,6 +53,20 @@ func (c *Conn) createSized(ctx context.Context, stream string, replicas int, siz
 	}
 	c.log.Warn("the NATS account requires a size and none is configured: choosing one", "stream", stream, "max_bytes", size, "key", by.key)
 	return create(size)
+}
+
+// explainTier returns a *StreamError with the number of replicas that works, if a stream was refused for lack of a tier. Otherwise it returns
+// err. A tier without disk storage counts as none.
+func (c *Conn) explainTier(ctx context.Context, stream string, replicas int, err error) error {
+	if !natstier.IsMissing(err) && !hasCode(err, codeNoStorage) {
+		return err
+	}
+	account, unread := c.js.AccountInfo(ctx)
+	if unread != nil || natstier.Allows(account, replicas) {
+		return err
+	}
+	standsAlone := c.StandsAlone() && !c.BehindLeaf()
+	return &StreamError{Stream: stream, Reason: natstier.Lacks(replicas), Fix: natstier.Advice(account, standsAlone), Err: err}
 }
 
 // createBucket creates a KV bucket unless it exists, with at least the replicas of Config.Streams. A full bucket refuses writes.

@@ -153,7 +153,7 @@ var private = map[string][]string{
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
-		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser",
+		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser", "internal/process/natstier",
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},
 	"outbox": {"internal/pg/pgquote"},

@@ -11,7 +11,7 @@ import (
 func TestInboxImportsFewModules(t *testing.T) {
 	helpers := []string{
 		"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/retry",
-		"internal/pg/pgquote", "internal/text/pinned", "internal/text/units", "internal/text/wildcard",
+		"internal/pg/pgquote", "internal/text/pinned", "internal/text/units", "internal/text/wildcard", "internal/process/natstier",
 	}
 	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
 	for _, helper := range helpers {

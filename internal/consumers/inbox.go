@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -204,13 +205,13 @@ func (s *survey) openUnread(ctx context.Context, c *Consumer, stream *jetstream.
 	const grace = 5 * time.Second
 	settings := jetstream.ConsumerConfig{
 		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: c.after + 1, FilterSubjects: filters,
-		AckPolicy: jetstream.AckNonePolicy, HeadersOnly: true, MemoryStorage: true, Replicas: 1,
+		HeadersOnly:       true,
 		InactiveThreshold: min(grace, cmp.Or(stream.Config.ConsumerLimits.InactiveThreshold, grace)),
 	}
 	if len(c.Subjects) == 1 { // nats-server 2.9 knows only this field
 		settings.FilterSubject, settings.FilterSubjects = c.Subjects[0], nil
 	}
-	own, err = s.conn.JetStream().CreateConsumer(ctx, c.Stream, settings)
+	own, err = natstier.CreateReader(ctx, s.conn.JetStream(), c.Stream, settings)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -83,8 +84,8 @@ func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string)
 	noRoomToGrow := size == 0 && a.reserved[name] == free
 	tooLarge := a.reserved[name] > free || noRoomToGrow
 	switch {
-	case name == "" && len(a.Info.Tiers) > 0:
-		return Replicas, fmt.Sprintf("the account allows no streams with replicas: %d", replicas)
+	case !natstier.Allows(a.Info, replicas):
+		return Replicas, natstier.Lacks(replicas)
 	case limits.MaxStreams > 0 && tier.Streams+a.streams[name] > limits.MaxStreams:
 		return Streams, fmt.Sprintf("it cannot be created: the account's max_streams is %d, and buckets count too", limits.MaxStreams)
 	case limits.StoreMaxStreamBytes > 0 && size > limits.StoreMaxStreamBytes:

@@ -34,6 +34,7 @@ func TestWhichLimitANewStreamExceeds(t *testing.T) {
 		{"without tiers each replica takes storage", small, 3, []int64{21}, Storage},
 		{"a tier counts a stream once", tiered, 3, []int64{60}, NoLimit},
 		{"an account with tiers allows only their replicas", tiered, 1, []int64{1}, Replicas},
+		{"a tier without disk storage allows nothing", &jetstream.AccountInfo{Tiers: map[string]jetstream.Tier{"R1": {}}}, 1, []int64{0}, Replicas},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			account := Account{Info: tc.info}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -91,7 +92,10 @@ func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
 			Fix: "lower streams[].replicas, or add servers to the cluster",
 		}
 	}
-	if limit, why := account.Reserve(max(sc.Replicas, 1), sc.MaxBytes); limit != NoLimit {
+	switch limit, why := account.Reserve(max(sc.Replicas, 1), sc.MaxBytes); {
+	case limit == Replicas:
+		return &publish.StreamError{Stream: sc.Name, Reason: why, Fix: natstier.Advice(account.Info, servers == 1)}
+	case limit != NoLimit:
 		return &publish.StreamError{Stream: sc.Name, Reason: why, Fix: "change the stream's settings, or the limits that `nats account info` shows"}
 	}
 	return nil

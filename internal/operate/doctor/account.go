@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -44,13 +45,20 @@ func (f *Facts) readAccount(ctx context.Context) {
 		replicas = max(replicas, st.replicas)
 	}
 
+	bucket := func(name, key string, size int64, info *jetstream.StreamInfo) store {
+		if info == nil { // run also counts the configured replicas of streams that exist with fewer
+			return store{name, key, size, max(replicas, f.source.Replicas()), nil}
+		}
+		return store{name, key, size, replicas, info}
+	}
+
 	if !f.polls() && f.checkpointErr == nil {
-		f.stores = append(f.stores, store{"KV_" + publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, replicas, f.bucket})
+		f.stores = append(f.stores, bucket("KV_"+publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, f.bucket))
 	}
 
 	parked, err := f.streamInfo(ctx, publish.ParkedStream)
 	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
-		f.stores = append(f.stores, store{publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, replicas, parked})
+		f.stores = append(f.stores, bucket(publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, parked))
 	}
 }
 
@@ -66,21 +74,53 @@ func checkAccount(ctx context.Context, f *Facts) []Finding {
 
 	account := &fitness.Account{Info: f.account}
 	for _, s := range f.stores {
-		if s.info != nil {
+		switch {
+		case !natstier.Allows(f.account, s.copies()):
+			all = append(all, f.noTier(s).of(s.name))
+		case s.info != nil:
 			all = append(all, s.room().of(s.name))
-		} else {
+		default:
 			all = append(all, s.fits(account).of(s.name))
 		}
 	}
 	return all
 }
 
+// copies returns the number of replicas that the store has, or will be created with.
+func (s store) copies() int {
+	if s.info != nil {
+		return s.info.Config.Replicas
+	}
+	return s.replicas
+}
+
+// noTier returns the finding for a store whose number of replicas the account does not allow. One that exists stores no message then.
+func (f *Facts) noTier(s store) Finding {
+	lacks := natstier.Lacks(s.copies())
+	replicas := natstier.Choose(f.account, f.natsIsStandalone())
+	if replicas == 0 {
+		return found(Fail, lacks, step(Do, "%s", natstier.Add(1)))
+	}
+
+	var fix []Step
+	for i, configured := range f.config.Streams {
+		if !natstier.Allows(f.account, configured.Replicas) {
+			fix = append(fix, step(Config, "streams[%d].replicas: %d", i, replicas))
+		}
+	}
+	for _, other := range f.stores {
+		concerned := other.name == s.name || s.info == nil // a new bucket gets the replicas of the existing streams
+		if concerned && other.info != nil && !natstier.Allows(f.account, other.copies()) {
+			fix = append(fix, edit(other.name, "replicas", replicas))
+		}
+	}
+	return found(Fail, lacks, fix...)
+}
+
 // fits judges a store that does not exist yet. It reserves its room in account, so that later stores see less: call it once for each.
 func (s store) fits(account *fitness.Account) Finding {
 	_, tier := account.Tier(s.replicas)
 	switch limit, why := account.Reserve(s.replicas, s.size); {
-	case limit == fitness.Replicas:
-		return found(Fail, why, step(Do, "set streams[].replicas to one of the tiers in: nats account info"))
 	case limit == fitness.Streams:
 		return found(Fail, why, step(Do, "delete an unused stream, or raise the limit"))
 	case limit == fitness.StreamSize:

@@ -238,6 +238,8 @@ func TestReplicas(t *testing.T) {
 	check(t, []rule{
 		{"a new stream has room", given{room}, "3", "stream OUTBOX gets 3 replicas"},
 		{"also without a database", given{room, named, noDatabase}, "3", "stream OUTBOX gets 3 replicas"},
+		{"the only tier, behind a leaf node", given{nats(NATS{IsMissing: true, TierReplicas: 3})}, "3", "no tier for one replica"},
+		{"the only tier is for five", given{nats(NATS{IsMissing: true, Servers: 3, TierReplicas: 5})}, "5", "stream OUTBOX gets 5 replicas"},
 
 		{"the stream exists", given{nats(NATS{Exists: true})}, "", ""},
 		{"the server is in no cluster", given{nats(NATS{IsMissing: true, StandsAlone: true})}, "", ""},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -39,6 +40,8 @@ type NATS struct {
 	Servers int
 	// AccountHasRoom means that the account's limits were read, and allow the missing stream with three replicas.
 	AccountHasRoom bool
+	// TierReplicas is the number of replicas to choose if the account has no tier for one replica. Otherwise it is 0.
+	TierReplicas int
 }
 
 // readNATS looks at the stream that a new file gets. It has no error: what cannot be read stays zero. The account and the servers are read only
@@ -69,6 +72,9 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 		account := fitness.Account{Info: info}
 		exceeded, _ := account.Reserve(fitness.SafeReplicas, wanted.MaxBytes)
 		n.AccountHasRoom = exceeded == fitness.NoLimit
+		if !natstier.Allows(info, 1) {
+			n.TierReplicas = natstier.Choose(info, false)
+		}
 	}
 	n.Servers = fitness.JetStreamServers(ctx, conn, func(string) bool { return true }) // the user's permissions are not known
 	return n

@@ -8,8 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// addReplicas gives a new stream three replicas if NATS is seen to have room for them. Otherwise the default stays, with a note wherever
-// NATS may be a cluster.
+// addReplicas gives a new stream three replicas if NATS is seen to have room for them, or those of the account's tier if it allows no single
+// one. Otherwise the default stays, with a note wherever NATS may be a cluster.
 func (d *decision) addReplicas() {
 	nats := d.facts.NATS
 	reached := nats.Stream != "" && d.searched()
@@ -21,6 +21,13 @@ func (d *decision) addReplicas() {
 		return
 	}
 
+	if nats.TierReplicas > 0 {
+		replicas := strconv.Itoa(nats.TierReplicas)
+		d.setReplicas(replicas)
+		d.note("The NATS account has no tier for one replica, so stream " + nats.Stream + " gets " + replicas + " replicas.")
+		return
+	}
+
 	replicas := strconv.Itoa(fitness.SafeReplicas)
 	if why := whyNoReplicas(nats); why != "" {
 		d.note("A new stream keeps one replica, because " + why + ". " +
@@ -28,9 +35,13 @@ func (d *decision) addReplicas() {
 		return
 	}
 
-	stream := map[string]string{"name": nats.Stream, "replicas": replicas}
-	d.Draft.Streams = []config.DraftItem{{Values: stream}}
+	d.setReplicas(replicas)
 	d.note("NATS is a cluster, so stream " + nats.Stream + " gets " + replicas + " replicas. Events are then stored while any one server is down.")
+}
+
+func (d *decision) setReplicas(replicas string) {
+	stream := map[string]string{"name": d.facts.NATS.Stream, "replicas": replicas}
+	d.Draft.Streams = []config.DraftItem{{Values: stream}}
 }
 
 // whyNoReplicas returns what is missing from the proof that there is room for three replicas, or "".

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 )
 
 // Stored compares every message that the stream holds now, in order. It reads headers only.
@@ -43,9 +44,11 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 		return nil
 	}
 
-	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{
-		HeadersOnly: true, InactiveThreshold: stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold,
-	})
+	threshold := stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold
+	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{HeadersOnly: true, InactiveThreshold: threshold})
+	if natstier.IsMissing(err) { // an ordered consumer always has one replica
+		consumer, err = natstier.CreateReader(ctx, js, name, jetstream.ConsumerConfig{HeadersOnly: true, InactiveThreshold: threshold})
+	}
 	if err != nil {
 		return err
 	}
