@@ -22,7 +22,7 @@ func TestExistingOutboxCanBeReplacedAsDocumented(t *testing.T) {
 
 func replaceOutbox(t *testing.T, kind string) {
 	const insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n, 'Placed' FROM generate_series(1, 10) n"
-	w := newWeek(t, circumstances{Administrator: grantsMembership})
+	w := newWeek(t, circumstances{Administrator: grantsMembership}, natsCircumstances{Layout: oneServer})
 	w.sh.env = append(w.sh.env, "OWNER_URL="+w.loginAt(w.endpoint, "admin"))
 	runAll := func(lines ...string) {
 		for _, line := range lines {

@@ -2,9 +2,10 @@ package docs_test
 
 import (
 	"encoding/json"
-	"fmt"
+	"errors"
 	"net/http"
 	"net/http/cookiejar"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/console"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
-	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 )
 
 // startAsNATSUser starts a line with the login that security.md names for its command. Whenever the user applies the SQL, they also apply
@@ -27,26 +27,79 @@ func (w *week) startAsNATSUser(line string) *testkit.Process {
 
 	command := submatch(`\btidegate ([a-z]+)`, line)
 	user := submatch("(?m)^\\| `(tidegate\\w*)` \\|[^|]*\\|[^|]*`"+command+"`", read(w.t, "security.md"))
-	if user == "" {
-		return w.sh.start(line)
+	switch {
+	case user != "":
+		return w.startWith(w.nats.login(user, w.secretFile(user)), line)
+	case w.nats.InitLogsIn:
+		return w.startWith(w.nats.login("", w.nats.operator.OwnCredsFile()), line)
 	}
-	return w.sh.start(fmt.Sprintf("export TIDEGATE_NATS_USER=%[1]s TIDEGATE_NATS_PASSWORD=%[1]s && %s", user, line))
+	return w.sh.start(line)
 }
 
-// createNATSUsers gives the server only the printed users. The test's own connections send no login, so the server treats them as the administrator.
+func (w *week) startWith(variables []string, line string) *testkit.Process {
+	return w.sh.start("export '" + strings.Join(variables, "' '") + "' && " + line)
+}
+
+// createNATSUsers gives the servers the printed users, and the commands their secrets.
 func (w *week) createNATSUsers() {
 	w.t.Helper()
-	p := w.sh.start("tidegate init --nats 2>/dev/null")
+	p := w.sh.start(w.nats.usersCommand() + " 2>/dev/null")
 	if p.Wait(w.t, time.Minute) != 0 {
 		w.t.Fatal("init --nats fails")
 	}
-	if p.Log() == w.natsUsers {
+	if p.Log() == w.nats.users {
 		return
 	}
 
-	w.natsUsers = p.Log()
-	w.nats.Reconfigure(w.t, testkit.NATSConf("no_auth_user: "+natsuser.Administrator+"\n"+leastprivilege.WithAllNATSUsers(w.natsUsers)))
-	w.js = w.nats.JetStream(w.t)
+	w.nats.prepare(p.Log())
+	w.handOutSecrets()
+	w.nats.announce()
+}
+
+func (w *week) handOutSecrets() {
+	for _, user := range []string{natsuser.Bridge, natsuser.Operator, natsuser.Consumer, natsuser.Administrator} {
+		w.save(w.secretFile(user), w.nats.secret(user))
+	}
+}
+
+// secretFile returns the path of the file that has a user's password or credentials.
+func (w *week) secretFile(user string) string { return filepath.Join(w.sh.dir, user+".nats") }
+
+// save replaces a file in one step, because a running command may read it.
+func (w *week) save(file, content string) {
+	w.t.Helper()
+	if err := errors.Join(os.WriteFile(file+".new", []byte(content), 0o600), os.Rename(file+".new", file)); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// setReplicas follows the advice for an account that has no tier for the configured number.
+func (w *week) setReplicas(_ *string, number []string) error {
+	if w.nats.InitLogsIn {
+		return errors.New("init has seen the account, and chosen a number without a tier")
+	}
+	file := filepath.Join(w.sh.dir, "tidegate.yaml")
+	const stream = "\n  - name: OUTBOX\n"
+	w.save(file, strings.Replace(read(w.t, file), stream, stream+"    replicas: "+number[1]+"\n", 1))
+	return nil
+}
+
+// checkReplicas fails unless a cluster has three replicas of the stream and of each bucket.
+func (w *week) checkReplicas() {
+	want := 1
+	if w.nats.Layout == cluster {
+		want = 3
+	}
+
+	streams := w.js.ListStreams(w.t.Context())
+	for info := range streams.Info() {
+		if info.Config.Replicas != want {
+			w.t.Errorf("%s has %d replicas, want %d", info.Config.Name, info.Config.Replicas, want)
+		}
+	}
+	if err := streams.Err(); err != nil {
+		w.t.Error(err)
+	}
 }
 
 // discardParkedRow is the operator's part of the week: a row is too large, and the operator finds and discards it.
@@ -102,11 +155,11 @@ func (w *week) runConsoleChecks() {
 
 // serveConsole serves the console as the operator, and returns its URL. It does so in this process, because the tests' program has no page.
 func (w *week) serveConsole() string {
-	cfg, _, err := config.Load(config.Options{File: filepath.Join(w.sh.dir, "tidegate.yaml")})
+	login := w.nats.login(natsuser.Operator, w.secretFile(natsuser.Operator))
+	cfg, _, err := config.Load(config.Options{File: filepath.Join(w.sh.dir, "tidegate.yaml"), Environ: append(login, w.sh.env...)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	cfg.NATS.User, cfg.NATS.Password = natsuser.Operator, natsuser.Operator
 	server, err := console.New(cfg, console.Options{Listen: "127.0.0.1:0", Bridge: w.addresses["run"]})
 	if err != nil {
 		w.t.Fatal(err)

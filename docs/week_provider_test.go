@@ -180,8 +180,7 @@ func route(client net.Conn, target string, secure *tls.Config) {
 
 // checkRuleWasUsed fails if the advice has led the user to polling or to the administrator's login, although the provider offers more.
 func (w *week) checkRuleWasUsed() {
-	hasSlot := w.holds("EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical')")
-	if (w.Brand == azure || w.Brand == render) && !hasSlot {
+	if (w.Brand == azure || w.Brand == render) && !w.hasSlot() {
 		w.t.Errorf("the bridge polls on %s", w.Brand)
 	}
 	if w.Brand == heroku && w.bridgeRole() != "tidegate" {

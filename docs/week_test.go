@@ -22,30 +22,37 @@ import (
 )
 
 // TestFirstWeekNeedsNoSuperuser runs the example of providers.md. Where a command is refused, it does what that command has printed.
-// SEEDS is the number of other databases on which it does so.
+// SEEDS is the number of other databases and NATS servers on which it does so.
 func TestFirstWeekNeedsNoSuperuser(t *testing.T) {
 	t.Parallel()
-	weeks := map[string]circumstances{"example": {Administrator: grantsMembership, AppOwnsTables: true}}
+	type drawn struct {
+		Database circumstances
+		NATS     natsCircumstances
+	}
+	weeks := map[string]drawn{"example": {circumstances{Administrator: grantsMembership, AppOwnsTables: true}, natsCircumstances{Layout: oneServer}}}
 
 	seeds, err := strconv.Atoi(os.Getenv("SEEDS"))
 	if err != nil {
 		seeds = testkit.Repeats(2, 16)
 	}
 	for seed := 1; seed <= seeds; seed++ {
-		weeks[fmt.Sprint("seed ", seed)] = drawCircumstances(seed)
+		weeks[fmt.Sprint("seed ", seed)] = drawn{drawCircumstances(seed), drawNATS(seed)}
 	}
 
 	for name, c := range weeks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			t.Logf("%+v", c)
-			w := newWeek(t, c)
+			w := newWeek(t, c.Database, c.NATS)
 			w.publishFirstEvents()
+			w.acknowledgeFirstEvents()
 			w.deliverAndWatch()
 			w.replaceLostSlot()
 			w.deleteOldRows()
+			w.rotateNATSCredentials()
 			w.discardParkedRow()
 			w.startAfresh()
+			w.addTable()
 			w.uninstall()
 		})
 	}
@@ -56,14 +63,12 @@ type week struct {
 	*service
 
 	sh   *shell
-	nats *testkit.NATSServer
+	nats *natsService
 	js   jetstream.JetStream
 	page string
 
 	// first is the command that has written the configuration, and grants the one that runs its SQL.
 	first, grants string
-	// natsUsers is the output of init --nats that the server has.
-	natsUsers string
 	// printed is the output of the last command that has ended.
 	printed string
 	// running has the commands that do not end, and addresses their HTTP ports, by the word after tidegate.
@@ -73,13 +78,13 @@ type week struct {
 	delivered sync.Map
 }
 
-func newWeek(t *testing.T, c circumstances) *week {
+func newWeek(t *testing.T, c circumstances, n natsCircumstances) *week {
 	t.Helper()
 	w := &week{
-		service: startService(t, c), sh: newShell(t), nats: testkit.NATS(t),
+		service: startService(t, c), sh: newShell(t), nats: startNATS(t, n),
 		running: map[string]*testkit.Process{}, addresses: map[string]string{},
 	}
-	w.js = w.nats.JetStream(t)
+	w.js = w.nats.store.JetStream(t)
 	for _, command := range []string{"run", "monitor", "deliver"} {
 		port, err := pgcluster.FreePort()
 		if err != nil {
@@ -97,8 +102,11 @@ func newWeek(t *testing.T, c circumstances) *week {
 	t.Cleanup(application.Close)
 
 	w.sh.env = []string{
-		"ADMIN_URL=" + w.loginAt(w.endpoint, "admin"), "APP_URL=" + w.loginAt(w.endpoint, w.application), "NATS_URL=" + w.nats.URL(),
+		"ADMIN_URL=" + w.loginAt(w.endpoint, "admin"), "APP_URL=" + w.loginAt(w.endpoint, w.application), "NATS_URL=" + w.nats.url,
 		"TIDEGATE_HTTP_LISTEN=" + w.addresses["run"],
+	}
+	if w.nats.domain != "" {
+		w.sh.env = append(w.sh.env, "TIDEGATE_NATS_JETSTREAM_DOMAIN="+w.nats.domain)
 	}
 	w.page = strings.NewReplacer(
 		"http://127.0.0.1:8080", application.URL,
@@ -144,6 +152,7 @@ func (w *week) publishFirstEvents() {
 	w.write("0")
 	w.audit()
 	w.checkRuleWasUsed()
+	w.checkReplicas()
 }
 
 func (w *week) deliverAndWatch() {
@@ -214,6 +223,10 @@ func (w *week) startAfresh() {
 	}
 }
 
+func (w *week) hasSlot() bool {
+	return w.holds("EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical')")
+}
+
 func (w *week) bridgeRole() string {
 	if strings.Contains(w.first, "--role") {
 		return "tidegate"
@@ -227,7 +240,7 @@ func (w *week) audit() {
 	events, features := audit.Outbox("app"), audit.FeatureOutbox("app")
 	events.OrderBy, features.OrderBy = "created_at", "id"
 	features.CreatedAt = "created_at"
-	testkit.AllStored(w.t, time.Minute, w.provider, w.nats, "OUTBOX", events, features)
+	testkit.AllStored(w.t, time.Minute, w.provider, w.nats.store, "OUTBOX", events, features)
 }
 
 // awaitDelivery waits until the application has every event, and checks the geometries.

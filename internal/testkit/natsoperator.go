@@ -139,3 +139,6 @@ func (o *NATSOperator) token(t testing.TB, path ...string) (token, subject strin
 	}
 	return string(text), claims.Subject
 }
+
+// OwnCredsFile returns the credentials of the test's own user, which may do everything.
+func (o *NATSOperator) OwnCredsFile() string { return o.CredsFile(testUser) }
