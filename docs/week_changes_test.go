@@ -105,7 +105,7 @@ func (w *week) addTable() {
 	if w.hasSlot() {
 		w.do("echo 'tables: [{table: public.piers, columns: [name]}]' >> tidegate.yaml")
 	} else {
-		table = "CREATE TABLE piers (LIKE outbox INCLUDING DEFAULTS, PRIMARY KEY (id)); CREATE INDEX ON piers (created_at) WHERE published_at IS NULL"
+		table = "CREATE TABLE piers (seq bigserial, LIKE outbox INCLUDING DEFAULTS, PRIMARY KEY (id))"
 		insert = `INSERT INTO piers (aggregate_type, aggregate_id, event_type, payload) VALUES ('pier', '1', 'Built', '{"name": "%s"}')`
 		if err := w.addKey("outboxes", "- {table: public.piers, kind: event, subject: 'piers.{aggregate_id}'}"); err != nil {
 			w.t.Fatal(err)

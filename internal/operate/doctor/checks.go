@@ -352,7 +352,7 @@ func natsChecks() []check {
 			checkReplicas,
 		},
 		{
-			"account-limits", "whether the account has room for the streams and buckets, how full they are, and the buckets' replicas", "nothing is published while a stream or a bucket is missing or full",
+			"account-limits", "whether the account has a tier and room for the streams and buckets, how full they are, and the buckets' replicas", "nothing is published while a stream or a bucket is missing or full",
 			[]need{nats, withJetStream()},
 			checkAccount,
 		},
