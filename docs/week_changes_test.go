@@ -27,7 +27,9 @@ func (w *week) consumeDirectly() (bodies []string) {
 	if err != nil {
 		w.t.Fatalf("create a durable consumer: %v", err)
 	}
-	messages, err := consumer.Messages(jetstream.PullExpiry(time.Second)) // a request can get lost before all servers know the consumer
+
+	// A request can get lost before all servers know the consumer. The client repeats it when a heartbeat is missing.
+	messages, err := consumer.Messages(jetstream.PullExpiry(time.Second), jetstream.WithMessagesErrOnMissingHeartbeat(false))
 	if err != nil {
 		w.t.Fatal(err)
 	}
