@@ -3,6 +3,7 @@ package docs_test
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -97,6 +98,17 @@ func (w *week) rotateNATSCredentials() {
 			w.t.Errorf("%s has ended:\n%s", command, p.Log())
 		}
 	}
+}
+
+// seeConsumerFallBehind stops deliver. To count what that has not read, tidegate consumers reads the stream.
+func (w *week) seeConsumerFallBehind() {
+	w.stop("deliver")
+	w.write("0")
+	sixBehind := regexp.MustCompile(`(?m)^shipping +deliver +OUTBOX +\w+ +6 +\d`)
+	testkit.Eventually(w.t, time.Minute, func() bool {
+		w.try("tidegate consumers")
+		return sixBehind.MatchString(w.printed)
+	}, "deliver is six events behind, and their age is known")
 }
 
 // addTable follows "Add a table" in tables.md. A source that polls can publish no table, and gets another outbox.

@@ -128,7 +128,7 @@ func (n *natsService) renew() {
 	}
 
 	for _, user := range []string{natsuser.Bridge, natsuser.Consumer} {
-		n.operator.NSC(n.t, "delete", "user", "--name", user, "--revoke", "--rm-nkey", "--rm-creds")
+		n.operator.NSC(n.t, "delete", "user", "--name", user, "--revoke", "--rm-nkey")
 	}
 	n.prepare(n.users)
 }

@@ -51,6 +51,7 @@ func TestFirstWeekNeedsNoSuperuser(t *testing.T) {
 			w.deleteOldRows()
 			w.rotateNATSCredentials()
 			w.discardParkedRow()
+			w.seeConsumerFallBehind()
 			w.startAfresh()
 			w.addTable()
 			w.uninstall()
