@@ -16,8 +16,8 @@ import (
 )
 
 // consumeDirectly is an application that reads from NATS itself. Its durable consumer gets an event only when it has acknowledged the one before.
-// It returns the bodies of the events that it had not acknowledged yet.
-func (w *week) consumeDirectly() (bodies []string) {
+// The test fails unless it gets so many events that the bodies are enough.
+func (w *week) consumeDirectly(enough func(bodies []string) bool) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), testkit.Patience(time.Minute))
 	defer cancel()
@@ -36,7 +36,8 @@ func (w *week) consumeDirectly() (bodies []string) {
 	}
 	defer messages.Stop()
 
-	for range consumer.CachedInfo().NumPending + uint64(consumer.CachedInfo().NumAckPending) {
+	var bodies []string
+	for !enough(bodies) {
 		message, err := messages.Next(jetstream.NextContext(ctx))
 		if err == nil {
 			err = message.DoubleAck(ctx)
@@ -46,7 +47,6 @@ func (w *week) consumeDirectly() (bodies []string) {
 		}
 		bodies = append(bodies, string(message.Data()))
 	}
-	return bodies
 }
 
 func (w *week) connectAsConsumer() jetstream.JetStream {
@@ -72,9 +72,7 @@ func (w *week) connectAsConsumer() jetstream.JetStream {
 
 func (w *week) acknowledgeFirstEvents() {
 	const rows = 12
-	if got := len(w.consumeDirectly()); got != rows {
-		w.t.Errorf("the consumer has acknowledged %d of %d events", got, rows)
-	}
+	w.consumeDirectly(func(bodies []string) bool { return len(bodies) == rows })
 }
 
 // rotateNATSCredentials replaces the secrets of the bridge, the monitor and deliver in their files. None of them is restarted.
@@ -136,10 +134,9 @@ func (w *week) addTable() {
 	w.do("tidegate run")
 	w.provide(fmt.Sprintf(insert, "new pier"))
 
-	var consumed string
-	testkit.Eventually(w.t, time.Minute, func() bool {
-		consumed += strings.Join(w.consumeDirectly(), "\n")
-		return strings.Contains(consumed, "old pier") && strings.Contains(consumed, "new pier")
-	}, "the consumer gets both rows of the new table")
+	w.consumeDirectly(func(bodies []string) bool {
+		all := strings.Join(bodies, "\n")
+		return strings.Contains(all, "old pier") && strings.Contains(all, "new pier")
+	})
 	w.do("tidegate doctor")
 }
