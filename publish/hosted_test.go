@@ -163,3 +163,17 @@ func TestNewBucketGetsTheReplicasOfAnExistingStream(t *testing.T) {
 		t.Errorf("the bucket has %d replicas, want 3", bucket.Replicas)
 	}
 }
+
+// TestGrantsAreNotThoseOfTheLeafsLink asks often, because the hub's answer only seldom comes before that of the leaf node.
+func TestGrantsAreNotThoseOfTheLeafsLink(t *testing.T) {
+	t.Parallel()
+	h := testkit.StartHostedNATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["denied"]}}`))
+	c := connectHosted(t, publish.Config{URL: h.Leaf.BridgeURL(), Domain: testkit.HostedDomain})
+	for i := range 3000 {
+		grants, err := c.Grants(t.Context())
+		succeed(t, err)
+		if grants.User != testkit.BridgeUser || len(grants.Publish.Deny) != 1 {
+			t.Fatalf("answer %d is about user %q, with %+v", i, grants.User, grants.Publish)
+		}
+	}
+}

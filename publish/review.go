@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
@@ -149,24 +147,6 @@ func (c *Conn) Grants(ctx context.Context) (*Grants, error) {
 		g.Publish, g.Subscribe = grant(p.Publish), grant(p.Subscribe)
 	}
 	return g, nil
-}
-
-// requestUserInfo makes the request of Grants, unless it was denied lately.
-func (c *Conn) requestUserInfo(ctx context.Context) (*nats.Msg, error) {
-	if c.avoids(InfoSubject) {
-		return nil, fmt.Errorf("publish to %s: %w", InfoSubject, nats.ErrPermissionViolation)
-	}
-	ctx, done := c.optional(ctx, InfoSubject)
-	defer done()
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-
-	m, err := c.nc.RequestMsgWithContext(ctx, &nats.Msg{Subject: InfoSubject})
-	err = causeOf(ctx, err)
-	if errors.Is(err, nats.ErrPermissionViolation) {
-		c.noteDenied(InfoSubject)
-	}
-	return m, err
 }
 
 // InfoSubject is the subject on which users request their own name, account and permissions.
