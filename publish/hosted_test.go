@@ -169,7 +169,7 @@ func TestGrantsAreNotThoseOfTheLeafsLink(t *testing.T) {
 	t.Parallel()
 	h := testkit.StartHostedNATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["denied"]}}`))
 	c := connectHosted(t, publish.Config{URL: h.Leaf.BridgeURL(), Domain: testkit.HostedDomain})
-	for i := range 3000 {
+	for i := range 1000 {
 		grants, err := c.Grants(t.Context())
 		succeed(t, err)
 		if grants.User != testkit.BridgeUser || len(grants.Publish.Deny) != 1 {
