@@ -447,6 +447,9 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	if err != nil {
 		return nil // read creates another one
 	}
+	if isFromFollower(consumer) {
+		return nil
+	}
 	r.delivered = consumer.Delivered.Stream
 
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
@@ -464,6 +467,11 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	}
 	s.reportMissed()
 	return nil
+}
+
+// isFromFollower reports whether a replica has answered for a reader that has no leader. Its counts may all be 0, as if nothing were pending.
+func isFromFollower(reader *jetstream.ConsumerInfo) bool {
+	return reader.Config.Replicas > 1 && (reader.Cluster == nil || reader.Cluster.Leader == "")
 }
 
 // lookWithoutReader updates the statistics after NATS has removed r, because the queue has been full for long. It reports whether it could.

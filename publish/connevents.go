@@ -7,16 +7,14 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 )
 
 func (c *Conn) onDisconnect(h Hooks) nats.ConnErrHandler {
 	return func(_ *nats.Conn, err error) {
-		fault := natsfault.Of(err)
-		c.outage.begin(fault)
+		c.outage.begin()
 		if !c.isClosed() {
-			c.log.Warn("nats connection lost", "error", err, "cause", fault.Title(), "hint", fault.Step())
+			c.log.Warn("nats connection lost", "error", err)
 		}
 		c.setDown()
 		if h.Disconnected != nil {
@@ -42,10 +40,10 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		if c.isClosed() && errors.Is(err, net.ErrClosed) { // the last subscriptions end with the connection
 			return
 		}
-		defer c.reconnectWithNewCreds(err)
 		if c.optionalDenied(err) {
 			return
 		}
+		defer c.reconnectWithNewCreds(err)
 		c.log.Warn("nats reported an error", "error", err)
 		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
 			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: natsuser.BridgeIsRefused})

@@ -30,11 +30,11 @@ type outage struct {
 	fault   natsfault.Fault
 }
 
-// begin records the fault with which the connection was lost.
-func (o *outage) begin(fault natsfault.Fault) {
+// begin records that the connection was lost. That shows no fault yet: the bridge may have dropped it, or its login may have been replaced.
+func (o *outage) begin() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.telling, o.fault = nil, fault
+	o.telling, o.fault = nil, ""
 }
 
 // note records a failed attempt. err may be nil.

@@ -16,6 +16,14 @@ func API(conn *publish.Conn) string {
 	return cmp.Or(prefix, LocalAPI)
 }
 
+// PermittedAPI is API as permissions see it. A server removes its own domain from a subject before it checks them.
+func PermittedAPI(conn *publish.Conn) string {
+	if API(conn) == "$JS."+conn.NATS().ConnectedDomain()+".API." {
+		return LocalAPI
+	}
+	return API(conn)
+}
+
 // CheckpointSubject returns the subject to which the checkpoint of a source is published on a connection.
 func CheckpointSubject(conn *publish.Conn, source string) string {
 	subject := "$KV." + publish.Bucket + "." + source

@@ -78,6 +78,11 @@ func NATSMaxRequestBatch(messages int) NATSOption {
 	return func(o *natsOptions) { o.jetStream += fmt.Sprintf(", limits { max_request_batch: %d }", messages) }
 }
 
+// NATSDomain gives JetStream a domain.
+func NATSDomain(name string) NATSOption {
+	return func(o *natsOptions) { o.jetStream += ", domain: " + name }
+}
+
 // NATSWithoutJetStream switches JetStream off on the server.
 func NATSWithoutJetStream() NATSOption { return func(o *natsOptions) { o.withoutJetStream = true } }
 

@@ -17,7 +17,7 @@ func StartNATSLeaf(t testing.TB, operator *NATSOperator, options ...NATSOption) 
 	}
 
 	hub := []NATSOption{
-		func(o *natsOptions) { o.name, o.jetStream = "hub", ", domain: "+HostedDomain },
+		natsName("hub"), NATSDomain(HostedDomain),
 		NATSConf(fmt.Sprintf(`leafnodes { listen: "127.0.0.1:%d" }`, port)),
 	}
 	leaf := []NATSOption{natsName("leaf"), NATSWithoutJetStream()}

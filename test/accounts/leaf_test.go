@@ -36,3 +36,18 @@ func TestLoneLeafNodeIsNoCluster(t *testing.T) {
 	s.Config = strings.Replace(s.Config, "name: OUTBOX,", "name: OUTBOX, replicas: 3,", 1)
 	await(t, "doctor", s.doctor, "this nats-server is in no cluster")
 }
+
+// One configuration may serve at a hub and behind its leaf nodes.
+func TestServersOwnDomainNeedsNoPermissions(t *testing.T) {
+	t.Parallel()
+	hub := testkit.NATS(t, testkit.NATSDomain("hub"), testkit.NATSBridgeUser(`permissions: {publish: ["$JS.API.>", "$KV.>", "outbox.>", "$SYS.>"]}`))
+	s := tools{System: env.New(t, env.Options{NATSURL: hub.BridgeURL(), JS: hub.JetStream(t), Config: withNATSKeys(", jetstream_domain: hub")})}
+	s.bridge = s.Start(t)
+	testkit.Exec(t, s.URL, insertOrder)
+	s.AwaitAll(t, time.Minute)
+
+	checkReady(t, []*testkit.Process{s.bridge})
+	if output := s.doctor(t); strings.Contains(output, "may not publish") {
+		t.Errorf("doctor misses a permission:\n%s", output)
+	}
+}

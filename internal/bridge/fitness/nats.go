@@ -120,7 +120,7 @@ func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, 
 			}
 		}
 	}
-	return mayPublish(ctx, conn, source.API(conn)+"STREAM."+request+"."+stream)
+	return mayPublish(ctx, conn, source.PermittedAPI(conn)+"STREAM."+request+"."+stream)
 }
 
 // mayPublish returns an error if the server says that a subject is denied. If the server does not tell the permissions, it returns nil.

@@ -109,10 +109,13 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 		w.lacking = w.deniedNeed(*grant)
 	}
 
+	// A refused request that is no need may never be made again, for example because someone else has created the stream.
+	refusesNeed := slices.ContainsFunc(w.needs, func(n need) bool { return n.includes(w.refused) })
+
 	switch {
 	case grant != nil && w.isEnough(*grant):
 		w.clear()
-	case grant != nil:
+	case grant != nil && (w.lacking != "" || refusesNeed):
 		w.calmSince = now
 		w.report(cmp.Or(w.lacking, w.refused))
 	case w.health.Reported(health.ProblemSession):

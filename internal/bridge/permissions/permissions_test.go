@@ -73,6 +73,20 @@ func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
 	}
 }
 
+func TestARefusedRequestThatIsNotMadeAgainIsForgotten(t *testing.T) {
+	h := health.NewHealth(0)
+	w := NewWatcher(h, slog.New(slog.DiscardHandler))
+	w.needs = []need{{"outbox.*.*"}}
+	w.Refused(fmt.Errorf("%w: Permissions Violation for Publish to %q", nats.ErrPermissionViolation, "$JS.API.STREAM.UPDATE.OUTBOX"))
+
+	for _, after := range []time.Duration{0, calmFor} {
+		w.judge(&publish.Grant{Allow: []string{"outbox.>"}}, w.calmSince.Add(after))
+		if got := h.Reported(health.ProblemPermission); got != (after < calmFor) {
+			t.Errorf("after %v, it is reported: %t", after, got)
+		}
+	}
+}
+
 func TestARefusedInstanceLogsInAgainLessAndLessOften(t *testing.T) {
 	var logins Logins
 	var due []int

@@ -24,9 +24,15 @@ func (n need) isDenied(g publish.Grant) bool {
 	return len(n) > 0 && !slices.ContainsFunc(n, func(pattern string) bool { return !DeniesAll(g, pattern) })
 }
 
+func (n need) includes(subject string) bool {
+	return slices.ContainsFunc(n, func(pattern string) bool { return wildcard.Matches(pattern, subject) })
+}
+
 // needsOf returns what a bridge needs to publish events, check them, and save its progress.
 func needsOf(src *source.Source, conn *publish.Conn) (needs []need) {
-	api := source.API(conn)
+	// A request counts in both forms, because the next server may be one of the domain. See source.PermittedAPI.
+	request := func(name string) need { return slices.Compact(need{source.API(conn) + name, source.LocalAPI + name}) }
+
 	for _, o := range src.All() {
 		if o.Refused != nil {
 			continue
@@ -38,11 +44,13 @@ func needsOf(src *source.Source, conn *publish.Conn) (needs []need) {
 		if o.Changes != nil { // the tables of a stream may share one filter
 			events = event.IntersectSubjects(events, o.Changes.OwnSubjects())
 		}
-		needs = append(needs, events, need{api + "STREAM.MSG.GET." + o.StreamName})
+		needs = append(needs, events, request("STREAM.MSG.GET."+o.StreamName))
 	}
 
 	if !src.Polls() {
-		needs = append(needs, need{source.CheckpointSubject(conn, src.Config.Source.Name)}, need{api + "STREAM.INFO." + publish.ParkedStream})
+		name := src.Config.Source.Name
+		checkpoint := slices.Compact(need{source.CheckpointSubject(conn, name), "$KV." + publish.Bucket + "." + name})
+		needs = append(needs, checkpoint, request("STREAM.INFO."+publish.ParkedStream))
 	}
 	return needs
 }

@@ -40,8 +40,8 @@ func (r *Relay) retrySessions(ctx context.Context) error {
 		if wasRunning && !res.ForCommand { // a command reports its errors at once
 			policy.Running()
 		}
-		// An instance that has worked waits for a permission, also if the lack of it was known first, and has kept it unready.
-		awaitsGrant := res.Health.Proven() && res.Health.Reported(health.ProblemPermission)
+		// An instance that has read its slot waits for a permission, also if the lack of it was known first, and has kept it unready.
+		awaitsGrant := !res.Source.Polls() && res.Health.Proven() && res.Health.Reported(health.ProblemPermission)
 		if res.Health.WasReady() || awaitsGrant {
 			policy.Ready()
 		}

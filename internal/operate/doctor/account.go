@@ -214,7 +214,7 @@ func (f *Facts) directGetFix(s store) (fix []Step) {
 	if !c.AllowDirect {
 		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", shquote.Word(s.name)))
 	}
-	subject := source.API(f.nats) + "DIRECT.GET." + s.name
+	subject := source.PermittedAPI(f.nats) + "DIRECT.GET." + s.name
 	if f.grants != nil && !f.grants.Publish.Allows(subject) {
 		fix = append(fix, step(Do, "allow the user to publish to %s", subject))
 	}

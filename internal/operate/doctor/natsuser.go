@@ -59,7 +59,7 @@ func checkPermissions(ctx context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the bridge's permissions, because this is not the bridge's user", nil, asBridge()))
 	}
 
-	need, err := grants.NATSAt(f.config, source.API(f.nats))
+	need, err := grants.NATSAt(f.config, source.PermittedAPI(f.nats))
 	if err != nil {
 		return one(couldNotCheck("which permissions the bridge needs", err))
 	}

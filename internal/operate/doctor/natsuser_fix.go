@@ -12,12 +12,18 @@ import (
 
 // The fixes here change a user or its account. For a JWT user they are commands of nsc, because the server's file has neither.
 
+// denyOthers begins the step without which any user of the account could publish the events of a new table.
+const denyOthers = "to keep other users from publishing to new subjects, also"
+
 // permit returns the steps that give the user the bridge's permissions.
 func (f *Facts) permit(need *grants.Permissions) []Step {
 	switch {
 	case f.jwt == nil:
 		first, rest, _ := strings.Cut(need.Block(""), "\n")
-		return []Step{step(NATSConf, "%s\n  # Only for the bridge's user, because these let a user publish events.\n%s", first, rest)}
+		return []Step{
+			step(NATSConf, "%s\n  # Only for the bridge's user, because these let a user publish events.\n%s", first, rest),
+			step(Do, "%s take default_permissions from tidegate init --nats", denyOthers),
+		}
 	case f.jwt.Scope != "":
 		return f.permitScope()
 	}
@@ -33,7 +39,7 @@ func (f *Facts) permitScope() []Step {
 	}
 }
 
-// permitJWT needs no push: the permissions are in the user's JWT, which only the .creds file holds.
+// permitJWT cures the bridge without a push: the permissions are in the user's JWT, which only the .creds file holds.
 func (f *Facts) permitJWT(need *grants.Permissions) []Step {
 	user := "--account " + f.jwt.Account + " --name " + shquote.Word(f.jwt.Name)
 	file := cmp.Or(f.config.NATS.CredsFile, f.jwt.Name+".creds")
@@ -45,14 +51,15 @@ func (f *Facts) permitJWT(need *grants.Permissions) []Step {
 	return append(fix,
 		step(NATS, "nsc edit user %s %s", user, strings.Join(need.NSCFlags(), " ")),
 		step(NATS, "nsc generate creds %s --output-file %s", user, shquote.Word(file)),
-		step(Do, "give that file to each bridge, and restart those that run"))
+		step(Do, "give that file to each bridge, which then goes on by itself"),
+		step(Do, "%s run the script of tidegate init --nats --format nsc, and nsc push", denyOthers))
 }
 
 // inTheWay returns the denied subjects that take away a required permission, or a part of it.
 func inTheWay(denied []string, need []grants.Subject) (list []string) {
 	for _, d := range denied {
 		blocks := func(s grants.Subject) bool {
-			return !s.IsOptional() && (wildcard.Covers(d, s.Name) || wildcard.Covers(s.Name, d))
+			return !s.IsOptional() && wildcard.Intersect(d, s.Name) != ""
 		}
 		if slices.ContainsFunc(need, blocks) {
 			list = append(list, d)

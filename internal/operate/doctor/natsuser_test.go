@@ -42,6 +42,10 @@ func TestFixesForAJWTUserAreCommandsOfNSC(t *testing.T) {
 			"our bridge", `nsc add user 'our bridge' --deny-pub 'denied.*.*,own.rule'`,
 			refused("user our bridge may not publish denied.*.*"),
 		},
+		"partly": {
+			"tidegate", `nsc add user tidegate --deny-pub 'partly.secret.>'`,
+			refused("may not publish partly.*.*"),
+		},
 		"defaults": {
 			"tidegate", `nsc add user tidegate; nsc edit account --deny-pub 'defaults.>'`,
 			refused("may not publish defaults.*.*"),
@@ -52,7 +56,7 @@ func TestFixesForAJWTUserAreCommandsOfNSC(t *testing.T) {
 		},
 		"disabled": {
 			"tidegate", `nsc add user tidegate; nsc edit account --js-disable`,
-			expected{check: "nats-jetstream", level: doctor.Fail, seen: "not enabled for the user's account"},
+			expected{check: "nats-jetstream", level: doctor.Fail, seen: "switched off for its NATS account"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

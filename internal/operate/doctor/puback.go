@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -53,6 +54,10 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 		isReplicated := s.review.Exists && have > 1
 		if want > 1 && !isReplicated && f.natsIsStandalone() {
 			return f.noCluster(s, want)
+		}
+		if have < want && !natstier.Allows(f.account, want) {
+			return found(Warn, fmt.Sprintf("%s, but the configuration says %d, and %s", copies(have), want, natstier.Lacks(want)),
+				step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), have))
 		}
 		if have < want {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s.name, "replicas", want))
@@ -101,8 +106,7 @@ func (f *Facts) mayReplicate() bool {
 	if f.nats.StandsAlone() || f.nats.BehindLeaf() {
 		return false
 	}
-	exceeded, _ := (&fitness.Account{Info: f.account}).Reserve(fitness.SafeReplicas, 0)
-	return exceeded != fitness.Replicas
+	return natstier.Allows(f.account, fitness.SafeReplicas)
 }
 
 // tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.

@@ -246,6 +246,7 @@ func TestReplicas(t *testing.T) {
 		{"NATS is neither named nor reached", nil, "", ""},
 
 		{"NATS is named, but not reached", given{named}, "", "keeps one replica, because JetStream could not be asked"},
+		{"NATS refuses the login", given{nats(NATS{Fault: "login"})}, "", "could not be asked: NATS refuses the login"},
 		{"JetStream does not answer", given{nats(NATS{})}, "", "keeps one replica, because JetStream could not be asked"},
 		{"behind a leaf node", given{nats(NATS{IsMissing: true, AccountHasRoom: true})}, "", "could not be counted"},
 		{"too few servers answer", given{nats(NATS{IsMissing: true, Servers: 2, AccountHasRoom: true})}, "", "saw only 2 of the three"},

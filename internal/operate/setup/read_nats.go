@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -42,6 +43,8 @@ type NATS struct {
 	AccountHasRoom bool
 	// TierReplicas is the number of replicas to choose if the account has no tier for one replica. Otherwise it is 0.
 	TierReplicas int
+	// Fault is why the stream could not be read, or "".
+	Fault natsfault.Fault
 }
 
 // readNATS looks at the stream that a new file gets. It has no error: what cannot be read stays zero. The account and the servers are read only
@@ -52,7 +55,7 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 
 	conn, wanted, err := dial(ctx, flags)
 	if err != nil {
-		return NATS{WantsLogin: errors.Is(err, nats.ErrAuthorization)}
+		return NATS{WantsLogin: errors.Is(err, nats.ErrAuthorization), Fault: natsfault.Of(err)}
 	}
 	defer conn.Close()
 	n := NATS{Stream: wanted.Name, StandsAlone: conn.StandsAlone() && !conn.BehindLeaf()}
@@ -64,6 +67,7 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 		return n
 	}
 	n.IsMissing = errors.Is(err, jetstream.ErrStreamNotFound)
+	n.Fault = natsfault.Of(natsfault.At(conn.JetStream(), err))
 	if !n.IsMissing || n.StandsAlone {
 		return n
 	}

@@ -47,6 +47,8 @@ func (d *decision) setReplicas(replicas string) {
 // whyNoReplicas returns what is missing from the proof that there is room for three replicas, or "".
 func whyNoReplicas(nats NATS) string {
 	switch {
+	case nats.Fault != "":
+		return "JetStream could not be asked: " + nats.Fault.Title()
 	case !nats.IsMissing:
 		return "JetStream could not be asked"
 	case nats.Servers == 0:

@@ -29,7 +29,7 @@ const (
 
 	// GrantToBridge says how the bridge's user gets a permission.
 	GrantToBridge = "grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs. " +
-		"For a user with a JWT, add --format nsc, run that script, and give the bridge the new .creds file"
+		"For a user with a JWT, add --format nsc, run that script, give the bridge the new .creds file, and run nsc push"
 )
 
 // MustNotPublish reports whether name is that of the operator's or the consumer's user.
