@@ -46,7 +46,7 @@ func TestServersOwnDomainNeedsNoPermissions(t *testing.T) {
 	testkit.Exec(t, s.URL, insertOrder)
 	s.AwaitAll(t, time.Minute)
 
-	checkReady(t, []*testkit.Process{s.bridge})
+	s.bridge.WaitReady(t, time.Minute)
 	if output := s.doctor(t); strings.Contains(output, "may not publish") {
 		t.Errorf("doctor misses a permission:\n%s", output)
 	}
