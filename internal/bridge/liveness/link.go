@@ -118,6 +118,12 @@ type LinkState struct {
 	Fatal error
 }
 
+// IsOutage reports whether the connection is down for another reason than a refused subject, after which the bridge replaces it itself.
+func (s LinkState) IsOutage() bool {
+	afterRefusal := s.Fault == natsfault.Subject || errors.Is(s.Fatal, nats.ErrPermissionViolation)
+	return !s.Up && !afterRefusal
+}
+
 func (l *Link) State() LinkState {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,7 +19,7 @@ const probeEvery = 2 * time.Second
 // natsFault returns how NATS keeps the bridge from publishing, or "".
 func (s *Service) natsFault(problems []health.Problem) natsfault.Fault {
 	switch link := s.link.State(); {
-	case !link.Up:
+	case link.IsOutage():
 		return link.Fault
 	case slices.ContainsFunc(problems, s.isRefusedSubject):
 		return natsfault.Subject

@@ -77,7 +77,7 @@ func (s *Service) bridgeStatus() slotmonitor.Bridge {
 	g.Problems = s.withLostNATS(r.Problems)
 	g.Degraded = r.Degraded
 	g.Budget = s.config.Publish.MaxInFlightBytes
-	if l := s.link.State(); !l.Up {
+	if l := s.link.State(); l.IsOutage() {
 		g.NATSDown = l.Why
 	}
 	g.NATSFault = s.natsFault(r.Problems)

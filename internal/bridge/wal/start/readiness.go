@@ -110,7 +110,7 @@ func (c *standbyCheck) logInAgainIfRefused() {
 	r := c.starter.res
 	refused := errors.Is(c.unfit, nats.ErrPermissionViolation) || r.Health.Reported(health.ProblemPermission)
 	if c.logins.Due(refused, time.Now()) {
-		r.CloseNATS(errors.New("logging in again, for new permissions"))
+		r.CloseNATS(fmt.Errorf("logging in again after %w", nats.ErrPermissionViolation))
 		c.due = time.Time{}
 	}
 }
