@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/cookiejar"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -33,7 +34,7 @@ func (s tools) log(*testing.T) string { return s.bridge.Log() }
 
 func (s tools) status(t *testing.T) string {
 	_, output := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"status", "--bridge", s.address()}, Config: s.Config})
-	return output
+	return regexp.MustCompile(` --config \S+`).ReplaceAllString(output, "") // status adds it to the command in a step
 }
 
 func (s tools) doctor(t *testing.T) string {

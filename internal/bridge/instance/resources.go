@@ -127,7 +127,7 @@ func (r *Resources) ConnectionFaults() (postgres, nats login.Fault) {
 	postgres, nats = r.Config.ConnectionFaults()
 	link := r.Link.State()
 	switch {
-	case link.Up:
+	case !link.IsOutage():
 		nats = ""
 	case link.Reconnecting:
 		nats = cmp.Or(nats, login.Unavailable)

@@ -30,7 +30,7 @@ var advice = map[Fault]struct{ title, step string }{
 	LongLogin:       {"the login is too long for NATS", "raise max_control_line on each NATS server, and reload it. A JWT with many permissions needs more than the default of 4096"},
 	ConnectionLimit: {"NATS accepts no more connections", "close other connections, or raise max_connections of the server or the account"},
 
-	Subject: {"NATS refuses a subject", "the bridge's user lacks a permission: " + natsuser.GrantToBridge},
+	Subject: {"NATS refuses a subject", "the bridge's user lacks a permission, which tidegate doctor names: " + natsuser.GrantToBridge},
 	NoHub: {
 		"NATS has no link to the hub, or no JetStream answers in that domain",
 		"check that the hub runs, that the leaf node has its link to it (see the leaf node's log), and that nats.jetstream_domain is the hub's domain",
