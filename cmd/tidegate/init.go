@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,6 +23,9 @@ type initFlags struct {
 	outboxes, tables                                              []string
 	force, sql, nats, annotated                                   bool
 }
+
+// plainFormat is the value of --format with which --sql prints only statements.
+const plainFormat = "plain"
 
 func newInitCmd(s *settings) *cobra.Command {
 	var f initFlags
@@ -43,6 +47,7 @@ func newInitCmd(s *settings) *cobra.Command {
 			"  tidegate init --url postgres://localhost/gis --table piers --table roads\n" +
 			"  tidegate init --url postgres://localhost/app --table 'shop.*'\n" +
 			"  tidegate init --sql --provider rds > grants.sql\n" +
+			"  tidegate init --sql --format plain\n" +
 			"  tidegate init --nats > tidegate-user.conf",
 	}
 
@@ -61,7 +66,8 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
 	flags.StringVar(&f.passwordFile, "password-file", "", "file with the password of --role; if it is missing, a random one is written, which the SQL sets")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
-	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (a script for operator mode, which uses .creds files)")
+	flags.StringVar(&f.format, "format", "server", "with --sql: plain (only the statements of a first set-up, in place of the script); "+
+		"with --nats: server (for nats-server's configuration) or nsc (a script for operator mode, which uses .creds files)")
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -210,6 +216,9 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	if f.nats && cfg.NATS.CredsFile != "" && !cmd.Flag("format").Changed {
 		s.errs.Warn("the NATS login is a .creds file, so the server's file has no users: add --format nsc")
 	}
+	if f.sql && !slices.Contains([]string{plainFormat, "server", "nsc"}, f.format) {
+		s.errs.Warn(fmt.Sprintf("unknown --format %q, so this is the script: for only its statements, use --format plain", f.format))
+	}
 
 	name := cmp.Or(f.output, setup.Stdout)
 	if err := writeOutput(cmd, name, text, f.force); err != nil {
@@ -220,10 +229,13 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	}
 
 	s.errs.Verdict(screen.Good, "", "Wrote "+name+".")
-	if f.sql {
-		s.errs.Next("run it with psql in the database; if it needs another role, it says which")
-	} else {
+	switch {
+	case !f.sql:
 		s.errs.Next("give these permissions to the users in NATS; docs/security.md shows how")
+	case f.format == plainFormat:
+		s.errs.Next("run it in the database, in one transaction; its comments say what remains to do")
+	default:
+		s.errs.Next("run it with psql in the database; if it needs another role, it says which")
 	}
 	return nil
 }
@@ -232,7 +244,11 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 // flags is the --config flag for the commands that the SQL mentions, or "".
 func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 	if f.sql {
-		return grants.SQL(cfg, grants.SQLOptions{Role: f.role, Provider: f.provider, Flags: flags})
+		options := grants.SQLOptions{Role: f.role, Provider: f.provider, Flags: flags}
+		if f.format == plainFormat {
+			return grants.Plain(cfg, options)
+		}
+		return grants.SQL(cfg, options)
 	}
 
 	p, err := grants.NATS(cfg)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // refusal ends a block. If a privilege is missing, it raises an error whose hint is an SQL expression.
@@ -69,10 +68,7 @@ func (s *script) ownerHint(tables string) string {
 
 // published returns the outboxes and tables as an SQL array.
 func (s *script) published() string {
-	names := outboxesOf(s.cfg)
-	for _, t := range s.cfg.Tables {
-		names = append(names, t.Table)
-	}
+	names := slices.Concat(s.outboxes.names(), s.tables.names())
 	return "ARRAY[" + each(names, func(name string) string { return pgquote.Literal(pgquote.Table(name)) }) + "]::text[]"
 }
 
@@ -81,7 +77,7 @@ func (s *script) published() string {
 // On a managed service it judges by the effect of a GRANT, since administrators there may have rights that the catalog lacks.
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
-	further := slices.Concat(s.toPublish(), s.beyondOwners(s.role, s.bridgeNeeds()), s.beyondOwners(s.maintainer(), privilege.ToDelete(s.maintained()...)))
+	further := slices.Concat(s.toPublish(), s.beyondOwners(s.role, s.bridgeNeeds()), s.beyondOwners(s.maintainer, s.maintained.toCheck()))
 	hint := joinLines([]string{s.ownerHint(s.published()), furtherGrants(further)})
 
 	s.refusable(fmt.Sprintf(`DECLARE
@@ -120,29 +116,17 @@ END`, privilege.MissingSQL(pgquote.Literal(role), needs), pgquote.Literal(role))
 
 // bridgeNeeds returns the privileges on tables that the script grants to the bridge.
 func (s *script) bridgeNeeds() []privilege.Need {
-	needs := privilege.ToRead(s.outboxes...)
-	for _, table := range s.features { // its owner may have granted only the columns that are published
-		needs = append(needs, privilege.Need{Privilege: "SELECT", Table: table, Column: privilege.AnyColumn})
-	}
+	checked := s.ofBridge().toCheck()
 	if len(s.features) > 0 {
-		needs = append(needs, privilege.ToRead(privilege.SpatialReferences)...)
+		checked = append(checked, privilege.ToRead(privilege.SpatialReferences)...)
 	}
-	for _, t := range s.cfg.Tables {
-		needs = append(needs, privilege.ToRead(t.Table)...)
-	}
-
-	if s.cfg.Polls() {
-		for i := range s.cfg.Outboxes {
-			needs = append(needs, source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).ToFinish()...)
-		}
-	}
-	return needs
+	return checked
 }
 
 // end checks the grants, names the next command, and returns the script.
 func (s *script) end(next string) string {
 	s.checkGrants(s.role, s.bridgeNeeds())
-	s.checkGrants(s.maintainer(), privilege.ToDelete(s.maintained()...))
+	s.checkGrants(s.maintainer, s.maintained.toCheck())
 
 	s.section("The next step, if the role has its access.")
 	s.do(`BEGIN

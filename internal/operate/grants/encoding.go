@@ -26,10 +26,14 @@ func (s *script) checkRoleName() {
 END`, pgquote.Literal(s.role))
 }
 
+func grantConnect(database string, roles ...string) string {
+	return "GRANT CONNECT ON DATABASE " + pgquote.Ident(database) + " TO " + pgquote.Idents(roles...)
+}
+
 // letConnect returns the statement that allows a role to connect to the database.
 func (s *script) letConnect(role string) string {
 	if isASCII(s.database) {
-		return "GRANT CONNECT ON DATABASE " + pgquote.Ident(s.database) + " TO " + pgquote.Ident(role)
+		return grantConnect(s.database, role)
 	}
 	return block("BEGIN\n  EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), " + pgquote.Literal(role) + ");\nEND")
 }

@@ -24,10 +24,8 @@ func (s *script) polling() {
 		if marks && spec.Published.Column == "" {
 			s.requireMark(spec)
 		}
-		for _, grant := range spec.Rights(s.role) {
-			s.sql("%s", grant)
-		}
 	}
+	s.grantOutboxes()
 	s.readFeatures()
 	s.maintenance()
 

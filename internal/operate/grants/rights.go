@@ -62,23 +62,6 @@ func databaseOf(url string) string {
 	return c.User
 }
 
-// outboxesOf and featuresOf return the tables of a configuration as schema.table, each once.
-func outboxesOf(c *config.Config) (tables []string) {
-	for _, o := range c.Outboxes {
-		tables = append(tables, o.Table)
-	}
-	return tables
-}
-
-func featuresOf(c *config.Config) (tables []string) {
-	for _, o := range c.Outboxes {
-		if o.Kind == "feature" && o.Geometry != "none" && !slices.Contains(tables, o.Feature.Table) {
-			tables = append(tables, o.Feature.Table)
-		}
-	}
-	return tables
-}
-
 // followedOf returns the features tables whose changes are read from the WAL.
 func followedOf(c *config.Config) (tables []string) {
 	for _, o := range c.Outboxes {

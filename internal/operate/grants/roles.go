@@ -15,6 +15,25 @@ const (
 	replicationAdmin = "a superuser (from PostgreSQL 16 on, a role with CREATEROLE and REPLICATION is enough)"
 )
 
+func createRole(name string) string { return "CREATE ROLE " + pgquote.Ident(name) + " LOGIN" }
+
+// createReplicating returns the statements that create a role for a slot, as far as the service allows. password is a clause, or "".
+func (p provider) createReplicating(role, password string) []string {
+	switch p.role {
+	case byMembership:
+		return []string{createRole(role) + password, LetReplicate(p.name, role)}
+	case bySupport:
+		return []string{createRole(role) + password}
+	case byConsole:
+		return nil
+	case byAttribute:
+	}
+	return []string{createRole(role) + " REPLICATION" + password}
+}
+
+// createsAllRoles reports whether SQL can create no role on the service.
+func (p provider) createsAllRoles() bool { return p.role == byConsole && p.noSlots }
+
 // login creates the role of a bridge that reads a slot.
 func (s *script) login() {
 	s.roleSection("1. The role: LOGIN and REPLICATION, and nothing else.")
@@ -28,21 +47,21 @@ func (s *script) login() {
 // replicatingRole returns the statements that create the bridge's role on a service, or let an existing one replicate.
 func (s *script) replicatingRole(p provider) string {
 	name := pgquote.Literal(s.role)
-	create := "CREATE ROLE " + pgquote.Ident(s.role) + " LOGIN"
+	create := strings.Join(p.createReplicating(s.role, s.password), "; ")
 	replicate := LetReplicate(p.name, s.role)
 	lacksAttribute := "NOT (SELECT rolcanlogin AND (rolreplication OR rolsuper) FROM pg_roles WHERE rolname = " + name + ")"
 
 	switch p.role {
 	case byMembership:
 		lacksBoth := "NOT pg_has_role(" + name + ", 'rds_replication', 'USAGE')\n    AND " + lacksAttribute
-		return change(missing(s.role), membershipAdmin, create+s.password+"; "+replicate) + "\n  " + change(lacksBoth, membershipAdmin, replicate)
+		return change(missing(s.role), membershipAdmin, create) + "\n  " + change(lacksBoth, membershipAdmin, replicate)
 	case bySupport:
-		return change(missing(s.role), roleAdmin, create+s.password)
+		return change(missing(s.role), roleAdmin, create)
 	case byConsole:
 		return stopIf(missing(s.role), "create role % in the console first: only roles created there may replicate", s.role)
 	case byAttribute:
 	}
-	return change(missing(s.role), replicationAdmin, create+" REPLICATION"+s.password) + "\n  " + change(lacksAttribute, replicationAdmin, replicate)
+	return change(missing(s.role), replicationAdmin, create) + "\n  " + change(lacksAttribute, replicationAdmin, replicate)
 }
 
 // pollingRole creates the role of a bridge that polls.
@@ -54,11 +73,11 @@ func (s *script) pollingRole() {
 
 // plainRole returns the statements that create a role which may only log in, if an SQL condition holds.
 func (s *script) plainRole(condition, name, password string) string {
-	if s.provider.role == byConsole && s.provider.noSlots {
+	if s.provider.createsAllRoles() {
 		return fmt.Sprintf("IF %s THEN\n    RAISE EXCEPTION 'cannot create role %%: only Heroku can', %s USING HINT = %s;\n  END IF;",
 			condition, pgquote.Literal(name), s.createOnHeroku(name))
 	}
-	return change(condition, roleAdmin, "CREATE ROLE "+pgquote.Ident(name)+" LOGIN"+password)
+	return change(condition, roleAdmin, createRole(name)+password)
 }
 
 // createOnHeroku returns an SQL expression for the advice on how to get a role there.

@@ -1,7 +1,6 @@
 package grants
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -23,19 +22,12 @@ type SQLOptions struct {
 // SQL returns the script that grants the bridge access. It runs in psql or any other client, and adds only what is missing, so
 // it may run again. An unknown provider is an *exitcode.Error, and so is one without slots unless the source is polled.
 func SQL(c *config.Config, o SQLOptions) (string, error) {
-	p, err := findProvider(cmp.Or(o.Provider, "self"), c.Polls())
+	n, err := needsOf(c, o)
 	if err != nil {
 		return "", err
 	}
 
-	s := &script{
-		cfg: c, provider: p, detects: o.Provider == "", role: o.Role, database: databaseOf(c.Postgres.URL),
-		outboxes: outboxesOf(c), features: featuresOf(c),
-	}
-	if s.role == "" {
-		s.role = roleOf(c.Postgres.URL, o.Provider)
-		s.roleIsWholeUser = s.role == userOf(c.Postgres.URL)
-	}
+	s := &script{needs: n}
 	if s.password, err = passwordClause(c, s.role); err != nil {
 		return "", err
 	}
@@ -46,14 +38,14 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 		return s.end(next), nil
 	}
 
-	s.head(append(slices.Clone(p.prepare), p.mind...))
+	s.head(append(slices.Clone(s.provider.prepare), s.provider.mind...))
 	s.login()
 	s.maintenanceRole()
 	s.checkOwner()
 	s.reads()
 	s.publication()
 	s.featuresPublication()
-	s.tables()
+	s.publishTables()
 	s.monitoring()
 	s.messages()
 	s.maintenance()
@@ -62,14 +54,9 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 
 // script is the SQL while it is being written.
 type script struct {
-	cfg                *config.Config
-	provider           provider
-	detects            bool // no provider was named
-	roleIsWholeUser    bool // no role was named, and no suffix was taken from the user name
-	role, database     string
-	password           string // a clause of CREATE ROLE, or ""
-	outboxes, features []string
-	text               strings.Builder
+	*needs
+	password string // a clause of CREATE ROLE, or ""
+	text     strings.Builder
 }
 
 func (s *script) comment(lines ...string) {
@@ -130,11 +117,14 @@ func (s *script) reads() {
 	}
 	s.section("2. Read access. Replication needs no SELECT on an outbox. The first start does, for rows that are older than the slot (not with",
 		"slot.snapshot: skip), and so do the commands that compare tables with streams.")
-	for _, schema := range schemasOf(s.outboxes) {
-		s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(s.role))
-	}
-	s.sql("GRANT SELECT ON %s TO %s", each(s.outboxes, pgquote.Table), pgquote.Ident(s.role))
+	s.grantOutboxes()
 	s.readFeatures()
+}
+
+func (s *script) grantOutboxes() {
+	for _, statement := range slices.Concat(s.outboxes.onSchemas(s.role), s.outboxes.onTables(s.role)) {
+		s.sql("%s", statement)
+	}
 }
 
 // readFeatures allows geometry look-ups.
@@ -145,10 +135,10 @@ func (s *script) readFeatures() {
 	s.comment("The feature tables, to look up geometry. A feature hidden by row security would look deleted: on a table with row security, the role",
 		"needs BYPASSRLS too, or feature.table must name a view whose owner sees every row.")
 	s.comment("Another role may own these tables. The end of the script then says what that role has to grant.")
-	for _, schema := range schemasOf(s.features) {
+	for _, schema := range schemasOf(s.features.names()) {
 		s.try("GRANT USAGE ON SCHEMA " + pgquote.Ident(schema) + " TO " + pgquote.Ident(s.role))
 	}
-	s.try("GRANT SELECT ON " + each(s.features, pgquote.Table) + " TO " + pgquote.Ident(s.role))
+	s.try("GRANT SELECT ON " + each(s.features.names(), pgquote.Table) + " TO " + pgquote.Ident(s.role))
 	s.usePostGIS()
 }
 
@@ -179,19 +169,18 @@ func (s *script) publication() {
 	s.section("3. The publication. It must exist before the slot, which the bridge creates itself. The role that runs this must own the tables and have",
 		"CREATE on the database. It publishes inserts only: otherwise PostgreSQL would refuse the application's updates and deletes on a",
 		"table without a replica identity. PostgreSQL refuses SET UNLOGGED for a table in a publication.")
-	s.publish(s.cfg.Slot.Publication, s.outboxes, slot.CreatePublicationSQL, "")
+	s.publish(s.ofOutboxes, "")
 }
 
 // featuresPublication creates the publication for geometry: wal, unless that would break the application's updates.
 func (s *script) featuresPublication() {
-	tables := followedOf(s.cfg)
+	name, tables := s.ofFeatures.name, s.ofFeatures.tables
 	if len(tables) == 0 {
 		return
 	}
 	s.comment("The publication of the feature tables' changes (outboxes[].geometry: wal). It includes updates and deletes, so every table and every",
 		"partition needs a replica identity, such as a primary key. Otherwise the script stops, as the application's own changes would fail.",
 		"They also fail after a migration has dropped that key, until it adds another.")
-	name := s.cfg.Slot.FeaturesPublication
 	quoted := each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) })
 	s.do(`DECLARE
   unfit text := (SELECT min(name) FROM (%s) AS unidentified);
@@ -201,7 +190,7 @@ BEGIN
       USING HINT = 'Give it a primary key, and run this again.';
   END IF;
 END`, slot.UnidentifiedSQL(pgquote.Literal(name), "ARRAY["+quoted+"]"), pgquote.Literal(name))
-	s.publish(name, tables, slot.CreateFeaturesSQL, fmt.Sprintf(sendGenerated, pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Generated("p"),
+	s.publish(s.ofFeatures, fmt.Sprintf(sendGenerated, pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Generated("p"),
 		pgcatalog.FeaturesGenerated(pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
 		pgcatalog.Held("p"), pgcatalog.Unidentified("t.id", pgcatalog.Generated("p"))))
 }
@@ -218,8 +207,8 @@ const sendGenerated = `
   END LOOP;`
 
 // publish creates a publication, or adds tables to an existing one. The statements of then run in the same transaction.
-// create returns the CREATE PUBLICATION for a name and tables. then is PL/pgSQL that may use the variable wanted, or "".
-func (s *script) publish(name string, tables []string, create func(string, []string) string, then string) {
+// then is PL/pgSQL that may use the variable wanted, or "".
+func (s *script) publish(p publication, then string) {
 	s.privileged(`DECLARE
   wanted regclass;
 BEGIN
@@ -235,7 +224,7 @@ BEGIN
       EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
     END IF;
   END LOOP;%[4]s
-END`, pgquote.Literal(name), create(name, tables), each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then,
+END`, pgquote.Literal(p.name), p.create, each(p.tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then,
 		pgcatalog.Excepted("p", "wanted"))
 }
 
@@ -255,8 +244,8 @@ func (s *script) messages() {
 		"the WAL with pg_logical_emit_message. In those versions, a message of nearly 1 GiB stops all logical slots and crash recovery.",
 		"The bridge needs it for its heartbeat. Any other program that uses it needs the GRANT too.")
 	roles := pgquote.Literal(s.role)
-	if len(s.maintained()) > 0 {
-		roles += ", " + pgquote.Literal(s.maintainer())
+	if len(s.maintained) > 0 {
+		roles += ", " + pgquote.Literal(s.maintainer)
 	}
 	s.comment(strings.Split(block(fmt.Sprintf(`DECLARE
   emit regprocedure;

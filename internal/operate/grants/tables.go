@@ -9,12 +9,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// tables publishes the tables of tables[]. Each has one block, which takes effect as a whole or not at all.
-func (s *script) tables() {
+// publishTables publishes the tables of tables[]. Each has one block, which takes effect as a whole or not at all.
+func (s *script) publishTables() {
 	if len(s.cfg.Tables) == 0 {
 		return
 	}
-	name := s.cfg.Slot.TablesPublication
+	name := s.ofTables.name
 	s.section("The publication of tables. It has no column lists, which would make the application's UPDATE fail. Each table gets REPLICA IDENTITY",
 		"FULL: updates and deletes then write the old row to the WAL. From PostgreSQL 18 on, a table gets it only if its key is not enough, as with",
 		"a geometry or a filter. A change of the identity needs a brief exclusive lock. If the table is busy for 2 s, the script stops and leaves it",
@@ -22,12 +22,12 @@ func (s *script) tables() {
 		"Updates and deletes fail after a migration has dropped a key that is the identity, or with FULL, has added a virtual generated column.")
 	s.privileged(`BEGIN
   IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = %[1]s) THEN
-    CREATE PUBLICATION %[2]s WITH (publish_via_partition_root = true);
+    %[3]s;
   END IF;
   IF (SELECT to_jsonb(p) ->> 'pubgencols' = 'n' FROM pg_publication p WHERE pubname = %[1]s) THEN
     ALTER PUBLICATION %[2]s SET (publish_generated_columns = stored);
   END IF;
-END`, pgquote.Literal(name), pgquote.Ident(name))
+END`, pgquote.Literal(name), pgquote.Ident(name), s.ofTables.create)
 	s.usePostGIS()
 	s.rememberTables()
 	for _, t := range s.cfg.Tables {
