@@ -40,7 +40,8 @@ func newInitCmd(s *settings) *cobra.Command {
 			"and its answers into the file, which no command accepts until you have chosen one.\n" +
 			"\n" +
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
-			"that the commands need. It connects to no server.",
+			"that the commands need. It connects to no server. The SQL is a script that begins with a list of its effects, and may be run again.\n" +
+			"With --format plain, it is only the statements of a first set-up, for a review or a migration.",
 		Args: noArgs,
 		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate --password-file tidegate.password\n" +
 			"  tidegate init --url postgres://localhost/app --nats-url nats://localhost:4222 --source-kind poll --outbox shop.changes\n" +

@@ -18,19 +18,6 @@ func (s Spec) marked() []string {
 	return []string{s.MarkColumn()}
 }
 
-// Rights returns the statements that let a role poll the table, and nothing else.
-func (s Spec) Rights(role string) []string {
-	schema, _, _ := strings.Cut(s.Name, ".")
-	writes := "DELETE"
-	if s.Marks {
-		writes = "UPDATE (" + List(s.marked(), markName) + ")"
-	}
-	return []string{
-		"GRANT USAGE ON SCHEMA " + ident(schema) + " TO " + ident(role),
-		"GRANT SELECT, " + writes + " ON " + s.Quoted() + " TO " + ident(role),
-	}
-}
-
 // ToFinish returns the privileges with which a poller marks or deletes published rows.
 func (s Spec) ToFinish() (needs []privilege.Need) {
 	if !s.Marks {

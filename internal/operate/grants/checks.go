@@ -74,7 +74,8 @@ func (s *script) published() string {
 
 // checkOwner writes a block that stops the script for a role whose GRANT would only warn. It comes after the roles are created, so that an
 // administrator who owns no table can run that part.
-// On a managed service it judges by the effect of a GRANT, since administrators there may have rights that the catalog lacks.
+// On a managed service it tries a GRANT, since administrators there may have rights that the catalog lacks. If the role may read a column
+// already, that GRANT goes to the table's owner, so that it widens nothing.
 func (s *script) checkOwner() {
 	s.section("The rest needs the owner of the tables.")
 	further := slices.Concat(s.toPublish(), s.beyondOwners(s.role, s.bridgeNeeds()), s.beyondOwners(s.maintainer, s.maintained.toCheck()))
@@ -87,8 +88,9 @@ BEGIN
     WHERE NOT has_table_privilege(to_regclass(t), 'SELECT WITH GRANT OPTION') ORDER BY t
   LOOP
     IF %[2]s THEN
-      EXECUTE format('GRANT SELECT ON %%s TO %%I', other, %[3]s);
-      CONTINUE WHEN has_table_privilege(%[3]s, other, 'SELECT');
+      EXECUTE format('GRANT SELECT ON %%s TO %%I', other, CASE WHEN NOT has_any_column_privilege(%[3]s, other, 'SELECT') THEN %[3]s
+        ELSE (SELECT pg_get_userbyid(relowner)::text FROM pg_class WHERE oid = other::regclass) END); -- the owner gains nothing
+      CONTINUE WHEN has_any_column_privilege(%[3]s, other, 'SELECT');
     END IF;
     RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || other;
   END LOOP;
@@ -130,7 +132,7 @@ func (s *script) end(next string) string {
 
 	s.section("The next step, if the role has its access.")
 	s.do(`BEGIN
-  IF (SELECT bool_and(has_table_privilege(r.oid, to_regclass(t), 'SELECT')) FROM pg_roles r, unnest(%s) AS t WHERE rolname = %s) THEN
+  IF (SELECT bool_and(has_any_column_privilege(r.oid, to_regclass(t), 'SELECT')) FROM pg_roles r, unnest(%s) AS t WHERE rolname = %s) THEN
     RAISE INFO 'next: %%', %s;
   END IF;
 END`, s.published(), pgquote.Literal(s.role), pgquote.Literal(next))

@@ -1,9 +1,6 @@
 package grants
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -16,7 +13,7 @@ func (s *script) maintenanceRole() {
 		"postgres.url of its own. It is left out if the bridge's own role runs this script, and may not create roles.")
 	wanted := missing(s.maintainer) + "\n    AND (current_user <> " + pgquote.Literal(s.role) + " OR " + runnerHas("rolcreaterole") + ")"
 	s.administer(s.plainRole(wanted, s.maintainer, ""))
-	s.grantMaintainer(s.letConnect(s.maintainer))
+	s.grantMaintainer(s.letConnect(s.maintainer) + ";")
 }
 
 // maintenance lets the role of tidegate maintain delete rows.
@@ -25,13 +22,13 @@ func (s *script) maintenance() {
 		return
 	}
 	s.section("The privileges of tidegate maintain.")
-	s.grantMaintainer(slices.Concat(s.maintained.onSchemas(s.maintainer), s.maintained.onTables(s.maintainer))...)
+	s.grantMaintainer(s.maintained.onSchemas(s.maintainer) + ";\n  " + s.maintained.ifMissing(s.maintainer))
 	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, run tidegate maintain as its owner.",
 		"Or make the role a member of that owner. From PostgreSQL 16 on, that fails if the owner has created the role:")
 	s.comment("GRANT <owner of the outbox> TO " + pgquote.Printable(pgquote.Ident(s.maintainer)) + ";")
 }
 
-// grantMaintainer writes grants that run if the role of tidegate maintain exists.
-func (s *script) grantMaintainer(grants ...string) {
-	s.do("BEGIN\n  IF %s THEN\n    %s;\n  END IF;\nEND", anyRole(s.maintainer), strings.Join(grants, ";\n    "))
+// grantMaintainer writes grants, in PL/pgSQL, that run if the role of tidegate maintain exists.
+func (s *script) grantMaintainer(grants string) {
+	s.do("BEGIN\n  IF NOT %s THEN\n    RETURN;\n  END IF;\n  %s\nEND", anyRole(s.maintainer), grants)
 }

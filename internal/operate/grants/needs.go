@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -31,9 +32,9 @@ type needs struct {
 
 // grant is what a role may do with a table. That always includes SELECT.
 type grant struct {
-	table string
-	// columns are the configured columns that the role reads. It is nil for an outbox, which is read as a whole.
-	columns []string
+	table   string
+	whole   bool     // the role reads every column, and the system columns
+	columns []string // otherwise, the configured columns that it reads
 	updates []string // columns
 	deletes bool
 }
@@ -75,7 +76,7 @@ func needsOf(c *config.Config, o SQLOptions) (*needs, error) {
 
 func (n *needs) addOutbox(o *config.Outbox) {
 	spec := source.SpecOf(n.cfg, o)
-	own := grant{table: o.Table, deletes: spec.Deletes}
+	own := grant{table: o.Table, whole: true, deletes: spec.Deletes}
 	if spec.Marks {
 		for _, need := range spec.ToFinish() {
 			own.updates = append(own.updates, need.Column)
@@ -85,7 +86,7 @@ func (n *needs) addOutbox(o *config.Outbox) {
 
 	keepsRows := !spec.Deletes && o.Rows != "deleted"
 	if keepsRows && n.cfg.Retention.Keep != 0 {
-		n.maintained = append(n.maintained, grant{table: o.Table, deletes: true})
+		n.maintained = append(n.maintained, grant{table: o.Table, whole: true, deletes: true})
 	}
 	if o.Kind == "feature" && o.Geometry != "none" {
 		n.addFeature(o.Feature)
@@ -125,18 +126,41 @@ func (n *needs) addPublications() {
 	}
 }
 
+// holder is a role with its grants.
+type holder struct {
+	role   string
+	grants grantList
+}
+
+// holders returns the roles that are needed. Each has at least one grant.
+func (n *needs) holders() []holder {
+	bridge := holder{n.role, n.ofBridge()}
+	if len(n.maintained) == 0 {
+		return []holder{bridge}
+	}
+	return []holder{bridge, {n.maintainer, n.maintained}}
+}
+
 // ofBridge returns all grants to the bridge's role.
 func (n *needs) ofBridge() grantList { return slices.Concat(n.outboxes, n.features, n.tables) }
 
-// privileges returns the privileges as GRANT lists them. quote writes a list of columns.
-func (g grant) privileges(quote func(...string) string) string {
+// privileges returns the privileges as GRANT lists them. quote writes a column.
+func (g grant) privileges(quote func(string) string) string {
 	switch {
 	case g.deletes:
 		return "SELECT, DELETE"
 	case len(g.updates) > 0:
-		return "SELECT, UPDATE (" + quote(g.updates...) + ")"
+		return "SELECT, UPDATE (" + each(g.updates, quote) + ")"
 	}
 	return "SELECT"
+}
+
+// quoteMark quotes a column of the mark, unless it is the usual one.
+func quoteMark(column string) string {
+	if column == outboxsql.PublishedAt {
+		return column
+	}
+	return pgquote.Ident(column)
 }
 
 // names returns the tables, each once.
@@ -163,18 +187,15 @@ func (l grantList) alike() (groups []grantList) {
 	return groups
 }
 
-// onSchemas returns the statement that lets a role use the schemas of the tables. It returns none for an empty list.
-func (l grantList) onSchemas(role string) []string {
-	if len(l) == 0 {
-		return nil
-	}
-	return []string{"GRANT USAGE ON SCHEMA " + pgquote.Idents(schemasOf(l.names())...) + " TO " + pgquote.Ident(role)}
+// onSchemas returns the statement that lets a role use the schemas of the tables. The list must not be empty.
+func (l grantList) onSchemas(role string) string {
+	return "GRANT USAGE ON SCHEMA " + pgquote.Idents(schemasOf(l.names())...) + " TO " + pgquote.Ident(role)
 }
 
 // onTables returns the statements that give a role the privileges.
 func (l grantList) onTables(role string) (statements []string) {
 	for _, group := range l.alike() {
-		statements = append(statements, "GRANT "+group[0].privileges(pgquote.Idents)+" ON "+each(group.names(), pgquote.Table)+" TO "+pgquote.Ident(role))
+		statements = append(statements, "GRANT "+group[0].privileges(quoteMark)+" ON "+each(group.names(), pgquote.Table)+" TO "+pgquote.Ident(role))
 	}
 	return statements
 }
@@ -182,10 +203,10 @@ func (l grantList) onTables(role string) (statements []string) {
 // toCheck returns the grants in the form in which package privilege finds those that are missing.
 func (l grantList) toCheck() (checked []privilege.Need) {
 	for _, g := range l {
-		if g.columns == nil {
+		if g.whole {
 			checked = append(checked, privilege.ToRead(g.table)...)
 		} else {
-			checked = append(checked, privilege.Need{Privilege: "SELECT", Table: g.table, Column: privilege.AnyColumn})
+			checked = append(checked, privilege.ToReadColumns(g.table, g.columns...)...)
 		}
 		for _, column := range g.updates {
 			checked = append(checked, privilege.Need{Privilege: "UPDATE", Table: g.table, Column: column})

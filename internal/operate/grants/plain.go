@@ -6,6 +6,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // Plain returns only the statements of a first set-up, without a password. They can run in one transaction. What depends on the server is
@@ -22,12 +24,32 @@ func Plain(c *config.Config, o SQLOptions) (string, error) {
 	body.publications()
 	body.leftOut("tidegate doctor" + o.Flags)
 
-	head := &plain{needs: n}
-	head.introduce()
-	if !isASCII(body.text.String()) {
-		head.text.WriteString(pgquote.ScriptHead)
+	head := comments(n.introduction()...)
+	if !fitsScreen(head + body.text.String()) {
+		head += comments("It makes these changes, and no others:") + comments(n.plainEffects()...)
 	}
-	return head.text.String() + body.text.String(), nil
+	if !isASCII(head + body.text.String()) {
+		head += pgquote.ScriptHead
+	}
+	return head + body.text.String(), nil
+}
+
+// fitsScreen reports whether text can be read without scrolling, if long lines wrap.
+func fitsScreen(text string) bool {
+	const height, width = 25, 160
+	rows := 0
+	for line := range strings.Lines(text) {
+		rows += 1 + len(line)/width
+	}
+	return rows <= height
+}
+
+func (n *needs) plainEffects() []string {
+	effects := n.effects(n.roleEffects())
+	if n.ofTables.name != "" {
+		effects = append(effects, labelled("", []string{n.ofTables.name + ": still empty."})...)
+	}
+	return effects
 }
 
 // plain is the plain form while it is being written.
@@ -36,11 +58,7 @@ type plain struct {
 	text strings.Builder
 }
 
-func (p *plain) comment(lines ...string) {
-	for _, line := range lines {
-		p.text.WriteString(pgquote.Comment(line) + "\n")
-	}
-}
+func (p *plain) comment(lines ...string) { p.text.WriteString(comments(lines...)) }
 
 // kind writes statements under one line of comment.
 func (p *plain) kind(comment string, statements ...string) {
@@ -50,32 +68,44 @@ func (p *plain) kind(comment string, statements ...string) {
 	}
 }
 
-func (p *plain) introduce() {
-	server := p.provider.title
-	if p.detects {
-		server += " (for a managed service, add --provider)"
+// introduction says where and as which role the statements run, and what the script would check.
+func (n *needs) introduction() []string {
+	server := n.provider.title
+	if n.detects {
+		server += " (on a managed service, add --provider)"
 	}
-	p.comment("The first set-up of tidegate on "+server+".",
-		"Run it in database "+p.database+" in one transaction, as a role that may create these roles and owns the tables.")
-}
+	runner := "a role that may create these roles, and owns the tables"
+	if !n.cfg.Polls() {
+		runner = "a role that may create these roles, owns the tables, and has CREATE on the database"
+	}
+	lines := []string{
+		"The first set-up of tidegate on " + server + ". If a role exists, leave out its CREATE ROLE.",
+		"Run this in database " + n.database + ", in one transaction, as " + runner + ".",
+	}
 
-// roleNames returns the roles that are needed.
-func (n *needs) roleNames() []string {
-	if len(n.maintained) == 0 {
-		return []string{n.role}
+	if n.mayHaveSuffix() {
+		lines = append(lines, "If the service routes by the user name, ROLE.SUFFIX, print this again with --role "+shquote.Word(pgrole.WithoutSuffix(n.role))+".")
 	}
-	return []string{n.role, n.maintainer}
+	if !isASCII(n.role + n.database) {
+		lines = append(lines, "Unless the database is in UTF8 or SQL_ASCII, use the script instead: a role or database has a name outside ASCII.")
+	}
+	return lines
 }
 
 func (p *plain) roles() {
 	if p.provider.createsAllRoles() {
-		for _, role := range p.roleNames() {
-			p.comment("First create a role, whose password Heroku chooses: heroku pg:credentials:create --name " + copyable(role, "<role>"))
+		for _, h := range p.holders() {
+			p.comment("First create a role, whose password Heroku chooses: heroku pg:credentials:create --name " + copyable(h.role, "<role>"))
 		}
 		return
 	}
 
-	password := func(role string) string { return "Set its password " + HowToSetPassword(p.provider.name, role) }
+	password := func(role string) string {
+		if role == p.role && p.cfg.Postgres.Password != "" {
+			return "Give it the configured password " + HowToSetPassword(p.provider.name, role)
+		}
+		return "Set its password " + HowToSetPassword(p.provider.name, role)
+	}
 	switch {
 	case p.cfg.Polls():
 		p.kind("The bridge's role. "+password(p.role), createRole(p.role))
@@ -93,9 +123,13 @@ func (p *plain) roles() {
 }
 
 func (p *plain) grants() {
-	bridge := p.ofBridge()
-	p.kind("Access to the database and the schemas.", slices.Concat(
-		[]string{grantConnect(p.database, p.roleNames()...)}, bridge.onSchemas(p.role), p.maintained.onSchemas(p.maintainer))...)
+	var roles, onSchemas, onTables []string
+	for _, h := range p.holders() {
+		roles = append(roles, h.role)
+		onSchemas = append(onSchemas, h.grants.onSchemas(h.role))
+		onTables = append(onTables, h.grants.onTables(h.role)...)
+	}
+	p.kind("Access to the database and the schemas.", slices.Insert(onSchemas, 0, grantConnect(p.database, roles...))...)
 
 	purpose := "Read the rows."
 	switch {
@@ -105,9 +139,9 @@ func (p *plain) grants() {
 		purpose = "Read the rows, and delete those that are published."
 	}
 	if len(p.maintained) > 0 {
-		purpose += " Only tidegate maintain may delete them."
+		purpose += " The role of tidegate maintain may also delete those of outboxes."
 	}
-	p.kind(purpose, slices.Concat(bridge.onTables(p.role), p.maintained.onTables(p.maintainer))...)
+	p.kind(purpose, onTables...)
 }
 
 // publications leaves out that of the features, which has updates and deletes: they fail on a table without a replica identity.
@@ -126,17 +160,10 @@ func (p *plain) publications() {
 
 func (p *plain) leftOut(doctor string) {
 	var items []string
-	if p.cfg.Polls() {
-		items = append(items, "the index of unpublished rows, if an outbox lacks it")
-	}
-	if p.ofFeatures.name != "" {
-		items = append(items, "publication "+p.ofFeatures.name+" of the feature tables, each of which first needs a replica identity")
-	}
-	if len(p.tables) > 0 {
-		items = append(items, "each table's replica identity, and then its ADD TABLE; from PostgreSQL 18 on, publish_generated_columns")
-	}
-	if len(p.features)+len(p.tables) > 0 {
-		items = append(items, "access to PostGIS and to the types of keys, if PUBLIC lacks it")
+	for _, part := range p.serverParts() {
+		if part.leftOut != "" {
+			items = append(items, part.leftOut)
+		}
 	}
 
 	if len(items) == 0 {

@@ -62,8 +62,17 @@ type script struct {
 func (s *script) comment(lines ...string) {
 	r := strings.NewReplacer("{database}", copyable(s.database, "<database>"), "{role}", copyable(s.role, "<role>"))
 	for _, line := range lines {
-		s.text.WriteString(pgquote.Comment(r.Replace(line)) + "\n")
+		s.text.WriteString(comments(r.Replace(line)))
 	}
+}
+
+// comments returns lines as comments of SQL.
+func comments(lines ...string) string {
+	var text strings.Builder
+	for _, line := range lines {
+		text.WriteString(pgquote.Comment(line) + "\n")
+	}
+	return text.String()
 }
 
 // copyable returns a name that can be written without quotes in a shell, psql and pg_hba.conf. For any other name it returns
@@ -93,10 +102,12 @@ func block(body string) string { return "DO " + pgquote.Dollar("", "\n"+body+"\n
 
 // head writes the introduction, with lines about the provider.
 func (s *script) head(lines []string) {
-	s.text.WriteString(pgquote.ScriptHead)
+	s.comment("Minimum privileges for tidegate in database {database}, printed by \"tidegate init --sql\". Safe to run again: it adds only what is missing.",
+		"It makes these changes, and no others. For a first set-up, --format plain prints just the statements.")
+	s.text.WriteString(comments(s.allEffects()...))
+	s.text.WriteString(pgquote.ScriptHead + "\n")
 	s.comment(
-		"Minimum privileges for tidegate in database {database}, printed by \"tidegate init --sql\". Safe to run again: it adds only what is missing.",
-		"Run it in that database, as a superuser, or first as a role that may create roles and then as the owner of the tables:",
+		"Run it in database {database}, as a superuser, or first as a role that may create roles and then as the owner of the tables:",
 		"  psql -d {database} -v ON_ERROR_STOP=1 -f FILE",
 		"",
 		"The server: "+s.provider.title)
@@ -122,9 +133,9 @@ func (s *script) reads() {
 }
 
 func (s *script) grantOutboxes() {
-	for _, statement := range slices.Concat(s.outboxes.onSchemas(s.role), s.outboxes.onTables(s.role)) {
-		s.sql("%s", statement)
-	}
+	s.comment("An outbox is read as a whole, with its system columns, so SELECT on some of its columns is not enough.")
+	s.sql("%s", s.outboxes.onSchemas(s.role))
+	s.do("BEGIN\n  %s\nEND", s.outboxes.ifMissing(s.role))
 }
 
 // readFeatures allows geometry look-ups.
@@ -136,15 +147,17 @@ func (s *script) readFeatures() {
 		"needs BYPASSRLS too, or feature.table must name a view whose owner sees every row.")
 	s.comment("Another role may own these tables. The end of the script then says what that role has to grant.")
 	for _, schema := range schemasOf(s.features.names()) {
-		s.try("GRANT USAGE ON SCHEMA " + pgquote.Ident(schema) + " TO " + pgquote.Ident(s.role))
+		s.try("GRANT USAGE ON SCHEMA " + pgquote.Ident(schema) + " TO " + pgquote.Ident(s.role) + ";")
 	}
-	s.try("GRANT SELECT ON " + each(s.features.names(), pgquote.Table) + " TO " + pgquote.Ident(s.role))
+	for _, feature := range s.features {
+		s.try(feature.ifMissing(s.role))
+	}
 	s.usePostGIS()
 }
 
-// try writes a grant whose refusal does not stop the script. checkGrants reports it.
+// try writes a grant, in PL/pgSQL, whose refusal does not stop the script. checkGrants reports it.
 func (s *script) try(grant string) {
-	s.do("BEGIN\n  %s;\nEXCEPTION WHEN insufficient_privilege THEN NULL;\nEND", grant)
+	s.do("BEGIN\n  %s\nEXCEPTION WHEN insufficient_privilege THEN NULL;\nEND", grant)
 }
 
 // usePostGIS tries to grant what a hardened database has taken from PUBLIC.

@@ -21,13 +21,18 @@ func roleAt(c *pgconn.Config, provider string) string {
 	return pgrole.OfConfig(c)
 }
 
+// mayHaveSuffix reports whether only the server can show if a part of the role's name is a suffix.
+func (n *needs) mayHaveSuffix() bool {
+	return n.detects && n.roleIsWholeUser && pgrole.WithoutSuffix(n.role) != n.role
+}
+
 // checkSuffix stops the script before it creates a role whose name may include a suffix. The user's --role decides.
 func (s *script) checkSuffix() {
-	short := pgrole.WithoutSuffix(s.role)
-	if short == s.role || !s.detects || !s.roleIsWholeUser {
+	if !s.mayHaveSuffix() {
 		return
 	}
 
+	short := pgrole.WithoutSuffix(s.role)
 	hint := "This service can route by the user name, ROLE.SUFFIX. Repeat tidegate init --sql with --role " + shquote.Word(short) + ". " +
 		"If the dot belongs to the role's name, use --role " + shquote.Word(s.role) + " instead."
 	s.do(`BEGIN

@@ -30,11 +30,11 @@ func (s *script) publishTables() {
 END`, pgquote.Literal(name), pgquote.Ident(name), s.ofTables.create)
 	s.usePostGIS()
 	s.rememberTables()
-	for _, t := range s.cfg.Tables {
+	for i, t := range s.cfg.Tables {
 		s.privilegedFor(t.Table, publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
 			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
 			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"),
-			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"))
+			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"), s.tables[i].readIfMissing(s.role, implied(t)))
 	}
 }
 
@@ -45,6 +45,16 @@ func keyOf(t config.Table) string {
 	}
 	return `ARRAY(SELECT attname FROM pg_index, pg_attribute
     WHERE indrelid = wanted AND indisprimary AND attrelid = wanted AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))`
+}
+
+// implied returns the condition on pg_attribute that the bridge reads a column which the configuration need not name, in publishTable.
+func implied(t config.Table) string {
+	const inKey = "attname = ANY (key_columns)"
+	if t.Geometry != "" {
+		return inKey
+	}
+	return inKey + `
+        OR atttypid IN (SELECT t.oid FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE proname IN ('geometry_out', 'geography_out'))`
 }
 
 // needsFull returns the condition that the bridge needs more of an old row than its key. In publishTable, wanted is the table, and
@@ -77,6 +87,7 @@ func needsFull(t config.Table) string {
 //   - 10: the publications of outboxes and features; 11: the condition that publication p sends other columns of the table
 //   - 12: keyOf; 13: needsFull
 //   - 14: the condition that p has the part in member; 15: that the EXCEPT clause of p leaves the table out
+//   - 16: the grant of SELECT
 const publishTable = `DECLARE
   wanted regclass := %[1]s;
   member record;
@@ -114,7 +125,7 @@ BEGIN
     END IF;
   END LOOP;
   GRANT USAGE ON SCHEMA %[3]s TO %[4]s;
-  GRANT SELECT ON %[2]s TO %[4]s;
+  %[16]s
   FOR member IN SELECT DISTINCT used::regnamespace AS name
     FROM pg_index i, pg_attribute a, pg_type t, pg_type b, pg_opclass o, unnest(ARRAY[b.typnamespace, o.opcnamespace]) used
     WHERE i.indrelid = wanted AND i.indisunique AND a.attrelid = wanted AND a.attnum = ANY (i.indkey) AND t.oid = a.atttypid

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// ScriptHead is the first line of a script. Without it, psql reads the script in the encoding of the database or the terminal. A SQL_ASCII
+// ScriptHead is the first statement of a script. Without it, psql reads the script in the encoding of the database or the terminal. A SQL_ASCII
 // database converts nothing, and so gets the same bytes as from the bridge.
 const ScriptHead = "SET client_encoding = 'UTF8';\n"
 

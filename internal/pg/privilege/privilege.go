@@ -32,6 +32,16 @@ func ToRead(tables ...string) (needs []Need) {
 	return needs
 }
 
+// ToReadColumns returns the needs of a role that reads some columns of a table. If it may read no column, the grant is for the whole table.
+// Otherwise it is for each of these columns that exists, and that the role may not read.
+func ToReadColumns(table string, columns ...string) []Need {
+	needs := []Need{{Privilege: "SELECT", Table: table, Column: AnyColumn}}
+	for _, column := range columns {
+		needs = append(needs, Need{Privilege: "SELECT", Table: table, Column: column})
+	}
+	return needs
+}
+
 // ToDelete returns the needs of a role that reads tables, and deletes their rows.
 func ToDelete(tables ...string) []Need {
 	needs := ToRead(tables...)
@@ -74,7 +84,9 @@ const missingSQL = `SELECT DISTINCT coalesce(nullif(g.owner::regrole::text, 'pg_
         WHERE NOT CASE col WHEN '' THEN has_table_privilege(r.oid, c.oid, privilege) WHEN '*' THEN has_any_column_privilege(r.oid, c.oid, privilege) END
       UNION ALL SELECT relowner, format('%%s (%%I) ON %%I.%%I', privilege, col, nspname, relname)
         WHERE col NOT IN ('', '*') AND NOT has_table_privilege(r.oid, c.oid, privilege) AND has_column_privilege(r.oid, c.oid,
-          (SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attname = col), privilege) IS NOT TRUE) AS g (owner, what)
+          (SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attname = col), privilege) IS NOT TRUE
+          AND (privilege <> 'SELECT' OR has_any_column_privilege(r.oid, c.oid, privilege)
+            AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = col))) AS g (owner, what)
     ORDER BY grantor, statement DESC`
 
 // Grant is a missing privilege.
