@@ -60,7 +60,8 @@ func TestFirstScreenNamesEveryEffect(t *testing.T) {
 // checkFirstScreen looks for words in the first 24 lines, up to one that is too long to take in.
 func checkFirstScreen(t *testing.T, sql string, words ...[]string) {
 	t.Helper()
-	screen := strings.ReplaceAll(regexp.MustCompile(`^(.{0,200}\n){1,24}`).FindString(sql), `"`, "")
+	lines := strings.SplitAfter(regexp.MustCompile(`^(.{0,200}\n)*`).FindString(sql), "\n")
+	screen := strings.ReplaceAll(strings.Join(lines[:min(24, len(lines))], ""), `"`, "")
 	for _, list := range words {
 		for _, word := range list {
 			if !strings.Contains(screen, word) {
