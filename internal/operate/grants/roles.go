@@ -41,7 +41,7 @@ func (s *script) login() {
 		s.comment("The service's support adds REPLICATION.")
 	}
 	s.administer(s.byService(s.replicatingRole), append([]string{replicateOnAzure()}, s.withoutAdministrator()...)...)
-	s.sql("%s", s.letConnect(s.role))
+	s.sql(s.letConnect(s.role))
 }
 
 // replicatingRole returns the statements that create the bridge's role on a service, or let an existing one replicate.
@@ -68,7 +68,7 @@ func (s *script) replicatingRole(p provider) string {
 func (s *script) pollingRole() {
 	s.roleSection("1. The role: LOGIN, and no REPLICATION.")
 	s.administer(s.plainRole(missing(s.role), s.role, s.password), s.withoutAdministrator()...)
-	s.sql("%s", s.letConnect(s.role))
+	s.sql(s.letConnect(s.role))
 }
 
 // plainRole returns the statements that create a role which may only log in, if an SQL condition holds.

@@ -89,13 +89,13 @@ func (s *script) section(title string, lines ...string) {
 	s.comment(append([]string{title}, lines...)...)
 }
 
-func (s *script) sql(format string, args ...any) {
-	s.text.WriteString(pgquote.Printable(fmt.Sprintf(format, args...)) + ";\n")
+func (s *script) sql(statement string) {
+	s.text.WriteString(pgquote.Printable(statement) + ";\n")
 }
 
 // do writes a PL/pgSQL block, with a dollar quote that the block does not contain.
 func (s *script) do(format string, args ...any) {
-	s.sql("%s", block(fmt.Sprintf(format, args...)))
+	s.sql(block(fmt.Sprintf(format, args...)))
 }
 
 func block(body string) string { return "DO " + pgquote.Dollar("", "\n"+body+"\n") }
@@ -134,7 +134,7 @@ func (s *script) reads() {
 
 func (s *script) grantOutboxes() {
 	s.comment("An outbox is read as a whole, with its system columns, so SELECT on some of its columns is not enough.")
-	s.sql("%s", s.outboxes.onSchemas(s.role))
+	s.sql(s.outboxes.onSchemas(s.role))
 	s.do("BEGIN\n  %s\nEND", s.outboxes.ifMissing(s.role))
 }
 
