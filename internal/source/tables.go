@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
@@ -108,6 +110,14 @@ func GeometryOf(shape *changes.Shape) string {
 		return config.NoGeometry
 	}
 	return shape.Columns[shape.Geometry].Name
+}
+
+// Prepare is catalog.Prepare for a table of the source.
+func (s *Source) Prepare(ctx context.Context, sql *pgx.Conn, t *config.Table) (*catalog.Preparation, error) {
+	return catalog.Prepare(ctx, sql, catalog.Wanted{
+		Table: t.Table, Geometry: cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), Columns: t.Columns, Key: t.Key, Only: t.Only,
+		Publication: s.Config.Slot.TablesPublication, Followed: slices.Contains(s.Slot.FeatureTables, t.Table),
+	})
 }
 
 // DescribeTablesOf is DescribeTables with the geometry columns that the tables have had according to a checkpoint, which may be nil. A

@@ -33,7 +33,10 @@ func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 // changes judges the i-th table: whether run accepts it, whether its changes are published, and what its messages lack.
 func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	if refused, is := errors.AsType[*slot.RefusedError](o.Refused); is {
-		return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(o.Refused))...)
+		if errkind.Unprepared.Is(o.Refused) {
+			return f.unprepared(ctx, o, refused.Seen)
+		}
+		return refusedTable(refused)
 	}
 	if o.Shape == nil {
 		return couldNotCheck("the table", f.tablesErr)
@@ -49,6 +52,13 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	}
 
 	hasGeometry := o.Places != nil
+	if hasGeometry {
+		if closed, is := f.closedPostGIS(ctx); is {
+			closed.Level = Warn
+			closed.Why = "the bridge needs PostGIS for every geometry but a point with SRID 4326"
+			return closed
+		}
+	}
 	if !o.Shape.Full {
 		keySuffices := r.PrefersKey && !hasGeometry
 		if keySuffices && !r.Parts[0].Full {
@@ -115,15 +125,18 @@ func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding 
 		return ok("every change is published")
 	}
 
-	fix := stepsOf(in.Fix, in.Remedy != catalog.Advice)
 	if in.Absent {
 		why := f.whyCannotPublish([]string{o.Changes.Table})
 		if why == "" {
 			return ok("%s: the next start of tidegate run adds it", in.Seen)
 		}
-		return found(Fail, in.Seen+", and "+why, fix...)
+		if t := f.tables[o.Changes.Table]; in.Remedy == catalog.Alter && t != nil && !t.owner { // CREATE on the database would not help
+			why = "role " + f.database.role + " may not add it"
+		}
+		return f.unprepared(ctx, o, in.Seen+", and "+why)
 	}
 
+	fix := stepsOf(in.Fix, in.Remedy != catalog.Advice)
 	if in.Overwrites {
 		fix = f.unlessShared("slot.tables_publication", fix)
 	}

@@ -53,6 +53,8 @@ type Facts struct {
 	locks       pgsession.TableLocks // on outboxes
 	yieldErr    error                // why the publication does not yield all outboxes
 	unstarted   bool                 // see isBeforeFirstStart
+	// createsPublication is the table whose fix creates the tables' publication. The check "changes" sets it.
+	createsPublication string
 
 	replicationErr error
 	walsender      *history.Server // nil if replicationErr is set, and with polling

@@ -41,6 +41,11 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	defer cancel()
 	away, err := source.TryLookup(trial, f.config, o.Features)
 
+	var missing []privilege.Grant
+	if err != nil {
+		missing = f.missingToLookUp(ctx, o.Features, t)
+	}
+
 	switch {
 	case err == nil && away != "":
 		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
@@ -57,18 +62,36 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	case t.rowSecurity:
 		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
 			seeEverything(f.database.role))
-	case len(t.missing) > 0:
-		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), granting(t.missing)...)
+	case len(missing) > 0:
+		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), granting(missing)...)
 	case errkind.NoPostGIS.Is(err):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
 	case !t.exists && len(t.columns) == 0: // a view has only columns
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))
 	}
 
-	if missing, _ := privilege.Missing(ctx, f.sql.PgConn(), privilege.ToRead(privilege.SpatialReferences)); len(missing) > 0 {
-		return found(Fail, fmt.Sprintf("role %s may not use PostGIS", f.database.role), granting(missing)...)
+	if closed, is := f.closedPostGIS(ctx); is {
+		return closed
 	}
 	return found(Fail, oneLine(err), fixFeature(i, o.Features, t, exitcode.Hint(err))...)
+}
+
+// missingToLookUp returns the grants that the role lacks on a feature table, and with them those for PostGIS. It returns none if the role
+// may read the columns of a look-up, or if the server does not answer.
+func (f *Facts) missingToLookUp(ctx context.Context, l *lookup.Table, t *tableFacts) []privilege.Grant {
+	columns := slices.Concat(l.ID, []string{l.Version, l.Geom}, l.Properties)
+	columns = slices.DeleteFunc(columns, func(name string) bool { return !t.has(name) })
+	if own, _ := privilege.MissingToRead(ctx, f.sql.PgConn(), l.Table, columns); len(own) == 0 {
+		return nil
+	}
+	all, _ := privilege.MissingToRead(ctx, f.sql.PgConn(), l.Table, columns, privilege.ToRead(privilege.SpatialReferences)...)
+	return all
+}
+
+// closedPostGIS returns a finding, and true, if the role lacks a grant without which PostGIS transforms no geometry for it.
+func (f *Facts) closedPostGIS(ctx context.Context) (Finding, bool) {
+	missing, _ := privilege.Missing(ctx, f.sql.PgConn(), privilege.ToRead(privilege.SpatialReferences))
+	return found(Fail, fmt.Sprintf("role %s may not use PostGIS", f.database.role), granting(missing)...), len(missing) > 0
 }
 
 // isLastingAnswer reports whether the server has answered a look-up with an error that the bridge retries, but that does not pass by itself. Examples

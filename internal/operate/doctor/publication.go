@@ -102,7 +102,8 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 		if errkind.Excepted.Is(err) {
 			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)
 		}
-		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), f.driftFix("slot.publication", drift)...)
+		fix := f.sparingUpdates(ctx, table, f.driftFix("slot.publication", drift))
+		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), fix...)
 	}
 	if refused, is := errors.AsType[*slot.RefusedError](err); is {
 		return notChecked(refused.Seen + " (table)")
@@ -126,6 +127,30 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 		finding.Why = "only events that are read from the table have it, such as those of a replay; unmap it in outboxes[].columns if none should"
 	}
 	return finding
+}
+
+// sparingUpdates returns a fix that adds an outbox to the publication, in a form after which the application can still update and delete its
+// rows. It could not if the publication has those operations, and the outbox or one of its partitions has no replica identity.
+func (f *Facts) sparingUpdates(ctx context.Context, table string, fix []Step) []Step {
+	_, isPublished := f.publication.tables[table]
+	needsIdentity := f.publication.update || f.publication.delete
+	if isPublished || !needsIdentity {
+		return fix
+	}
+
+	var identified bool
+	query := "SELECT NOT EXISTS (" + slot.UnidentifiedSQL("NULL", "ARRAY[$1::text]") + ")"
+	if err := f.sql.QueryRow(ctx, query, pgquote.Table(table)).Scan(&identified); err == nil && identified {
+		return fix
+	}
+	if len(f.otherReaders()) > 0 { // they may need the updates
+		return f.ownPublication()
+	}
+	return append([]Step{f.publishOnlyInserts()}, fix...)
+}
+
+func (f *Facts) publishOnlyInserts() Step {
+	return step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(f.slot.Publication))
 }
 
 // endExceptions returns the statements that end the exceptions of all outboxes, or "" if they cannot be read. Each statement replaces the
@@ -275,7 +300,7 @@ func (f *Facts) moreThanInserts() Finding {
 	}
 	slices.Sort(breaks)
 
-	fix := []Step{step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(f.slot.Publication))}
+	fix := []Step{f.publishOnlyInserts()}
 	if len(f.otherReaders()) > 0 { // they may need the updates
 		fix = f.ownPublication()
 		for _, table := range breaks {

@@ -4,6 +4,7 @@ package privilege
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -108,6 +109,25 @@ func Missing(ctx context.Context, conn *pgconn.PgConn, needs []Need) ([]Grant, e
 		grants = append(grants, Grant{Grantor: string(row[0]), Statement: string(row[1])})
 	}
 	return grants, nil
+}
+
+// MissingToRead is Missing for a role that reads some existing columns of a table, and has further needs. A role that may read no column
+// gets the whole table. Any other gets only the columns that it lacks, because the rest may be private.
+func MissingToRead(ctx context.Context, conn *pgconn.PgConn, table string, columns []string, further ...Need) ([]Grant, error) {
+	needs := append([]Need{{Privilege: "SELECT", Table: table, Column: AnyColumn}}, further...)
+	forSome, err := Missing(ctx, conn, needs)
+	if err != nil {
+		return nil, err
+	}
+	forAll, err := Missing(ctx, conn, append(ToRead(table), further...))
+	if err != nil || slices.Equal(forSome, forAll) {
+		return forAll, err
+	}
+
+	for _, column := range columns {
+		needs = append(needs, Need{Privilege: "SELECT", Table: table, Column: column})
+	}
+	return Missing(ctx, conn, needs)
 }
 
 // Advice returns who has to run which statements, so that the role of a connection may read tables. It returns "" if no grant is missing,

@@ -27,6 +27,8 @@ const (
 	SnapshotTooLarge
 	// OnlyLooks marks a refused migration whose advised grants let the role see what is pending, but not apply it.
 	OnlyLooks
+	// Unprepared marks a table that is refused because of its replica identity or a missing grant.
+	Unprepared
 )
 
 // Marks is embedded in public error types, under an unexported name. Such an error is marked in place, because a caller may assert its

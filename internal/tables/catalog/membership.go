@@ -54,10 +54,14 @@ WITH RECURSIVE roots AS (
 		UNION ALL SELECT 'all', false, false WHERE p.puballtables AND NOT %s %s) x
 	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
 ), own AS (SELECT * FROM covers WHERE pubname = $2
+), blank AS (
+	SELECT FROM pg_publication p WHERE pubname = $2 AND ` + pgcatalog.Generated("p") + ` = 'n' AND NOT puballtables
+	   AND pubinsert AND pubupdate AND pubdelete AND pubtruncate AND pubviaroot
+	   AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid) AND NOT EXISTS (` + pgcatalog.Schemas("p") + `)
 ), columns AS (SELECT attname, attnum, atttypid, xmin AS version FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)
 ), ` + nestedTypes("SELECT atttypid FROM columns") + `,
 labels AS (SELECT min(oid) AS first, xmin::text || '*' || count(*) || ' ' AS version FROM pg_enum WHERE enumtypid IN (SELECT oid FROM types) GROUP BY xmin::text)
-SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
+SELECT p.oid IS NOT NULL, EXISTS (TABLE blank), EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
        (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind <> 'p')
         AND (to_jsonb(p) ->> 'pubgencols' IS DISTINCT FROM 'n' OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = $1 AND attgenerated = 's'))) IS TRUE,
        coalesce((SELECT min(rel::regclass::text) FROM covers WHERE rel <> $1 AND pubviaroot), ''),
@@ -89,10 +93,10 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		file                            uint32
 	)
 	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), pgcatalog.Excepted("p", "c.oid"), bySchema,
-		pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
+		pgcatalog.Disagrees("o", "$1", "coalesce((SELECT 's' FROM blank), "+pgcatalog.Generated("p")+", 's')"))
 	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
-		Scan(&facts.exists, &facts.hasTable, &facts.partial, &facts.sendsAll, &facts.parent, &m.Signature.Member, &parts, &file, &facts.disagrees,
-			&numbers, &versions, &m.Signature.File, &m.Signature.Labels, &types)
+		Scan(&facts.exists, &facts.blank, &facts.hasTable, &facts.partial, &facts.sendsAll, &facts.parent, &m.Signature.Member, &parts, &file,
+			&facts.disagrees, &numbers, &versions, &m.Signature.File, &m.Signature.Labels, &types)
 	if err == nil && !facts.hasTable {
 		facts.endException, err = endException(ctx, sql, publication, shape.Name)
 	}
@@ -127,6 +131,8 @@ func endException(ctx context.Context, sql *pgx.Conn, publication, table string)
 // publicationFacts is what the catalog says about a publication and one table.
 type publicationFacts struct {
 	exists, hasTable bool
+	// blank means that the publication has no table yet, and lacks only publish_generated_columns, which is set with its first table.
+	blank bool
 	// partial means that the publication has a row filter or a column list for the table.
 	partial bool
 	// sendsAll means that the publication's options leave out no kind of change and no stored column.
@@ -147,9 +153,12 @@ func (m *Membership) findProblem(facts publicationFacts, publication, table stri
 	}
 	pub := pgquote.Idents(publication)
 	quoted := outboxsql.Quote(table)
-	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
+	add := AddTableSQL(publication, table)
+	if facts.blank {
+		add = "ALTER PUBLICATION " + pub + " SET (publish_generated_columns = stored); " + add
+	}
 
-	wrongOptions := facts.exists && !facts.sendsAll
+	wrongOptions := facts.exists && !facts.sendsAll && !facts.blank
 	switch {
 	case facts.parent != "":
 		m.Seen = "its changes are sent as those of " + facts.parent
@@ -184,6 +193,11 @@ func (m *Membership) findProblem(facts publicationFacts, publication, table stri
 		m.Remedy = Alter
 		m.Overwrites = true
 	}
+}
+
+// AddTableSQL returns the statement that adds a table to the tables' publication.
+func AddTableSQL(publication, table string) string {
+	return "ALTER PUBLICATION " + pgquote.Ident(publication) + " ADD TABLE ONLY " + outboxsql.Quote(table)
 }
 
 func disagreement(other, publication, table string) string {

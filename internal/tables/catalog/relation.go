@@ -31,6 +31,8 @@ type Relation struct {
 	Children []string
 	// Role is the quoted name of the current role.
 	Role string
+	// UsesSchema means that Role has USAGE on the table's schema, without which no column is of use, even if it is Readable.
+	UsesSchema bool
 	// Hidden means that row security applies to Role.
 	Hidden bool
 	// NotFull names what would make UPDATE fail under REPLICA IDENTITY FULL. See pgcatalog.NotFull.
@@ -98,9 +100,9 @@ func PartsSQL(oid string) string { return pgcatalog.Parts(oid) }
 func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relation, error) {
 	const indexed = `array(SELECT attname FROM unnest(i.indkey) WITH ORDINALITY k(num, n)
 		JOIN pg_attribute ON attrelid = i.indrelid AND attnum = k.num WHERE k.n <= i.indnkeyatts ORDER BY k.n)`
-	query := `SELECT c.oid, quote_ident(current_user), row_security_active(c.oid), coalesce(` + pgcatalog.NotFull("c.oid") + `, ''),
+	query := `SELECT c.oid, quote_ident(current_user), has_schema_privilege(n.oid, 'USAGE'), row_security_active(c.oid), coalesce(` + pgcatalog.NotFull("c.oid") + `, ''),
 		(SELECT json_agg(json_build_object('Name', attname, 'Type', atttypid::int8, 'NotNull', attnotnull,
-			'Readable', has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, attnum, 'SELECT'),
+			'Readable', has_column_privilege(c.oid, attnum, 'SELECT'),
 			'Unsent', attgenerated = 'v' OR attgenerated = 's' AND current_setting('server_version_num')::int < 180000,
 			'ClosedSchema', (SELECT min(used::regnamespace::text) FROM pg_type b, unnest(ARRAY[b.typnamespace, ` + pgcompare.HiddenSchema("t.oid") + `]) used
 				WHERE b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND t.oid >= 16384 AND NOT has_schema_privilege(used, 'USAGE')),
@@ -126,8 +128,8 @@ func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relat
 
 	schema, table, _ := strings.Cut(name, ".")
 	r := &Relation{Name: name}
-	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children,
-		&r.PrefersKey, &r.Sharded)
+	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.UsesSchema, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors,
+		&r.Children, &r.PrefersKey, &r.Sharded)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = outboxsql.ErrMissing
 	}

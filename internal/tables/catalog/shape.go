@@ -26,33 +26,44 @@ import (
 func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, key []string, geometry string, only map[string][]string,
 	others ...string,
 ) (*changes.Shape, error) {
-	r, err := ReadRelation(ctx, q, name)
-	if errors.Is(err, outboxsql.ErrMissing) {
-		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: outboxsql.ErrMissing}
-	}
+	r, s, err := describe(ctx, q, name, columns, key, geometry, only, others)
 	if err != nil {
-		return nil, err
-	}
-	if i := slices.IndexFunc(r.Ancestors, func(a string) bool { return slices.Contains(others, a) }); i >= 0 {
-		return nil, r.refuse("it is a partition of "+r.Ancestors[i]+", which is published too", "keep only one of them in the configuration")
-	}
-	if err := r.findEmpty(ctx, q); err != nil {
-		return nil, err
-	}
-	s, err := r.Shape(ctx, q, columns, key, geometry)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.Filter(ctx, q, s, only); err != nil {
 		return nil, err
 	}
 	if err := r.checkIdentity(s); err != nil {
-		return nil, err
+		return nil, errkind.Unprepared.Mark(err)
 	}
 	if err := r.checkAccess(s); err != nil {
-		return nil, err
+		return nil, errkind.Unprepared.Mark(err)
+	}
+	if r.Hidden {
+		return nil, r.refuseWithSQL("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
 	}
 	return s, nil
+}
+
+// describe is ReadShape without the checks of replica identity and privileges.
+func describe(ctx context.Context, q outboxsql.Querier, name string, columns, key []string, geometry string, only map[string][]string,
+	others []string,
+) (*Relation, *changes.Shape, error) {
+	r, err := ReadRelation(ctx, q, name)
+	if errors.Is(err, outboxsql.ErrMissing) {
+		return nil, nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: outboxsql.ErrMissing}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if i := slices.IndexFunc(r.Ancestors, func(a string) bool { return slices.Contains(others, a) }); i >= 0 {
+		return nil, nil, r.refuse("it is a partition of "+r.Ancestors[i]+", which is published too", "keep only one of them in the configuration")
+	}
+	if err := r.findEmpty(ctx, q); err != nil {
+		return nil, nil, err
+	}
+	s, err := r.Shape(ctx, q, columns, key, geometry)
+	if err != nil {
+		return nil, nil, err
+	}
+	return r, s, r.Filter(ctx, q, s, only)
 }
 
 // findEmpty sets Empty of the partitions that may be unfit. While one is locked, the statistics decide.
@@ -251,14 +262,17 @@ func (r *Relation) checkKey(key []string) error {
 		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
 }
 
+func keyNames(s *changes.Shape) (names []string) {
+	for _, i := range s.Key {
+		names = append(names, s.Columns[i].Name)
+	}
+	return names
+}
+
 // checkIdentity refuses a table if the replica identity of a part leaves out old values that events need: the key, the geometry, or a
 // column of the filter. Of several such parts, it names the last.
 func (r *Relation) checkIdentity(s *changes.Shape) error {
-	var key []string
-	for _, i := range s.Key {
-		key = append(key, s.Columns[i].Name)
-	}
-
+	key := keyNames(s)
 	seen := ""
 	for _, p := range r.Parts {
 		switch {
@@ -281,12 +295,17 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	switch {
 	case seen == "":
 		return nil
-	case r.PrefersKey && !s.NeedsOldRow() && !r.Parts[0].Full:
+	case r.keySuffices(s):
 		return r.refuse(seen, "run the SQL of tidegate init --sql, which makes the key the replica identity")
 	case r.NotFull != "":
 		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
 	}
 	return r.refuseWithSQL(seen, r.FullSQL()+" -- a new or recreated table needs the whole output of tidegate init --sql")
+}
+
+// keySuffices reports whether the table's key is preferred to FULL as its replica identity.
+func (r *Relation) keySuffices(s *changes.Shape) bool {
+	return r.PrefersKey && !s.NeedsOldRow() && !r.Parts[0].Full
 }
 
 // FullSQL returns the SQL that gives REPLICA IDENTITY FULL to the Parts that lack it.
@@ -300,23 +319,25 @@ func (r *Relation) FullSQL() string {
 	return alter("REPLICA IDENTITY FULL", names...)
 }
 
-// checkAccess refuses a table of which the role could not copy every row. It reports only the first missing privilege.
+// checkAccess refuses a table for which the role lacks a grant. It reports only the first one.
 func (r *Relation) checkAccess(s *changes.Shape) error {
 	schema, _, _ := strings.Cut(r.Name, ".")
-	for _, name := range columnNames(s) {
-		if !r.Column(name).Readable {
-			return r.refuseWithSQL("role "+r.Role+" may not read column "+name,
-				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
+	useSchema := "GRANT USAGE ON SCHEMA " + pgquote.Ident(schema) + " TO " + r.Role + ";"
+	if unreadable := slices.DeleteFunc(columnNames(s), func(name string) bool { return r.Column(name).Readable }); len(unreadable) > 0 {
+		read := "SELECT"
+		if slices.ContainsFunc(r.Columns, func(a Attribute) bool { return a.Readable }) { // the other columns may be private
+			read += " (" + pgquote.Idents(unreadable...) + ")"
 		}
+		return r.refuseWithSQL("role "+r.Role+" may not read column "+unreadable[0], useSchema+" GRANT "+read+" ON "+r.Parts[0].Name+" TO "+r.Role+";")
+	}
+	if !r.UsesSchema {
+		return r.refuseWithSQL("role "+r.Role+" may not use schema "+schema, useSchema)
 	}
 	for _, i := range s.Key { // without the operators of the key's type, a copy could skip rows
 		if c := r.Column(s.Columns[i].Name); c.ClosedSchema != "" {
 			return r.refuseWithSQL("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
 				"GRANT USAGE ON SCHEMA "+c.ClosedSchema+" TO "+r.Role+";")
 		}
-	}
-	if r.Hidden {
-		return r.refuseWithSQL("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
 	}
 	return nil
 }
