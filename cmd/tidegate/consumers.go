@@ -26,7 +26,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 		Use:   "consumers",
 		Short: "Show how far each consumer is, and retry the events that it has failed on",
 		Long: "Lists who reads the source's streams, and how far each is behind. It covers durable JetStream consumers, tidegate deliver and the Go\n" +
-			"package inbox, also while they are stopped. The last two are judged by their tables, in the source's database or in one that\n" +
+			"package inbox, also while they are stopped. The state of the last two is read from their tables, in the source's database or in one that\n" +
 			"--inbox-url names. Consumers of a mirror, or of a stream that sources from these streams, are not seen. It changes no consumer.\n\n" +
 			"Exit code 0: the level is ok, warn or unknown. 3: it is critical, because unread events are past 80 % of max_age, or were dropped.\n" +
 			"5 or 6: no consumer is listed, because PostgreSQL or NATS could not be read.",

@@ -23,7 +23,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Find out what an incident has cost, and get back to a running bridge",
-		Long: "The way back from any incident, and from several at once: a slot that was lost or dropped; a stream, checkpoint or bucket that was\n" +
+		Long: "Recovers from any incident, and from several at once: a slot that was lost or dropped; a stream, checkpoint or bucket that was\n" +
 			"deleted, purged or restored; an altered publication; a failover, restore or upgrade of PostgreSQL.\n" +
 			"\n" +
 			"Without --yes it changes nothing. It prints a plan, and exits with code 3 if it has found an incident.\n" +

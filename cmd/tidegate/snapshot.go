@@ -28,10 +28,10 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 	q := &snapshotRequest{settings: s}
 	cmd := &cobra.Command{
 		Use:   "snapshot TABLE",
-		Short: "Publish the existing rows of a table, or those in a box",
+		Short: "Take a snapshot of a table: publish its existing rows, or those in a box",
 		Long: "The running bridge publishes each row of one of its tables as an \"existing\" event, while changes keep streaming. Without --bbox\n" +
-			"they lie between snapshot_begin and snapshot_end. A copy that has begun continues if the command ends or the bridge restarts.\n" +
-			"Exit code 3: the bridge refused, did not answer or advance in time, or the copy is incomplete.",
+			"they lie between snapshot_begin and snapshot_end. A snapshot that has begun continues if the command ends or the bridge restarts.\n" +
+			"Exit code 3: the bridge refused, did not answer or advance in time, or the snapshot is incomplete.",
 		Example: "  tidegate snapshot public.piers\n" +
 			"  tidegate snapshot public.piers --bbox 13.37,52.50,13.43,52.54",
 		Args: func(_ *cobra.Command, args []string) error {
@@ -44,7 +44,7 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 
 	s.addFlags(cmd)
 	bbox := cmd.Flags().String("bbox", "", "only rows whose bounding box touches west,south,east,north, in degrees for any SRID")
-	cmd.Flags().DurationVar(&q.timeout, "timeout", time.Minute, "how long to wait while the copy does not advance")
+	cmd.Flags().DurationVar(&q.timeout, "timeout", time.Minute, "how long to wait while the snapshot does not advance")
 	q.json = addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -97,7 +97,7 @@ func (r *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked
 	if *r.json {
 		return printJSON(cmd.OutOrStdout(), map[string]any{"table": r.table, "run": run.ID, "bbox": r.box, "rows": run.Rows})
 	}
-	r.settings.out.Verdict(screen.Good, "", "Copied "+units.Rows(run.Rows)+" of "+r.table+" to its stream.")
+	r.settings.out.Verdict(screen.Good, "", "Published a snapshot of "+r.table+": "+units.Rows(run.Rows)+".")
 	return nil
 }
 
@@ -106,5 +106,5 @@ func (r *snapshotRequest) showProgress(run changes.Run) {
 	if run.IsFull() {
 		total = run.Estimate
 	}
-	r.settings.progress.Set(strings.TrimSpace("copying "+r.table+" "+run.Problem), run.Rows, total)
+	r.settings.progress.Set(strings.TrimSpace("taking a snapshot of "+r.table+" "+run.Problem), run.Rows, total)
 }

@@ -24,7 +24,7 @@ func printConsumersInTrouble(out *screen.Screen, d *consumers.Digest) {
 // addConsumers adds how many consumers are in trouble, or that some cannot be seen. The digest is the bridge's last look, so a grant
 // that was made since then does not show yet.
 func addConsumers(facts *screen.Facts, d *consumers.Digest) {
-	unknown := "was not known when the bridge looked " + age(time.Since(d.At)) + " ago; tidegate consumers looks now"
+	unknown := "was not known when the bridge last checked, " + age(time.Since(d.At)) + " ago; tidegate consumers checks it again"
 	if d.InTrouble == 0 {
 		if d.Incomplete {
 			facts.Add("consumers", "the state of some %s", unknown)

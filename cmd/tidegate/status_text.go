@@ -218,7 +218,7 @@ func addBridge(facts *screen.Facts, f *condition.Facts, listen string) {
 		facts.Add("bridge", "no answer at %s", listen)
 		return
 	}
-	facts.Add("bridge", "%s", roleText(b))
+	facts.Add("bridge", "%s", b.RoleText())
 	if b.Role == string(health.RoleActive) && b.Rate >= 1 {
 		facts.Add("publishing", "%s rows per second", b.Rate.Count())
 	}
@@ -238,8 +238,6 @@ func addBridge(facts *screen.Facts, f *condition.Facts, listen string) {
 	facts.Add("parked", "%s", parked)
 }
 
-func roleText(b *slotmonitor.Bridge) string { return strings.TrimSpace(b.Role + " " + b.Holder) }
-
 // printReady prints whether a bridge is ready, and its problems.
 func printReady(out *screen.Screen, b *slotmonitor.Bridge) {
 	if b.Ready {
@@ -248,7 +246,7 @@ func printReady(out *screen.Screen, b *slotmonitor.Bridge) {
 		out.Verdict(screen.Bad, "", "The bridge is not ready.")
 	}
 	var facts screen.Facts
-	facts.Add("bridge", "%s", roleText(b))
+	facts.Add("bridge", "%s", b.RoleText())
 	for _, p := range slices.Concat(b.Problems, b.Degraded) {
 		facts.Add("", "%s: %s (for %s)", p.What, cmp.Or(screen.Cause(p.Why), "no reason given"), units.Span(time.Since(p.Since)))
 	}

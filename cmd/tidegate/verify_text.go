@@ -166,7 +166,7 @@ func (f *verifyFlags) printLeftOut() {
 	for _, name := range f.leftOut {
 		why := "the application deletes its rows (rows: deleted), so missing events cannot be found or published"
 		if slices.Contains(f.tables, name) {
-			why = "a table keeps no history; its present rows are copied after a lost slot, and by tidegate snapshot"
+			why = "a table keeps no history; the bridge takes a snapshot of it after a lost slot, and when you run tidegate snapshot"
 		}
 		f.settings.out.Say("left out: %s: %s", name, why)
 	}

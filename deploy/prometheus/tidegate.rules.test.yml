@@ -190,7 +190,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, table: public.piers, severity: warning}
             exp_annotations:
-              summary: 'Table public.piers of tidegate is not published, or its copy does not finish'
+              summary: 'Table public.piers of tidegate is not published, or its snapshot does not finish'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatetablestalled
 
   - name: rows are parked, then very many

@@ -52,7 +52,7 @@ var reports = map[string]report{
 	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},
 	health.ProblemTableCheck: {title: "The bridge cannot check the published tables"},
-	health.ProblemCopy:       {title: "The copy of a table does not advance", hint: endCopyWait, needsWhy: true},
+	health.ProblemCopy:       {title: "The snapshot of a table does not advance", hint: endCopyWait, needsWhy: true},
 	health.ProblemActive:     {title: "The active bridge makes no progress", kind: RowsWait, hint: askActive},
 	health.ProblemShared:     {title: "An outbox or a table is not published as configured"},
 	health.ProblemGap:        {title: gapTitle, kind: GapOpen, command: incident.Command},

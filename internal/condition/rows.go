@@ -81,7 +81,7 @@ func (f *Facts) tables() (all []Finding) {
 		case changes.Adding:
 			all = append(all, finding(Table, slotmonitor.Warn, "table "+t.Table+" is not published yet", t.Problem, ""))
 		case changes.Postponed, changes.Incomplete:
-			all = append(all, finding(Table, slotmonitor.Warn, "the copy of table "+t.Table+" is "+t.State, t.Problem, ""))
+			all = append(all, finding(Table, slotmonitor.Warn, "the snapshot of table "+t.Table+" is "+t.State, t.Problem, ""))
 		}
 	}
 	return all

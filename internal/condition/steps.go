@@ -19,7 +19,7 @@ const (
 	askActive      = "a standby has answered; to learn more, give the address of the active bridge with --bridge"
 	restartNATS    = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself"
 	endLookupLock  = "let the transaction that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
-	endCopyWait    = "end the cause that is shown; the copy then goes on by itself"
+	endCopyWait    = "end the cause that is shown; the snapshot then goes on by itself"
 	createConsumer = "create a consumer for the subject that is shown, with nats consumer add"
 	stopRival      = "stop the other environment's bridge, or correct its configuration"
 	asShown        = "take the step that is shown"

@@ -141,7 +141,7 @@ var All = []Condition{
 	},
 	{
 		Kind: Table, Severity: Varies, Rules: "TableStalled", find: (*Facts).tables, seen: byActiveBridge,
-		Differs: "a suspended table is critical, but one released rule covers it and a slow copy",
+		Differs: "a suspended table is critical, but one released rule covers it and a slow snapshot",
 	},
 	{
 		Kind: "uncounted", Part: Postgres, Severity: Critical, find: (*Facts).uncounted, onlyWatched: true, watch: (*Watch).uncounted,

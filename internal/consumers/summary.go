@@ -22,20 +22,20 @@ func (r *Report) summarize() {
 		worst := slices.MinFunc(troubled, compareLevels)
 		r.Level, r.Summary = worst.Level, worst.Name+": "+worst.Problem
 		if len(troubled) > 1 {
-			r.Summary += fmt.Sprintf(" (%d of %d consumers need a look)", len(troubled), total)
+			r.Summary += fmt.Sprintf(" (%d of %d consumers need attention)", len(troubled), total)
 		} else if total > 1 {
-			r.Summary += fmt.Sprintf(" (1 of %d consumers needs a look)", total)
+			r.Summary += fmt.Sprintf(" (1 of %d consumers needs attention)", total)
 		}
 	case len(r.Unseen) > 0:
-		r.Level, r.Summary = Unknown, fmt.Sprintf("not all consumers can be seen (%d judged)", len(r.Consumers))
+		r.Level, r.Summary = Unknown, fmt.Sprintf("not all consumers can be seen (%d checked)", len(r.Consumers))
 	case total == 0:
 		r.Level, r.Summary = Unknown, "no consumer was found"
 	case len(r.Consumers) == 0:
-		r.Level, r.Summary = Unknown, "no consumer was judged"
+		r.Level, r.Summary = Unknown, "no consumer could be checked"
 	case len(unjudged) > 0:
-		r.Level, r.Summary = OK, fmt.Sprintf("no judged consumer is late or failing (%d of %d judged)", len(r.Consumers), total)
+		r.Level, r.Summary = OK, fmt.Sprintf("no checked consumer is late or failing (%d of %d checked)", len(r.Consumers), total)
 	default:
-		r.Level, r.Summary = OK, fmt.Sprintf("no consumer is late or failing (%d judged)", total)
+		r.Level, r.Summary = OK, fmt.Sprintf("no consumer is late or failing (%d checked)", total)
 	}
 
 	if len(unjudged) > 0 {

@@ -100,7 +100,7 @@ func (p *Plan) count(s *State) {
 
 	for _, t := range s.Tables {
 		if p.concerns(s, t.Stream) || t.Problem != "" {
-			p.loseOf("table_changes", t.Name, 0, "changes of ", " that the incident has cost are lost; the bridge copies the present rows")
+			p.loseOf("table_changes", t.Name, 0, "changes of ", " that the incident has cost are lost; the bridge takes a new snapshot")
 		}
 		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
 	}

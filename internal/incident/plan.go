@@ -247,7 +247,7 @@ func (p *Plan) fixTables(s *State) {
 	for _, t := range s.Tables {
 		if t.Problem != "" {
 			p.Happened = append(p.Happened, TableUnpublished.Incident(t.Name+": "+t.Problem))
-			step := p.add(FixTable, "%s; the bridge then copies the present rows of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
+			step := p.add(FixTable, "%s; the bridge then takes a snapshot of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
 			step.SQL = t.SQL
 			step.ByHand = true
 		}

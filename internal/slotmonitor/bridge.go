@@ -2,10 +2,12 @@ package slotmonitor
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -78,6 +80,17 @@ const (
 	StagePublish    = "publish"
 	StageCheckpoint = "checkpoint"
 )
+
+// RoleText returns the role of the bridge, and what a standby waits for.
+func (b *Bridge) RoleText() string {
+	switch {
+	case b.Holder == "":
+		return b.Role
+	case strings.HasPrefix(b.Holder, pinned.Walsender):
+		return b.Role + ", waiting for the active bridge or a recovery, whose walsender has " + b.Holder
+	}
+	return b.Role + ", " + b.Holder
+}
 
 // ParkedText says how many rows are parked. Of the rows, waiting only wait behind a parked one.
 func ParkedText(rows, waiting int) string {

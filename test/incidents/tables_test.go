@@ -88,7 +88,7 @@ func TestTableThatWasAddedInALostHistoryIsCopiedAgain(t *testing.T) {
 	bridge = s.Start(t)
 	testkit.Eventually(t, timeout, func() bool { return s.Compare(t).Missing == 0 }, "the outbox's row is stored")
 	awaitCopies(t, s, 2)
-	bridge.WaitLog(t, timeout, "tables are copied again")
+	bridge.WaitLog(t, timeout, "taking a new snapshot of each table")
 	testkit.Exec(t, s.URL, "INSERT INTO piers VALUES (3, 'a')")
 	awaitPiers(t, s)
 }

@@ -610,7 +610,7 @@ spec:
           for: 5m
           labels: {severity: warning}
           annotations:
-            summary: 'Table {{ $labels.table }} of {{ $labels.job }} is not published, or its copy does not finish'
+            summary: 'Table {{ $labels.table }} of {{ $labels.job }} is not published, or its snapshot does not finish'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatetablestalled
   
         - alert: TidegateRowsParked

@@ -10,9 +10,9 @@ import (
 
 var (
 	tableState = prometheus.NewDesc("tidegate_table_state",
-		"1 for the state of each published table: streaming, copying, postponed, incomplete, adding or suspended.", []string{"table", "state"}, nil)
-	tableCopied   = prometheus.NewDesc("tidegate_table_copy_rows", "Rows that the running copy of a table has read.", []string{"table"}, nil)
-	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table that is being copied, by PostgreSQL's statistics. Absent if unknown.", []string{"table"}, nil)
+		"1 for the state of each published table: streaming, copying (a snapshot is due or under way), postponed, incomplete, adding or suspended.", []string{"table", "state"}, nil)
+	tableCopied   = prometheus.NewDesc("tidegate_table_copy_rows", "Rows that the running snapshot of a table has read.", []string{"table"}, nil)
+	tableEstimate = prometheus.NewDesc("tidegate_table_copy_estimated_rows", "Rows of a table whose snapshot is under way, by PostgreSQL's statistics. Absent if unknown.", []string{"table"}, nil)
 )
 
 // Tables holds the reports on published tables, and exports them. It is safe for concurrent use.

@@ -43,7 +43,7 @@ func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, s
 	}
 	a.Findings = append(a.Findings, history.Finding{
 		What: "the streams may not agree with the tables " + strings.Join(names, ", "),
-		Lost: "their changes of that time; the next start copies their present rows",
+		Lost: "their changes of that time; the next start takes a snapshot of each table",
 	})
 	return a.discardCopied(ctx, names)
 }
@@ -68,8 +68,8 @@ func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
 
 	a.discard = append(a.discard, copied...)
 	a.Findings = append(a.Findings, history.Finding{
-		What: units.Count(len(copied), "parked row belongs to an earlier copy of a table", "parked rows belong to earlier copies of tables"),
-		Lost: "nothing: " + units.Agree(len(copied), "it is discarded, and the next copy replaces it", "they are discarded, and the next copy replaces them"),
+		What: units.Count(len(copied), "parked row belongs to an earlier snapshot of a table", "parked rows belong to earlier snapshots of tables"),
+		Lost: "nothing: " + units.Agree(len(copied), "it is discarded, and the next snapshot replaces it", "they are discarded, and the next snapshot replaces them"),
 	})
 	return nil
 }

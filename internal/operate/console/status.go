@@ -225,11 +225,7 @@ func bridgePart(f *condition.Facts, address string) bridgeJSON {
 		}
 		return bridgeJSON{partJSON: partJSON{Text: text}}
 	}
-	text := b.Role
-	if b.Holder != "" {
-		text += ", " + b.Holder
-	}
-	part := bridgeJSON{partJSON: partJSON{Up: true, Text: text}, Role: &b.Role}
+	part := bridgeJSON{partJSON: partJSON{Up: true, Text: b.RoleText()}, Role: &b.Role}
 	if b.Role == string(health.RoleActive) {
 		part.InFlight, part.Rate = &b.Rows, &b.Rate
 	}

@@ -23,7 +23,7 @@ func (t *tracing) readRows(ctx context.Context, o *source.Outbox) *outboxEvents 
 		if !slices.ContainsFunc(o.Changes.Outboxes(), func(c config.Outbox) bool { return c.EventTable().Collection == t.typ }) {
 			return nil
 		}
-		t.notSearched("table %s, which holds rows and no events, and the markers of its copies and truncations", o.Table.Name)
+		t.notSearched("table %s, which holds rows and no events, and the markers of its snapshots and truncations", o.Table.Name)
 		return found
 	}
 	otherType := false

@@ -56,7 +56,7 @@ func (e *explaining) explainKey(ctx context.Context) error {
 		out.Detail = e.describeNewest(newest, searched && !out.InTable)
 	case out.InTable:
 		out.State = StateUnknown
-		out.Detail = "stream " + out.Stream + " has no message about this key: it is not published yet, was never copied (slot.snapshot: skip), " +
+		out.Detail = "stream " + out.Stream + " has no message about this key: it is not published yet, was in no snapshot (slot.snapshot: skip), " +
 			"or its messages were removed; tidegate snapshot " + out.Table + " publishes every row"
 	default:
 		e.conclude(nil, false)

@@ -43,7 +43,7 @@ func (r *Request) Copy(ctx context.Context) (changes.Run, error) {
 
 	run, err := r.follow(ctx, id)
 	if err == nil && run.Incomplete != "" {
-		err = r.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
+		err = r.failed("the snapshot is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
 	}
 	return run, err
 }
@@ -90,12 +90,12 @@ func (r *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 		case now.Last.ID == id:
 			return now.Last, nil
 		case now.Run.ID != id:
-			return seen, r.failed("the copy was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
+			return seen, r.failed("the snapshot was abandoned, because the table or the slot has changed", "tidegate status shows whether a new one is under way")
 		case !slices.Equal(now.Run.After, seen.After):
 			advancedAt = time.Now()
 		case time.Since(advancedAt) > r.Timeout:
 			why := cmp.Or(now.Run.Problem, "has not advanced for "+r.Timeout.String())
-			return seen, r.failed("the copy "+why, "the running or the next bridge continues it; tidegate status shows how far it is")
+			return seen, r.failed("the snapshot "+why, "the running or the next bridge continues it; tidegate status shows how far it is")
 		}
 
 		seen = now.Run
@@ -116,7 +116,7 @@ func (r *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
 }
 
 func (r *Request) failed(why, hint string) error {
-	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("copy table %s: %s", r.Table, why), Hint: hint}
+	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("take a snapshot of %s: %s", r.Table, why), Hint: hint}
 }
 
 func natsError(err error) error {

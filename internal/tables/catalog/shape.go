@@ -252,7 +252,7 @@ func (r *Relation) checkKey(key []string) error {
 			case k.Deferrable:
 				seen = "is deferrable, so two rows can have it at once"
 			case k.Recollated:
-				seen = "is unique only in another collation than that of its column, so a copy would skip rows"
+				seen = "is unique only in another collation than that of its column, so a snapshot would skip rows"
 			default:
 				return nil
 			}

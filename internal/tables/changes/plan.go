@@ -169,7 +169,7 @@ func (l *Ledger) RepeatDamagedCopies() {
 		c := &state.Copy
 		keys := slices.Concat(c.Queued, c.KeyRun.Keys, [][]string{c.Run.After, c.Run.Upto, c.KeyRun.After, c.KeyRun.Upto})
 		if slices.ContainsFunc(slices.Concat(keys...), exactjson.MayBeDamaged) {
-			state.Wanted = cmp.Or(state.Wanted, "the saved position of its copy may have lost bytes that are not UTF-8")
+			state.Wanted = cmp.Or(state.Wanted, "the saved position of its snapshot may have lost bytes that are not UTF-8")
 			l.Tables[name] = state
 		}
 	}

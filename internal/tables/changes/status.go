@@ -86,11 +86,11 @@ func (r *Run) progress() *Progress {
 func (s *Status) Copied() string {
 	switch p := s.Copy; {
 	case p != nil && p.Estimate > p.Rows:
-		return fmt.Sprintf("%d of about %s read (%s)", p.Rows, units.Rows(p.Estimate), p.Why)
+		return fmt.Sprintf("the snapshot has read %d of about %s (%s)", p.Rows, units.Rows(p.Estimate), p.Why)
 	case p != nil:
-		return fmt.Sprintf("%s read (%s)", units.Rows(p.Rows), p.Why)
+		return fmt.Sprintf("the snapshot has read %s (%s)", units.Rows(p.Rows), p.Why)
 	case s.LastCopy != nil:
-		return fmt.Sprintf("the last copy read %s (%s)", units.Rows(s.LastCopy.Rows), s.LastCopy.Why)
+		return fmt.Sprintf("the last snapshot read %s (%s)", units.Rows(s.LastCopy.Rows), s.LastCopy.Why)
 	}
 	return ""
 }

@@ -11,11 +11,11 @@ func TestStatusNamesTheWorstStateOfATable(t *testing.T) {
 		state, copied string
 	}{
 		{State{}, Streaming, ""},
-		{State{Copy: CopyState{Run: run, Last: cut}}, Copying, "5 of about 9 rows read (asked)"},
-		{State{Wanted: "gap", Copy: CopyState{Run: run}}, Copying, "0 rows read (gap)"},
-		{State{Copy: CopyState{Run: waiting}}, Postponed, "0 rows read (asked)"},
+		{State{Copy: CopyState{Run: run, Last: cut}}, Copying, "the snapshot has read 5 of about 9 rows (asked)"},
+		{State{Wanted: "gap", Copy: CopyState{Run: run}}, Copying, "the snapshot has read 0 rows (gap)"},
+		{State{Copy: CopyState{Run: waiting}}, Postponed, "the snapshot has read 0 rows (asked)"},
 		{State{Copy: CopyState{KeyRun: waiting}}, Postponed, ""},
-		{State{Copy: CopyState{Last: cut}}, Incomplete, "the last copy read 0 rows (gap)"},
+		{State{Copy: CopyState{Last: cut}}, Incomplete, "the last snapshot read 0 rows (gap)"},
 		{State{Problem: new(Ledger).admit(Reading{Publication: "p"}, Seen{}, 0)}, Adding, ""},
 		{State{Problem: "dropped", Copy: CopyState{KeyRun: waiting}}, Suspended, ""},
 	} {

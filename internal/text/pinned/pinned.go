@@ -21,6 +21,9 @@ const InboxReader = "tidegate inbox "
 // TableAddedWhen begins the problem of a published table that needs no fix. It is stored in the checkpoint.
 const TableAddedWhen = "it is added when "
 
+// Walsender begins the holder that a standby serves at /status and /readyz, if that is a walsender of PostgreSQL. Its pid follows.
+const Walsender = "pid "
+
 // The text of a problem is served at /status and /readyz, where status, doctor, the console and the monitor read it. They also look for
 // two public names in it: publish.ReasonStreamFull and publish.ParkedBucket.
 const (

@@ -18,6 +18,7 @@ func TestWordsAreThoseOfTheReleases(t *testing.T) {
 		{pinned.OfRow("7", "public.outbox"), "publish row 7 of public.outbox: "},
 		{pinned.TableAddedWhen, "it is added when "},
 		{pinned.InboxReader, "tidegate inbox "},
+		{pinned.Walsender, "pid "},
 		{pinned.CommitWaits, "commit of xid"},
 		{pinned.LookupLocked, "geometry look-up: lock timeout"},
 		{pinned.OpenSQL, "open SQL connection: "},

@@ -110,7 +110,7 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 		return err
 	}
 	if len(m.source.Slot.Tables) == 0 {
-		return fmt.Errorf("read replication stream: %w for a time; the tables are copied again", errorpolicy.ErrNoPublication)
+		return fmt.Errorf("read replication stream: %w for a time; the bridge takes a new snapshot of each table", errorpolicy.ErrNoPublication)
 	}
 	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
 	defer m.release()

@@ -16,7 +16,7 @@ import (
 
 const (
 	rollbackWhy  = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
-	rollbackHint = "run tidegate recover; published tables are copied again. Then restart the bridge"
+	rollbackHint = "run tidegate recover, and restart the bridge; it then takes a new snapshot of each published table"
 )
 
 // checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were

@@ -56,7 +56,7 @@ func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Serve
 		return nil
 	}
 	const why = "PostgreSQL has gone back to an earlier state"
-	s.Log.Warn("tables are copied again", "reason", why)
+	s.Log.Warn("taking a new snapshot of each table", "reason", why)
 	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
 	s.saved.Tables = l.Encode()
 	s.saved.Confirmable = srv.Confirmed
@@ -123,7 +123,7 @@ func (s *Session) openTables(ctx context.Context) error {
 		if is, kept := s.ledger.Tables[name]; !kept {
 			s.Log.Info("table is no longer configured", "table", name, "hint", "drop it from the tables' publication")
 		} else if is.Wanted != was.Wanted && was.Problem == "" {
-			s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", is.Wanted)
+			s.Log.Warn("changes of a table may be missing; a snapshot follows", "table", name, "reason", is.Wanted)
 		}
 	}
 	return s.readRenumbered(ctx)
@@ -162,7 +162,7 @@ func (s *Session) takeNotes() {
 // updateTable is SetTableState, and logs the reason for a copy.
 func (s *Session) updateTable(name string, state changes.State) {
 	if state.Wanted != s.ledger.Tables[name].Wanted {
-		s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", state.Wanted)
+		s.Log.Warn("changes of a table may be missing; a snapshot follows", "table", name, "reason", state.Wanted)
 	}
 	s.SetTableState(name, state)
 }
@@ -325,7 +325,7 @@ func (s *Session) showTables() {
 		all = append(all, name+": "+problem)
 		if s.tableProblems[name] != problem {
 			s.tableProblems[name] = problem
-			s.Log.Warn("changes of a table may be missing; it is copied once it can be published", "table", name, "reason", problem)
+			s.Log.Warn("changes of a table may be missing; a snapshot follows once it can be published", "table", name, "reason", problem)
 		}
 	}
 	s.Resources.Metrics.Tables.Set(s.ledger.Statuses())

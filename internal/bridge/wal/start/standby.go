@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -30,7 +31,7 @@ func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 	checks, stopChecks := context.WithCancel(ctx)
 	startChecks := sync.OnceFunc(func() { checking.Go(func() { s.checkStandby(checks, srv) }) })
 	err := slot.WaitFree(ctx, s.source.Slot, func(h slot.Holder) {
-		s.health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+		s.health.SetRole(health.RoleStandby, fmt.Sprintf(pinned.Walsender+"%d (%s)", h.PID, h.Application))
 		startChecks()
 		// Every call after the first notes again which server this is, because PostgreSQL may have been restarted. An
 		// error is ignored: with an outdated note, a later takeover may only have to wait a little.

@@ -51,7 +51,7 @@ func (s *Starter) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("start source for the first time: tables already have rows (%s)", strings.Join(filled, ", ")),
-		Hint: "set slot.snapshot to publish (they are copied, as events of type existing) or to skip (only later changes are published)",
+		Hint: "set slot.snapshot to publish (a snapshot publishes the rows, as events of type existing) or to skip (only later changes are published)",
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *Starter) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Opt
 		}
 	case pipeline.ModeReplay:
 		p.Ledger = changes.NewLedger(reading, func(table string) string {
-			s.log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
+			s.log.Warn("changes of a table since the checkpoint are not replayed; a snapshot follows", "table", table, "since", cp.CommittedAt)
 			return "the slot was lost"
 		})
 	default:

@@ -209,7 +209,7 @@ func (c *Copier) Request(table string, run changes.Run, answer func(refused stri
 	case run.Box != nil && o.Shape.Geometry < 0:
 		answer("it is published without a geometry, so --bbox cannot select rows")
 	case state.Wanted != "" || state.Copy.Run.ID != "":
-		answer("another copy of it is under way (" + cmp.Or(state.Wanted, state.Copy.Run.Why) + ")")
+		answer("another snapshot of it is under way (" + cmp.Or(state.Wanted, state.Copy.Run.Why) + ")")
 	default:
 		state.Copy.Run = run
 		c.save(table, state, func() { answer("") })

@@ -69,7 +69,7 @@ type job struct {
 func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.closeSQL(ctx)
 	defer j.setHealthProblem("")
-	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
+	j.log.Info("taking a snapshot", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
 
 	backoff := retry.Backoff{First: time.Second, Max: maxRetry}
@@ -95,9 +95,9 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 	// If the job is stopped before this is saved, the next session ends the run.
 	_ = j.edit(ctx, func(state *changes.CopyState, saved *changes.Run) {
 		if saved.Incomplete != "" {
-			j.log.Warn("copy is incomplete, and has no snapshot_end; tidegate snapshot repeats it", "reason", saved.Incomplete)
+			j.log.Warn("snapshot is incomplete, and has no snapshot_end; tidegate snapshot repeats it", "reason", saved.Incomplete)
 		}
-		j.log.Info("existing rows copied", "rows", run.Rows)
+		j.log.Info("snapshot ended: existing rows copied", "rows", run.Rows)
 		if run.Keys == nil {
 			state.Lacking = cmp.Or(state.Last.Incomplete, state.Lacking)
 			if run.IsFull() {
@@ -146,12 +146,12 @@ func (j *job) setHealthProblem(problem string) {
 
 // report tells why the copy does not advance. The next announcement takes that back.
 func (j *job) report(ctx context.Context, problem string) error {
-	j.setHealthProblem("the copy of " + j.outbox.Table.Name + " " + problem)
+	j.setHealthProblem("the snapshot of " + j.outbox.Table.Name + " " + problem)
 	if problem == j.problem {
 		return nil
 	}
 	j.problem = problem
-	j.log.Warn("copy does not advance", "reason", problem)
+	j.log.Warn("snapshot does not advance", "reason", problem)
 	return j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) { saved.Problem = problem })
 }
 
@@ -308,7 +308,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 	if time.Since(j.loggedAt) >= logEvery {
 		j.loggedAt = time.Now()
-		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
+		j.log.Info("taking a snapshot", "rows", run.Rows, "estimate", run.Estimate)
 	}
 	j.problem = ""
 	j.waited = 0

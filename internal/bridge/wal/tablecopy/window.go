@@ -18,7 +18,7 @@ const (
 	maxStreamed = 1 << 18
 )
 
-var errForgotten = errors.New("too many transactions have changed the table while the copy was waiting")
+var errForgotten = errors.New("too many transactions have changed the table while the snapshot was waiting")
 
 // window applies to a chunk the streamed changes that its snapshot does not see. Once the stream has passed all that the snapshot does
 // see, the chunk has the rows as they are at that place in the stream. The receiver and one job use a window.

@@ -9,8 +9,8 @@ import { link } from "./route.js";
 
 const markers = {
   truncated: "all rows of the table were removed",
-  snapshot_begin: "a copy of all rows begins",
-  snapshot_end: "the copy is complete: rows without a message since it began no longer exist",
+  snapshot_begin: "a snapshot of all rows begins",
+  snapshot_end: "the snapshot is complete: rows without a message since it began no longer exist",
 };
 
 // EventDetail shows the message that is stored at a sequence of a stream, named as STREAM/SEQUENCE.
