@@ -24,6 +24,7 @@ type planText struct {
 	whyWhole   string   // waits for the verdict
 	printed    []string // incidents, numbers and caveats
 	published  int64    // rows that earlier lines have reported
+	names      units.Tables
 }
 
 // isNew reports whether a sentence is not printed yet, and notes it as printed.
@@ -42,23 +43,43 @@ func (t *planText) printVerdict(r *recovery.Recovery) {
 		t.out.Verdict(screen.Good, "", "There is nothing to recover: no bridge has run for this source yet.")
 	case len(r.Happened) > 0:
 	case r.State.Counted:
-		printNoIncident(t.out, r.Compared)
+		printNoIncident(t.out, missing.SumAlike(r.Compared, &t.names))
 	default:
 		t.out.Verdict(screen.Plain, "", "No incident was found, but not all rows are compared yet.")
 	}
-	for _, i := range r.Happened {
+	for _, i := range r.Joined(&r.State, &t.names).Happened {
 		if t.isNew(i.What) {
 			t.out.Verdict(screen.Bad, "", sentence(i.What))
 		}
 	}
+
+	var counts []missing.Counts
 	for _, o := range r.State.Outboxes {
-		n := o.Missing + o.Doubtful
-		lack := fmt.Sprintf("Stream %s lacks %s of %s.", o.Stream, units.Rows(n), o.Table)
-		if n > 0 && r.State.Counted && t.isNew(lack) {
-			t.out.Say("%s", lack)
+		if r.State.Counted {
+			counts = append(counts, missing.Counts{Table: o.Table, Stream: o.Stream, Missing: o.Missing, LeftOut: o.Doubtful})
+		}
+	}
+	for _, lack := range describeLacks(counts, &t.names) {
+		if t.isNew(lack) {
+			t.out.Say("%s.", lack)
 		}
 	}
 	t.hasVerdict = true
+}
+
+// describeLacks returns sentences without their full stops, which say how many rows the streams lack.
+func describeLacks(tables []missing.Counts, names *units.Tables) (sentences []string) {
+	var lacking []missing.Counts
+	for i := range tables {
+		c := &tables[i]
+		if n := c.Missing + c.LeftOut; n > 0 {
+			lacking = append(lacking, missing.Counts{Table: c.Table, Stream: c.Stream, Missing: n})
+		}
+	}
+	for _, c := range missing.SumAlike(lacking, names) {
+		sentences = append(sentences, fmt.Sprintf("Stream %s lacks %s of %s", c.Stream, units.Rows(c.Missing), c.Table))
+	}
+	return sentences
 }
 
 // printDetails prints the costs and the steps.
@@ -67,13 +88,14 @@ func (t *planText) printDetails(r *recovery.Recovery) {
 		t.noteWhyWhole(t.whyWhole)
 	}
 	if t.yes && !r.Blocked() {
-		printAllCosts(t.out, r.Plan, &r.State, t.isNew)
+		printAllCosts(t.out, r.Plan, &r.State, &units.Tables{InFull: true}, t.isNew)
 		t.out.HeadingOfDone("Steps:")
 		return
 	}
 
-	brief := r.Brief(&r.State)
-	printAllCosts(t.out, brief, &r.State, t.isNew)
+	defer printHowToListTables(t.out, &t.names)
+	brief := r.Brief(&r.State).Joined(&r.State, &t.names)
+	printAllCosts(t.out, brief, &r.State, &t.names, t.isNew)
 	if len(brief.Steps) == 0 {
 		return
 	}
@@ -101,10 +123,11 @@ const flowsMeanwhile = "New events flow while this command runs. After that they
 
 // printMore prints what a step has added to the plan.
 func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
-	lacks := func(c missing.Counts) bool { return c.Missing+c.LeftOut > 0 }
+	names := &units.Tables{InFull: true}
+	lacks := describeLacks(more.Tables, names)
 	costs := incident.Plan{Happened: r.Happened, Lost: more.Lost, Twice: more.Twice}
 	losses, checks := costs.Losses(&r.State)
-	isWorse := slices.ContainsFunc(more.Tables, lacks) || len(more.Happened)+len(losses)+len(more.Twice) > 0
+	isWorse := len(lacks)+len(more.Happened)+len(losses)+len(more.Twice) > 0
 	if !isWorse && len(checks) == 0 {
 		return
 	}
@@ -115,20 +138,19 @@ func printMore(out *screen.Screen, r *recovery.Recovery, more recovery.More) {
 	for _, i := range more.Happened {
 		out.Verdict(screen.Bad, "", sentence(i.What))
 	}
-	for _, c := range more.Tables {
-		if lacks(c) {
-			out.Say("Stream %s lacks %s of %s, which consumers may get after newer events.", c.Stream, units.Rows(c.Missing+c.LeftOut), c.Table)
-		}
+	for _, lack := range lacks {
+		out.Say("%s, which consumers may get after newer events.", lack)
 	}
-	printAllCosts(out, &costs, &r.State, func(string) bool { return true }) // these are further rows, even if their number is the same
+	printAllCosts(out, &costs, &r.State, names, func(string) bool { return true }) // these are further rows, even if their number is the same
 	out.HeadingOfDone("Further steps:")
 }
 
-// printAllCosts prints those caveats of a plan that are wanted.
-func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State, wanted func(line string) bool) {
+// printAllCosts prints those caveats of a plan that are wanted. Those of a plan that is carried out must name every table, because no command
+// can afterwards.
+func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State, names *units.Tables, wanted func(line string) bool) {
 	printCosts := func(heading string, costs []incident.Cost) {
 		unwanted := func(caveat string) bool { return !wanted(heading + caveat) }
-		printList(out, heading, slices.DeleteFunc(incident.Caveats(costs), unwanted))
+		printList(out, heading, slices.DeleteFunc(incident.Caveats(costs, names), unwanted))
 	}
 
 	losses, checks := p.Losses(s)
@@ -236,8 +258,9 @@ func (t *planText) notePublished(done *recovery.Result) string {
 }
 
 func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
-	for i := range done.Verified {
-		c := &done.Verified[i]
+	verified := missing.SumAlike(done.Verified, &units.Tables{})
+	for i := range verified {
+		c := &verified[i]
 		text := fmt.Sprintf("Compared %s with stream %s: %s, %d missing", c.Table, c.Stream, units.Rows(c.Rows), c.Missing)
 		older := c.NotExamined - c.UnknownAge
 		for _, other := range []struct {
@@ -270,7 +293,7 @@ func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Resu
 // printOutcome ends the output of a recovery that was carried out. left is what it has not achieved, or nil.
 func printOutcome(out *screen.Screen, r *recovery.Recovery, left error) {
 	var open []incident.Step
-	for _, step := range r.Steps {
+	for _, step := range r.Joined(&r.State, &units.Tables{InFull: true}).Steps {
 		if step.Action == incident.FixTable || step.Action == incident.Start {
 			open = append(open, step)
 		}

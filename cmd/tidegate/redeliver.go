@@ -60,14 +60,14 @@ func (r *redelivery) count(ctx context.Context, v *verify.Verifier) error {
 
 	if n+parked+r.doneBefore() == 0 {
 		r.printNoMatch(out, "nothing would be published")
-		r.printLeftOut()
+		r.printLeftOut(&units.Tables{InFull: true})
 		return nil
 	}
 	out.Verdict(r.tone(screen.Plain), "", units.Rows(n)+" would be published again. Nothing was changed.")
 	printCaveats(out, r.noLeft)
 	r.printParked(parked)
 	r.printOldRelay()
-	r.printLeftOut()
+	r.printLeftOut(&units.Tables{InFull: true})
 	if len(r.oldRelay) > 0 {
 		out.Next("run either command without --dry-run to publish its rows")
 	} else {
@@ -98,7 +98,7 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 
 	if done.Given+done.Parked+r.doneBefore() == 0 {
 		r.printNoMatch(out, "nothing was published")
-		r.printLeftOut()
+		r.printLeftOut(&units.Tables{InFull: true})
 		return nil
 	}
 	out.Verdict(r.tone(screen.Good), "", "Published "+units.Rows(done.Rows)+" again.")
@@ -109,7 +109,7 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 	r.printParked(done.Parked)
 	r.printOldRelay()
 	printRefused(out, done.Refused)
-	r.printLeftOut()
+	r.printLeftOut(&units.Tables{InFull: true})
 	return r.settings.conclude(refusedRowsError(done))
 }
 

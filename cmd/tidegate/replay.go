@@ -198,7 +198,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		printCaveats(out, f.noLeft)
 	}
 	out.Say(deletedAreLost)
-	f.printLeftOut()
+	f.printLeftOut(&units.Tables{InFull: true})
 	if *f.json {
 		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": result.Missing - result.Parked, "parked": result.Parked, "left_out": f.leftOut, "left_out_rows": result.LeftOut})
 	}

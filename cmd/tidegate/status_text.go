@@ -37,16 +37,8 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	findings = slices.DeleteFunc(findings, func(found condition.Finding) bool {
 		return found.Level == slotmonitor.OK && found.Kind != condition.Drift
 	})
-	for _, found := range findings {
-		if found.Level == slotmonitor.OK {
-			found.Level = slotmonitor.Warn
-		}
-		label := strings.ToUpper(string(found.Level))
-		out.Verdict(toneOf(found.Level), label, found.Title+".")
-		if why := whyOf(found); why != "" {
-			out.Labelled(screen.Plain, strings.Repeat(" ", len(label)+2), why)
-		}
-	}
+	names := &units.Tables{}
+	printFindings(out, condition.JoinTables(findings, names))
 	readers := cmp.Or(st.Consumers, &consumers.Digest{})
 	printConsumersInTrouble(out, readers)
 	if len(findings) == 0 && f.Bridge != nil {
@@ -77,9 +69,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 			facts.Add("locked", "%s", screen.Printable(lock.Text))
 		}
 	}
-	for _, v := range st.Verified {
-		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
-	}
+	addVerified(&facts, st.Verified, names)
 	if f.CapturesUnknown != "" && f.PostgresErr == nil {
 		facts.Add("captures", "not checked: %s", screen.Printable(screen.Cause(f.CapturesUnknown)))
 	}
@@ -89,21 +79,36 @@ func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, t
 	for _, u := range st.Skipped {
 		facts.Add("skipped", "%s, %s. If they are needed: %s", u.What, u.Why, u.Command)
 	}
-	for _, l := range st.LeftOut {
-		facts.Add("left out", "%s: %s", l.Table, screen.Printable(l.String()))
-	}
+	addLeftOut(&facts, st.LeftOut, names)
 	if tablesSaved {
 		facts.Add("tables", "as the bridge last saved them")
 	}
-	for _, t := range f.Tables {
-		facts.Add("table", "%s: %s", t.Table, strings.TrimSuffix(f.TableState(t)+", "+t.Copied(), ", "))
-	}
+	addTables(&facts, f, names)
 	out.Facts("", facts)
+	printHowToListTables(out, names)
 
 	if i := slices.IndexFunc(findings, func(found condition.Finding) bool { return found.Next() != "" }); i >= 0 {
 		out.Next(advisedCommand.ReplaceAllStringFunc(findings[i].Next(), func(command string) string { return command + flags }))
 	} else if readers.InTrouble > 0 {
 		out.Next("tidegate consumers" + flags)
+	}
+}
+
+// printFindings prints findings with their causes. A title that many of them have stands once, above all their causes.
+func printFindings(out *screen.Screen, findings []condition.Finding) {
+	headline := func(found condition.Finding) [2]string { return [2]string{string(found.Level), found.Title} }
+	for _, alike := range units.Group(findings, headline) {
+		level := alike[0].Level
+		if level == slotmonitor.OK {
+			level = slotmonitor.Warn
+		}
+		label := strings.ToUpper(string(level))
+		out.Verdict(toneOf(level), label, alike[0].Title+".")
+		for _, found := range alike {
+			if why := whyOf(found); why != "" {
+				out.Labelled(screen.Plain, strings.Repeat(" ", len(label)+2), why)
+			}
+		}
 	}
 }
 

@@ -6,6 +6,9 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // age returns a duration in its largest unit.
@@ -26,4 +29,11 @@ func age(d time.Duration) string {
 func sentence(text string) string {
 	first, n := utf8.DecodeRuneInString(text)
 	return string(unicode.ToUpper(first)) + strings.TrimSuffix(text[n:], ".") + "."
+}
+
+// printHowToListTables says where the names are that the output has left out, if it has.
+func printHowToListTables(out *screen.Screen, names *units.Tables) {
+	if names.Shortened {
+		out.Say("With --json, this command lists each table.")
+	}
 }

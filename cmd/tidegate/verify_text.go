@@ -20,9 +20,11 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	if repaired {
 		out.Verdict(screen.Plain, "", fmt.Sprintf("Published %s; %d still missing.", units.Rows(r.Published.Rows), r.After.Missing()))
 	}
-	f.printVerdict(r)
-	for i := range r.Before.Tables {
-		c := &r.Before.Tables[i]
+	names := &units.Tables{}
+	f.printVerdict(r, names)
+	compared := missing.SumAlike(r.Before.Tables, names)
+	for i := range compared {
+		c := &compared[i]
 		heading := fmt.Sprintf("Compared %s (%s) with stream %s (%s)", c.Table, units.Rows(c.Rows), c.Stream, units.Count(c.Messages, "message", "messages"))
 		if repaired {
 			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s",
@@ -42,7 +44,8 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	if repaired || f.dryRun {
 		printCaveats(out, ofMissingRows(f.noLeft, r.Before))
 	}
-	f.printLeftOut()
+	f.printLeftOut(names)
+	printHowToListTables(out, names)
 	if r.ClosedGap {
 		out.Say("Closed the gap, and dismissed %s. Rows that were deleted before the repair are lost, if there were any.", units.Rows(r.After.LeftOut()))
 	} else if gap := f.gap(); gap != nil {
@@ -52,7 +55,7 @@ func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
 	}
 }
 
-func (f *verifyFlags) printVerdict(r *verify.Repaired) {
+func (f *verifyFlags) printVerdict(r *verify.Repaired, names *units.Tables) {
 	out, all := f.settings.out, sum(r.After)
 	if !r.After.Clean() {
 		out.Verdict(screen.Bad, "", faultsOf(r.After))
@@ -60,15 +63,23 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired) {
 	if all.LeftOut > 0 && !r.ClosedGap && r.After.Clean() {
 		out.Verdict(screen.Bad, "", "The streams lack "+describeDoubtful(all.LeftOut)+".")
 	}
-	printUnknownAge(out, r.After.Tables)
-	for _, one := range f.failures.All {
-		out.Verdict(screen.Bad, "", "Outbox "+screen.Printable(one.Table)+" was not compared: "+screen.Printable(screen.Cause(one.Err.Error())))
-	}
+	printUnknownAge(out, r.After.Tables, names)
+	printFailures(out, f.failures.All, names)
 	if r.After.Clean() && all.Suspect == "" && !f.failures.Any() {
 		f.printClean(&all)
 	}
 	if n := all.NotCompared(); n > all.UnknownAge && all.Rows > 0 {
 		out.Say("%s not compared; the counts below say why.", units.Count(n, "row was", "rows were"))
+	}
+}
+
+// printFailures says which outboxes could not be compared, and why.
+func printFailures(out *screen.Screen, failures []verify.Failure, names *units.Tables) {
+	cause := func(one verify.Failure) string { return screen.Printable(screen.Cause(one.Err.Error())) }
+	for _, alike := range units.Group(failures, cause) {
+		tables := units.NameTables(names, alike, func(one verify.Failure) string { return screen.Printable(one.Table) })
+		subject := fmt.Sprintf(units.Agree(len(alike), "Outbox %s was", "%s were"), tables)
+		out.Verdict(screen.Bad, "", subject+" not compared: "+cause(alike[0]))
 	}
 }
 
@@ -78,7 +89,8 @@ func describeDoubtful(n int64) string {
 }
 
 // printUnknownAge says of which tables rows were not compared although they may be recent.
-func printUnknownAge(out *screen.Screen, tables []missing.Counts) {
+func printUnknownAge(out *screen.Screen, tables []missing.Counts, names *units.Tables) {
+	tables = missing.SumAlike(tables, names)
 	for i := range tables {
 		c := &tables[i]
 		text := fmt.Sprintf("Not compared: %s of %s without a message, whose age nothing shows.", units.Rows(c.UnknownAge), c.Table)
@@ -162,13 +174,14 @@ func printRefused(out *screen.Screen, refused map[string]string) {
 	}
 }
 
-func (f *verifyFlags) printLeftOut() {
-	for _, name := range f.leftOut {
-		why := "the application deletes its rows (rows: deleted), so missing events cannot be found or published"
-		if slices.Contains(f.tables, name) {
+func (f *verifyFlags) printLeftOut(names *units.Tables) {
+	isTable := func(name string) bool { return slices.Contains(f.tables, name) }
+	for _, alike := range units.Group(f.leftOut, isTable) {
+		why := "the application deletes " + units.Agree(len(alike), "its", "their") + " rows (rows: deleted), so missing events cannot be found or published"
+		if isTable(alike[0]) {
 			why = "a table keeps no history; the bridge takes a snapshot of it after a lost slot, and when you run tidegate snapshot"
 		}
-		f.settings.out.Say("left out: %s: %s", name, why)
+		f.settings.out.Say("left out: %s: %s", names.Name(alike), why)
 	}
 	for _, note := range f.zones { // a wrong zone leaves rows out too
 		f.settings.out.Say("%s", note)
@@ -217,9 +230,9 @@ func describeLate(c *missing.Counts) string {
 	return note
 }
 
-// printCaveats prints costs as sentences.
+// printCaveats prints costs as sentences. They name every table, because --json does not have them.
 func printCaveats(out *screen.Screen, costs []incident.Cost) {
-	for _, caveat := range incident.Caveats(costs) {
+	for _, caveat := range incident.Caveats(costs, &units.Tables{InFull: true}) {
 		out.Say("%s", sentence(caveat))
 	}
 }

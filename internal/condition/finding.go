@@ -24,6 +24,8 @@ type Finding struct {
 	Command    string    // can be run as it is
 	Tab        string    // the tab of the console that does what Command does, if there is one
 
+	// table is set if other tables can have the same finding. ofMany is then the format of the title that they share.
+	table, ofMany string
 	// subject tells it from others of its kind, if its title does not, or has numbers that change.
 	subject string
 	// holder is empty unless a transaction retains its WAL. A change is worth a message, although the finding goes on.

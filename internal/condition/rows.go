@@ -1,6 +1,8 @@
 package condition
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
@@ -10,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
@@ -75,16 +78,39 @@ func (f *Facts) tables() (all []Finding) {
 		all = append(all, finding(Table, slotmonitor.Warn, "the state of the tables cannot be read", f.TablesUnknown, ""))
 	}
 	for _, t := range f.Tables {
+		var found Finding
 		switch t.State {
 		case changes.Suspended:
-			all = append(all, finding(Table, slotmonitor.Critical, "changes of table "+t.Table+" are not published", t.Problem, runDoctor))
+			found = finding(Table, slotmonitor.Critical, "changes of table "+t.Table+" are not published", t.Problem, runDoctor)
+			found.ofMany = "Changes of %s are not published"
 		case changes.Adding:
-			all = append(all, finding(Table, slotmonitor.Warn, "table "+t.Table+" is not published yet", t.Problem, ""))
+			found = finding(Table, slotmonitor.Warn, "table "+t.Table+" is not published yet", t.Problem, "")
+			found.ofMany = "%s are not published yet"
 		case changes.Postponed, changes.Incomplete:
-			all = append(all, finding(Table, slotmonitor.Warn, "the snapshot of table "+t.Table+" is "+t.State, t.Problem, ""))
+			found = finding(Table, slotmonitor.Warn, "the snapshot of table "+t.Table+" is "+t.State, t.Problem, "")
+			found.ofMany = "The snapshots of %s are " + t.State
+		default:
+			continue
 		}
+		found.table = t.Table
+		all = append(all, found)
 	}
 	return all
+}
+
+// JoinTables returns findings in which tables that have the same state for the same reason share one.
+func JoinTables(findings []Finding, names *units.Tables) (joined []Finding) {
+	key := func(found Finding) [2]string { return [2]string{cmp.Or(found.ofMany, found.Title), found.Why} }
+	for _, alike := range units.Group(findings, key) {
+		first := alike[0]
+		if first.table == "" || len(alike) == 1 {
+			joined = append(joined, alike...)
+			continue
+		}
+		first.Title = fmt.Sprintf(first.ofMany, units.NameTables(names, alike, func(found Finding) string { return found.table }))
+		joined = append(joined, first)
+	}
+	return joined
 }
 
 // uncounted finds polled rows that the monitor cannot count.

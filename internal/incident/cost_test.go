@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // NATS that was restored with its buckets shows no lost message. The slot still sends the changes after its confirmed LSN again.
@@ -189,7 +191,7 @@ func TestEachReasonForALossOrARepeatIsAnnounced(t *testing.T) {
 
 func TestJoinedCaveatsNameEveryTable(t *testing.T) {
 	f := frame{"lost: ", "."}
-	got := Caveats([]Cost{f.cost("", "a", 2), {What: "other"}, f.cost("", "b", 1), f.cost("", "c", 0), f.cost("", "d", 3)})
+	got := Caveats([]Cost{f.cost("", "a", 2), {What: "other"}, f.cost("", "b", 1), f.cost("", "c", 0), f.cost("", "d", 3)}, &units.Tables{})
 	if want := []string{"lost: 2 rows of a, c and 3 rows of d.", "other", "lost: 1 row of b."}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -58,12 +58,12 @@ func Make(s *State) *Plan {
 		p.Happened = p.Happened[:0]
 		for _, o := range s.Outboxes {
 			if o.Older > 0 {
-				p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, which slot.snapshot: skip leaves out. "+
-					"If this source has run before, and has lost both its slot and its NATS, --all publishes %s", units.Rows(o.Older), o.Table, them(o.Older))
+				p.loseOf("not_examined", o.Table, o.Older, "not examined: ", ", which slot.snapshot: skip leaves out. "+
+					"If this source has run before, and has lost both its slot and its NATS, --all publishes "+them(o.Older))
 			}
 			if n := o.DoneBefore; n > 0 {
-				p.lose("done_before", o.Table, n, "not examined: %s of %s that %s marked as done. If tidegate has published %[4]s, "+
-					"and has lost both its slot and its NATS, --all publishes %[4]s", units.Rows(n), o.Table, units.Agree(n, "is", "are"), them(n))
+				p.loseOf("done_before", o.Table, n, "not examined: ", fmt.Sprintf(" that %s marked as done. If tidegate has published %[2]s, "+
+					"and has lost both its slot and its NATS, --all publishes %[2]s", units.Agree(n, "is", "are"), them(n)))
 			}
 		}
 		return p
@@ -75,7 +75,9 @@ func Make(s *State) *Plan {
 	}
 	p.count(s)
 	p.reportDeleted(s)
-	p.fixTables(s)
+	for _, t := range s.suspendedTables() {
+		p.fixTables([]Table{t}, &units.Tables{})
+	}
 	return p
 }
 
@@ -242,28 +244,43 @@ func (p *Plan) KeepsDeleted() bool {
 	return !p.Has(DismissDeleted) && slices.ContainsFunc(p.Happened, func(i Incident) bool { return i.Kind == RowsDeleted })
 }
 
-// fixTables adds the tables that stay suspended until a person acts.
-func (p *Plan) fixTables(s *State) {
-	for _, t := range s.Tables {
-		if t.Problem != "" {
-			p.Happened = append(p.Happened, TableUnpublished.Incident(t.Name+": "+t.Problem))
-			step := p.add(FixTable, "%s; the bridge then takes a snapshot of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
-			step.SQL = t.SQL
-			step.ByHand = true
-		}
-	}
+// suspendedTables returns the tables that stay suspended until a person acts.
+func (s *State) suspendedTables() []Table {
+	return slices.DeleteFunc(slices.Clone(s.Tables), func(t Table) bool { return t.Problem == "" })
 }
+
+// fixTables adds one incident and one step for tables that have the same problem and the same fix.
+func (p *Plan) fixTables(alike []Table, names *units.Tables) {
+	t, tables := alike[0], units.NameTables(names, alike, func(t Table) string { return t.Name })
+	found := TableUnpublished.Incident(tables + ": " + t.Problem)
+	if len(alike) > 1 {
+		found.What = "tables are not published: " + tables + ". For each of them: " + t.Problem
+	}
+	p.Happened = append(p.Happened, found)
+
+	step := p.add(FixTable, "%s; the bridge then takes a snapshot of %s", cmp.Or(t.Fix, "run this as the table's owner"), tables)
+	step.SQL = t.SQL
+	step.ByHand = true
+}
+
+const lackingRows = "the rows that the streams lack"
 
 // rowsToPublish describes the rows that a replay or a repair publishes, with their numbers if they are known.
 func rowsToPublish(s *State) string {
-	var counts []string
+	each, _ := countsToPublish(s)
+	if len(each) == 0 {
+		return lackingRows
+	}
+	return lackingRows + " (" + strings.Join(each, ", ") + ")"
+}
+
+// countsToPublish returns "table: rows" for each outbox whose rows are counted, and the sum of those rows.
+func countsToPublish(s *State) (each []string, total int64) {
 	for i := range s.Outboxes {
 		if o := &s.Outboxes[i]; o.Kept && s.Counted {
-			counts = append(counts, fmt.Sprintf("%s: %d", o.Table, s.toPublish(o)))
+			each = append(each, fmt.Sprintf("%s: %d", o.Table, s.toPublish(o)))
+			total += s.toPublish(o)
 		}
 	}
-	if len(counts) == 0 {
-		return "the rows that the streams lack"
-	}
-	return "the rows that the streams lack (" + strings.Join(counts, ", ") + ")"
+	return each, total
 }

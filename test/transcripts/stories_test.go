@@ -149,6 +149,43 @@ func TestLostSlot(t *testing.T) {
 	})
 }
 
+func TestManyTables(t *testing.T) {
+	tell(t, "many-tables", func(s *session) {
+		const tenants = 6
+		s.quietly("tidegate migrate up" + atDatabase)
+		outboxes, tables := "outboxes:\n", "tables:\n"
+		for i := 1; i <= tenants; i++ {
+			s.sql(fmt.Sprintf(`CREATE SCHEMA t%d; CREATE TABLE t%[1]d.outbox (LIKE outbox INCLUDING ALL);
+				CREATE TABLE layer%[1]d (id int PRIMARY KEY); INSERT INTO layer%[1]d VALUES (1), (2)`, i))
+			outboxes += fmt.Sprintf("  - {table: t%d.outbox, subject: 'tenant.t%[1]d.{aggregate_id}'}\n", i)
+			tables += fmt.Sprintf("  - {table: public.layer%d, columns: []}\n", i)
+		}
+		s.write("tidegate.yaml", configured+"slot: {snapshot: publish}\n"+outboxes+tables)
+		event := func(tenant, n int) {
+			s.sql(fmt.Sprintf(`INSERT INTO t%d.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES ('%s', 'order', '1', 'OrderPlaced', '{}')`, tenant, id(n)))
+		}
+
+		bridge := s.start(streaming)
+		s.await(fmt.Sprintf(`("last_copy".*){%d}`, tenants))
+		for i := 1; i <= tenants; i++ {
+			event(i, i)
+		}
+		s.do("tidegate verify")
+		s.do("tidegate recover")
+
+		env.Stop(s.t, bridge)
+		s.await(`"active": false`)
+		s.sql("SELECT pg_drop_replication_slot('tidegate')")
+		event(4, 7)
+		s.do("tidegate verify")
+		for i := 1; i <= tenants; i++ {
+			event(i, 10+i)
+		}
+		s.do("tidegate recover")
+		s.do("tidegate recover --yes")
+	})
+}
+
 func TestDeletedStream(t *testing.T) {
 	tell(t, "deleted-stream", func(s *session) {
 		env.Stop(s.t, s.publishing(""))

@@ -63,8 +63,10 @@ type Counts struct {
 
 // Clean reports whether nothing is wrong with the table.
 func (c *Counts) Clean() bool {
-	return c.Missing+c.Extra+c.Duplicated+c.OutOfOrder == 0
+	return c.faults() == 0
 }
+
+func (c *Counts) faults() int64 { return c.Missing + c.Extra + c.Duplicated + c.OutOfOrder }
 
 // Add adds the numbers of another result. Suspect keeps its first reason.
 func (c *Counts) Add(other *Counts) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -92,10 +94,11 @@ func (s *Starter) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Opt
 			p.Ledger.RepeatDamagedCopies()
 		}
 	case pipeline.ModeReplay:
-		p.Ledger = changes.NewLedger(reading, func(table string) string {
-			s.log.Warn("changes of a table since the checkpoint are not replayed; a snapshot follows", "table", table, "since", cp.CommittedAt)
-			return "the slot was lost"
-		})
+		p.Ledger = changes.NewLedger(reading, func(string) string { return "the slot was lost" })
+		allAlike := func(string) bool { return true }
+		for _, tables := range units.Group(slices.Sorted(maps.Keys(p.Ledger.Tables)), allAlike) {
+			s.log.Warn("changes of a table since the checkpoint are not replayed; a snapshot follows", "table", strings.Join(tables, ", "), "since", cp.CommittedAt)
+		}
 	default:
 		filled, err := s.undecidedTables(ctx, sql) // again: the creation of the slot has waited for open transactions
 		if err != nil {
