@@ -43,7 +43,10 @@ func describeVerified(alike []records.Verification) string {
 			sum.UpTo = v.UpTo
 		}
 	}
-	return strings.TrimSuffix(sum.String()+" or later; "+first.Why, "; ")
+	if first.Why == "" {
+		return sum.String() + " or later"
+	}
+	return sum.String() + " or later; " + first.Why
 }
 
 // addLeftOut adds the outboxes whose filter leaves rows out.

@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
-// frame is the text of a cost around its subject.
+// frame is the text of a cost or a step around its subject.
 type frame struct{ before, after string }
 
 func (f frame) cost(kind, table string, rows int64) Cost {

@@ -1,9 +1,8 @@
 package incident
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -19,11 +18,8 @@ func (p *Plan) Joined(s *State, names *units.Tables) *Plan {
 		joined.fixTables(alike, names)
 	}
 
-	if each, total := countsToPublish(s); len(each) > 2 {
-		for i := range joined.Steps {
-			step := &joined.Steps[i]
-			step.What = strings.Replace(step.What, rowsToPublish(s), fmt.Sprintf("%s (%d in all)", lackingRows, total), 1)
-		}
+	for i, step := range joined.Steps {
+		joined.Steps[i].What = cmp.Or(step.summed, step.What)
 	}
 	return &joined
 }

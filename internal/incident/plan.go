@@ -48,6 +48,9 @@ type Step struct {
 	ByHand bool `json:"by_hand"`
 	// Done is what is printed after a CreateStream.
 	Done string `json:"-"`
+
+	// summed is What with one number of rows for all outboxes. It is empty unless What has the numbers of many.
+	summed string
 }
 
 // Make returns the plan for a state, which it does not change. The plan of an unused source has no incidents and no steps. Any other has steps
@@ -209,11 +212,11 @@ func (p *Plan) restore(s *State) {
 		if s.Slot == Stuck {
 			p.add(DropSlot, "drop slot %s", s.SlotName)
 		}
-		p.add(Replay, "create slot %s again, and publish %s before any new event", s.SlotName, rowsToPublish(s))
+		p.addPublishing(Replay, s, frame{"create slot " + s.SlotName + " again, and publish ", " before any new event"})
 	case s.Slot == Free:
-		p.add(Repair, "publish what the slot still holds, and then %s; these may arrive after newer events", rowsToPublish(s))
+		p.addPublishing(Repair, s, frame{"publish what the slot still holds, and then ", "; these may arrive after newer events"})
 	default:
-		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
+		p.addPublishing(Repair, s, frame{"publish ", "; these may arrive after newer events"})
 	}
 	if s.OnlyGap {
 		p.add(Verify, "compare the older rows while new events flow, and publish any that are missing; these would arrive after newer events")
@@ -263,24 +266,24 @@ func (p *Plan) fixTables(alike []Table, names *units.Tables) {
 	step.ByHand = true
 }
 
-const lackingRows = "the rows that the streams lack"
-
-// rowsToPublish describes the rows that a replay or a repair publishes, with their numbers if they are known.
-func rowsToPublish(s *State) string {
-	each, _ := countsToPublish(s)
-	if len(each) == 0 {
-		return lackingRows
-	}
-	return lackingRows + " (" + strings.Join(each, ", ") + ")"
-}
-
-// countsToPublish returns "table: rows" for each outbox whose rows are counted, and the sum of those rows.
-func countsToPublish(s *State) (each []string, total int64) {
+// addPublishing adds a step whose text describes the rows that it publishes, with their numbers if they are known.
+func (p *Plan) addPublishing(a Action, s *State, f frame) {
+	var counts []string
+	var total int64
 	for i := range s.Outboxes {
 		if o := &s.Outboxes[i]; o.Kept && s.Counted {
-			each = append(each, fmt.Sprintf("%s: %d", o.Table, s.toPublish(o)))
+			counts = append(counts, fmt.Sprintf("%s: %d", o.Table, s.toPublish(o)))
 			total += s.toPublish(o)
 		}
 	}
-	return each, total
+
+	lacking := f.before + "the rows that the streams lack"
+	if len(counts) == 0 {
+		p.add(a, "%s%s", lacking, f.after)
+		return
+	}
+	step := p.add(a, "%s (%s)%s", lacking, strings.Join(counts, ", "), f.after)
+	if len(counts) > 2 {
+		step.summed = fmt.Sprintf("%s (%d in all)%s", lacking, total, f.after)
+	}
 }

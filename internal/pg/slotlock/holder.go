@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // HolderPIDs is the SQL for the sessions that hold the lock of slot $1.
@@ -27,7 +26,7 @@ type HeldError struct {
 }
 
 // Holder describes the walsender and its client.
-func (e *HeldError) Holder() string { return fmt.Sprintf(pinned.Walsender+"%d (%s)", e.PID, e.Client) }
+func (e *HeldError) Holder() string { return fmt.Sprintf("pid %d (%s)", e.PID, e.Client) }
 
 func (e *HeldError) Error() string {
 	if e.HoldsSlot {

@@ -22,6 +22,7 @@ const InboxReader = "tidegate inbox "
 const TableAddedWhen = "it is added when "
 
 // Walsender begins the holder that a standby serves at /status and /readyz, if that is a walsender of PostgreSQL. Its pid follows.
+// slotlock.HeldError writes it too, and cannot import this package.
 const Walsender = "pid "
 
 // The text of a problem is served at /status and /readyz, where status, doctor, the console and the monitor read it. They also look for

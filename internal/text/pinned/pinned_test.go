@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -19,6 +20,7 @@ func TestWordsAreThoseOfTheReleases(t *testing.T) {
 		{pinned.TableAddedWhen, "it is added when "},
 		{pinned.InboxReader, "tidegate inbox "},
 		{pinned.Walsender, "pid "},
+		{(&slotlock.HeldError{PID: 7, Client: "app"}).Holder(), "pid 7 (app)"},
 		{pinned.CommitWaits, "commit of xid"},
 		{pinned.LookupLocked, "geometry look-up: lock timeout"},
 		{pinned.OpenSQL, "open SQL connection: "},
