@@ -32,6 +32,23 @@ func TestSecretsAreGuessedFromColumnAndTable(t *testing.T) {
 	}
 }
 
+func TestPersonalDataIsGuessedFromTheColumn(t *testing.T) {
+	for want, columns := range map[bool]string{
+		true: "email e_mail EmailAddress billing_email email2 mail phone phone_number phoneNo telephone mobile cellphone home_phone fax " +
+			"date_of_birth DateOfBirth birthdate birth_date birthday DOB",
+		false: "email_id email_verified_at phone_type microphone automobile hotel adobe birth_rate name",
+	} {
+		for column := range strings.FieldsSeq(columns) {
+			if detect.IsPersonal(column, pgtype.TextOID) != want {
+				t.Errorf("%s is personal: %t, want %t", column, !want, want)
+			}
+		}
+	}
+	if detect.IsPersonal("has_email", pgtype.BoolOID) {
+		t.Error("a flag is personal")
+	}
+}
+
 func TestOutboxesOfTenantsAreToldApartAndChildrenAreNone(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, `CREATE SCHEMA north; CREATE SCHEMA south;

@@ -62,3 +62,13 @@ func SecrecyOf(table, column string, typ uint32) Secrecy {
 	}
 	return Harmless
 }
+
+// personalColumn matches the words of a name that ends with a way to reach a person, or with a date of birth.
+var personalColumn = regexp.MustCompile(`(e ?mails?|\bmail|(\b|tele|cell|mobile|home|work)phones?|\b(tel|mobile|fax|msisdn))( ?(address(es)?|addr|numbers?|num|nr|no|e164))? ?\d*$|` +
+	`\b(date ?of ?birth|birth ?(date|day|year)|year of birth|dob|born (on|at))$`)
+
+// IsPersonal reports whether a column's name suggests personal data: an email address, a phone number or a date of birth.
+// typ is the OID of its type.
+func IsPersonal(column string, typ uint32) bool {
+	return typ != pgtype.BoolOID && personalColumn.MatchString(strings.TrimSpace(words(column)))
+}

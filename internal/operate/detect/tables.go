@@ -154,16 +154,10 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 // chooseKey takes the first key that identifies every row at all times. The primary key needs no entry in the file.
 // Without such a key, t.Key stays nil.
 func (t *Table) chooseKey(r *catalog.Relation) {
-	allowsNull := func(c string) bool { return !r.Column(c).NotNull }
-	for _, k := range r.Keys {
-		if k.Deferrable || slices.ContainsFunc(k.Columns, allowsNull) {
-			continue
-		}
-		t.Key = k.Columns
-		if !k.Primary {
-			t.Keys["key"] = k.Columns
-		}
-		return
+	k, found := r.UsableKey()
+	t.Key = k.Columns
+	if found && !k.Primary {
+		t.Keys["key"] = k.Columns
 	}
 }
 
@@ -187,18 +181,24 @@ func (t *Table) chooseGeometry(r *catalog.Relation) string {
 func (t *Table) chooseColumns(r *catalog.Relation) []string {
 	secrecy := func(a catalog.Attribute) Secrecy { return SecrecyOf(t.Name, a.Name, a.Type) }
 	secrets := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Secret })
-	doubtful := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Doubtful })
+	doubtful := r.Names(func(a catalog.Attribute) bool { return isWorthChecking(t.Name, a) })
 	unsent := r.Names(func(a catalog.Attribute) bool { return a.Unsent })
 	t.secretKey = those(secrets, func(name string) bool { return slices.Contains(t.Key, name) })
 
 	t.noteColumns("Left out, because they look like secrets", without(secrets, t.Key...)...)
 	t.noteColumns("The key is in every message, and looks like a secret", t.secretKey...)
-	t.noteColumns("Published, but check them for secrets", without(doubtful, unsent...)...)
+	t.noteColumns("Published, but check them for secrets and personal data", without(doubtful, unsent...)...)
 	t.noteColumns("Left out, because the slot does not send these generated columns", unsent...)
 
 	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && secrecy(a) != Secret })
 	t.Keys["columns"] = append([]string{}, columns...) // without any, the list is empty and not null
 	return columns
+}
+
+// isWorthChecking reports whether a column that init publishes may hold secrets or personal data.
+func isWorthChecking(table string, a catalog.Attribute) bool {
+	secrecy := SecrecyOf(table, a.Name, a.Type)
+	return secrecy == Doubtful || secrecy == Harmless && IsPersonal(a.Name, a.Type)
 }
 
 // noteColumns adds a note that ends with the names of columns, if there are any.

@@ -38,6 +38,8 @@ type Database struct {
 	Signs      detect.Signs
 	Outboxes   []detect.Find
 	Skipped    []detect.Skipped
+	// Unasked names the outboxes that were found although only tables were asked for. Outboxes is then empty.
+	Unasked []string
 	// Schemas is Options.Schemas, with the name of the searching role in place of "$user".
 	Schemas []string
 	// ForeignSlots names the server's slots that a bridge of this database cannot read.
@@ -87,12 +89,13 @@ func search(ctx context.Context, o Options) (*Database, error) {
 		return nil, err
 	}
 
-	wantsOnlyTables := len(o.Tables) > 0 && len(o.Outboxes) == 0
-	if wantsOnlyTables {
-		return db, nil
-	}
 	if db.Schemas, err = resolveUserSchema(ctx, conn, o.Schemas); err != nil {
 		return nil, err
+	}
+	wantsOnlyTables := len(o.Tables) > 0 && len(o.Outboxes) == 0
+	if wantsOnlyTables {
+		db.Unasked, err = unaskedOutboxes(ctx, conn, db)
+		return db, err
 	}
 	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, db.Schemas, o.Outboxes...); err != nil {
 		return nil, err
@@ -103,6 +106,20 @@ func search(ctx context.Context, o Options) (*Database, error) {
 		return nil, err
 	}
 	return db, nil
+}
+
+// unaskedOutboxes returns the outboxes that init takes without --table, except those that db.Proposal has or omits.
+func unaskedOutboxes(ctx context.Context, conn *pgx.Conn, db *Database) (names []string, err error) {
+	finds, _, err := detect.Outboxes(ctx, conn, db.Schemas)
+	finds, _ = detect.WithoutStores(finds, func(string) bool { return false })
+	for _, outbox := range finds {
+		isProposed := slices.ContainsFunc(db.Tables, func(t detect.Table) bool { return t.Name == outbox.Table })
+		isOmitted := slices.ContainsFunc(db.Omitted, func(t detect.Omitted) bool { return t.Table == outbox.Table })
+		if !isProposed && !isOmitted {
+			names = append(names, outbox.Table)
+		}
+	}
+	return names, err
 }
 
 // resolveUserSchema returns the schemas with the name of the connected role in place of config.UserSchema.

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -50,6 +51,7 @@ func (d *decision) addTables() error {
 		d.Draft.Values["slot.snapshot"] = "publish"
 	}
 
+	d.tellUnaskedOutboxes()
 	if len(db.Tables) > 0 {
 		d.note("Which columns hold secrets is a guess from their names. " +
 			"Read tables[].columns before the first start: an event cannot be taken back.")
@@ -60,6 +62,25 @@ func (d *decision) addTables() error {
 	}
 	d.noteLayers()
 	return nil
+}
+
+// tellUnaskedOutboxes names the outboxes that --table has left out, and how to publish them too.
+func (d *decision) tellUnaskedOutboxes() {
+	names := d.facts.Database.Unasked
+	if len(names) == 0 {
+		return
+	}
+
+	flags := "--outbox NAME for each"
+	if len(names) == 1 {
+		flags = "--outbox " + shquote.Word(names[0])
+	}
+	text := "Found " + units.Count(len(names), "outbox", "outboxes") + ", which --table leaves out: " + screen.Shorten(strings.Join(names, ", "), 200) + ". " +
+		"To publish " + units.Agree(len(names), "it", "them") + " too, run init again and add " + flags
+	if d.options.File != Stdout {
+		text += ", and --force, which overwrites the file"
+	}
+	d.tell(text + ".")
 }
 
 // noteReplicaIdentities says what the tables' replica identities mean for the WAL and for messages.

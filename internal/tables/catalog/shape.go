@@ -224,12 +224,24 @@ func covers(all, names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
 }
 
+// UsableKey returns the first of Keys that identifies every row at all times.
+func (r *Relation) UsableKey() (key UniqueKey, found bool) {
+	allowsNull := func(column string) bool { return !r.Column(column).NotNull }
+	for _, k := range r.Keys {
+		if !k.Deferrable && !slices.ContainsFunc(k.Columns, allowsNull) {
+			return k, true
+		}
+	}
+	return key, false
+}
+
 // checkKey refuses a key that does not identify one row at all times: it needs NOT NULL columns, and a unique index on exactly those.
 func (r *Relation) checkKey(key []string) error {
 	name := r.Parts[0].Name
 	hasDefaultIdentity := len(r.Keys) > 0 && r.Keys[0].Primary && !r.Keys[0].Deferrable
 	if r.isPartitioned() && !hasDefaultIdentity {
-		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail", "add a primary key that is not deferrable")
+		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail",
+			"add a primary key that is not deferrable; it must contain the partition key, and writes fail if one of its columns is NULL")
 	}
 
 	if len(key) == 0 {
@@ -237,7 +249,11 @@ func (r *Relation) checkKey(key []string) error {
 		for r.Column(column).Name != "" {
 			column = "row_" + column
 		}
-		return r.refuseWithSQL("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- or set tables[].key")
+		or := "or make a primary key of columns that are unique and never NULL"
+		if _, found := r.UsableKey(); found {
+			or = "or set tables[].key"
+		}
+		return r.refuseWithSQL("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- "+or)
 	}
 	for _, column := range key {
 		if !r.Column(column).NotNull {
