@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 )
@@ -35,6 +36,9 @@ type Access struct {
 	Reads, Writes, RowSecurity, Indexed bool
 	// FindsPending means that another index leads to the unpublished rows, although not in their order.
 	FindsPending bool
+	// Unhashable names the column of the aggregate's id if no index can have its hash. The statements then create an index without it, and
+	// there are none if that exists. Indexed stays false.
+	Unhashable string
 	// CreateIndex holds the statements that create the index.
 	CreateIndex []string
 	// CommentIndex may follow CreateIndex. It is "" if PostgreSQL chooses the name, or if the index makes no migration fail.
@@ -47,16 +51,27 @@ type Access struct {
 // AddIndex are filled even if the index exists, so check Indexed first.
 func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access, error) {
 	// Nearly always every condition fits, and one query is enough.
-	a, conditions, err := t.readAccess(ctx, q, order, nil)
+	a, conditions, err := t.readAccess(ctx, q, t.partitionField(), order, nil)
 	if err != nil {
 		return a, err
 	}
 	unfit, err := t.unfitConditions(ctx, q, conditions)
 	if err == nil && len(unfit) > 0 {
-		a, _, err = t.readAccess(ctx, q, order, unfit)
+		a, _, err = t.readAccess(ctx, q, t.partitionField(), order, unfit)
 	}
 	if err != nil || a.Indexed {
 		return a, err
+	}
+
+	if a.Unhashable != "" {
+		unhashed, _, err := t.readAccess(ctx, q, event.Field{}, order, unfit)
+		if err != nil {
+			return a, err
+		}
+		if unhashed.Indexed {
+			unhashed = Access{}
+		}
+		a.CreateIndex, a.CommentIndex, a.AddIndex = unhashed.CreateIndex, unhashed.CommentIndex, unhashed.AddIndex
 	}
 
 	others, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
@@ -64,14 +79,14 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access,
 	return a, err
 }
 
-// readAccess is Access without FindsPending. No index counts whose condition is among unfit. It also returns the results of conditionsOf.
-func (t *Table) readAccess(ctx context.Context, q Querier, order, unfit []string) (a Access, conditions []string, err error) {
+// readAccess is Access without FindsPending, for an index that begins with the hash of id, which may be empty.
+// No index counts whose condition is among unfit. It also returns the results of conditionsOf.
+func (t *Table) readAccess(ctx context.Context, q Querier, id event.Field, order, unfit []string) (a Access, conditions []string, err error) {
 	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if t.Marks {
 		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + List(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
 	}
-	id := t.partitionField()
 	indexed := func(oid string) string {
 		return t.hasIndex(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
 	}
@@ -86,9 +101,10 @@ func (t *Table) readAccess(ctx context.Context, q Querier, order, unfit []string
    FROM (SELECT oid FROM pg_class WHERE c.relkind = 'r' AND relkind = 'r' AND oid <> c.oid AND oid IN (`+pgcatalog.Parts("c.oid")+`) OFFSET 0) child
    WHERE NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
-   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+t.conditionsOf("c.oid")+`)
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+t.conditionsOf("c.oid")+`),
+ coalesce((SELECT attname::text FROM pg_attribute JOIN pg_type y ON y.oid = atttypid WHERE attrelid = c.oid AND attname = $3::text AND `+hasUnstableText+`), '')
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).
-		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &conditions)
+		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &conditions, &a.Unhashable)
 	if err != nil {
 		return a, nil, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}

@@ -54,14 +54,18 @@ func (t *Table) MakeGrow(column string) string {
 	case g.Nullable:
 	case g.Filler == ByCachedSequence:
 		return withLockTimeout("ALTER SEQUENCE " + g.Sequence + " CACHE 1")
-	case g.Filler == ByTransactionStart:
+	case g.Filler == ByTransactionStart && !g.Checked: // a later time could fail CHECK (due_at >= created_at)
 		return withLockTimeout("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " SET DEFAULT clock_timestamp()")
 	}
 	return ""
 }
 
 // AllowNull returns the statement after which a column is NULL in a row whose insert leaves it out.
+// It returns "" if the table may refuse such a row.
 func (t *Table) AllowNull(column string) string {
+	if g := t.GrowthOf(column); g.Keyed || g.Checked {
+		return ""
+	}
 	return withLockTimeout("ALTER TABLE " + t.Quoted() + " ALTER " + ident(column) + " DROP NOT NULL, ALTER " + ident(column) + " DROP DEFAULT")
 }
 

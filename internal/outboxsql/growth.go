@@ -34,6 +34,9 @@ type Growth struct {
 	Nullable bool
 	// HasDefault means that an insert without the column gives it a value.
 	HasDefault bool
+	// Checked means that a CHECK constraint of the table reads the column, and Keyed that it is in the primary key or the partition key.
+	// Those of a partition do not count.
+	Checked, Keyed bool
 }
 
 // AlwaysFilled reports whether every new row has a value, unless its insert writes NULL on purpose.
@@ -69,6 +72,8 @@ type columnDefault struct {
 	Counts     bool
 	Cached     bool
 	HasDefault bool
+
+	Checked, Keyed bool
 }
 
 func (d columnDefault) filler() Filler {
@@ -123,6 +128,10 @@ type tableGrowth struct {
 	stored      storedAs
 }
 
+// inPartitionKey is the condition that the column a is in its table's partition key, also inside an expression. PostgreSQL records such a
+// column as an internal dependency of its table.
+const inPartitionKey = `EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = a.attrelid AND objsubid = a.attnum AND deptype = 'i')`
+
 // readGrowth is ReadGrowth for each table, and in the same round trip IsUnique for its key, which is an arrayLiteral of columns. There is a
 // result for each table, also after an error.
 func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableGrowth, error) {
@@ -133,10 +142,11 @@ func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableG
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
 		coalesce((pg_identify_object('pg_class'::regclass, s.seqrelid, 0)).identity, ''),
 		coalesce(s.seqincrement = 1 AND NOT s.seqcycle AND (given IS NULL OR given ~ '^nextval\(''([^'']|'''')*''::regclass\)$'), false),
-		coalesce(s.seqcache > 1, false), given IS NOT NULL
+		coalesce(s.seqcache > 1, false), given IS NOT NULL, 'c' = ANY (constraints), 'p' = ANY (constraints) OR ` + inPartitionKey + `
 		FROM wanted JOIN pg_attribute a ON a.attrelid = wanted.oid
 		LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum AND a.attgenerated = ''
 		CROSS JOIN pg_get_expr(d.adbin, 0) AS given
+		CROSS JOIN LATERAL (SELECT ARRAY(SELECT contype FROM pg_constraint WHERE conrelid = a.attrelid AND a.attnum = ANY (conkey)) AS constraints) AS held
 		CROSS JOIN LATERAL (SELECT a.atttypid = 'timestamptz'::regtype AND a.atttypmod IN (-1, 6) AS exact_time) AS typed
 		LEFT JOIN LATERAL (SELECT s.* FROM pg_sequence s WHERE s.seqrelid IN (
 			SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = a.attrelid AND refobjsubid = a.attnum
@@ -166,7 +176,7 @@ func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableG
 			t.growth = map[string]Growth{}
 			t.stored = storedAs{database: d.Database, relation: d.Relation, columns: map[string]KeyColumn{}}
 		}
-		t.growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault}
+		t.growth[d.Name] = Growth{Filler: d.filler(), Sequence: d.Sequence, Nullable: d.Nullable, HasDefault: d.HasDefault, Checked: d.Checked, Keyed: d.Keyed}
 		t.stored.columns[d.Name] = KeyColumn{Name: d.Name, Number: d.Number, Modifier: d.Modifier}
 		t.keyIsUnique = d.KeyIsUnique
 	}

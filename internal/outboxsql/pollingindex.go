@@ -15,6 +15,10 @@ const smallBytes = "16777216"
 // indexComment tells the person whose migration fails what to do.
 const indexComment = "tidegate polls with this index. Caution: " + sqlcaution.IndexBlocksTypes + ". tidegate doctor prints the statement."
 
+// hasUnstableText is the condition that the row y of pg_type is an enum or a time, or a domain over one. Its text can change, so no index
+// can have a hash of it.
+const hasUnstableText = "y.typcategory IN ('E', 'D')"
+
 // PollingIndex returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
 // none. id is the column of the aggregate's id, and order the one that orders the rows.
 func PollingIndex(table, id, order string, marks bool) string {
@@ -116,7 +120,7 @@ func (s Spec) IndexBlock() string {
 	schema, _, _ := strings.Cut(s.Name, ".")
 	return `DECLARE
   tbl regclass := ` + Literal(s.Quoted()) + `;
-  agg text := ` + among("c", ids...) + first + `;
+  agg text := ` + among("CASE WHEN NOT "+hasUnstableText+" THEN c END", ids...) + first + `;
   nul text := ` + null + `;
   ord text := ` + order + `;
   idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(s.indexName())) + `) IS NULL THEN quote_ident(` + Literal(s.indexName()) + `) END;

@@ -37,3 +37,34 @@ func TestIndexThatFailsAChangeOfTypeSaysSo(t *testing.T) {
 	}
 	testkit.Exec(t, url, migration)
 }
+
+func TestAggregateIDThatCannotBeHashedGetsOneIndexWithoutIt(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	conn := testkit.Connect(t, url)
+	testkit.Exec(t, url, "CREATE TYPE few AS ENUM ('1'); CREATE DOMAIN over_few AS few")
+	for _, typ := range []string{"few", "over_few"} {
+		for _, marks := range []bool{true, false} {
+			testkit.Exec(t, url, `DROP TABLE IF EXISTS outbox; CREATE TABLE outbox (id int, seq int, published_at timestamptz, `+columns+`);
+				ALTER TABLE outbox DROP aggregate_id, ADD aggregate_id `+typ)
+			spec := delayedSpec("")
+			spec.Marks, spec.Deletes = marks, !marks
+			table, err := outboxsql.Open(t.Context(), conn, spec)
+			must(t, err)
+			lacking, err := table.Access(t.Context(), conn, "seq")
+			must(t, err)
+
+			script := "DO $do$ " + table.IndexBlock() + " $do$"
+			for _, create := range []string{script, lacking.CreateIndex[0]} {
+				testkit.Exec(t, url, create)
+				testkit.Exec(t, url, script)
+				access, err := table.Access(t.Context(), conn, "seq")
+				must(t, err)
+				if access.Indexed || access.Unhashable != "aggregate_id" || len(access.CreateIndex) > 0 {
+					t.Errorf("%s, marks %t: the access is %+v", typ, marks, access)
+				}
+				only := testkit.Value[string](t, url, "SELECT (SELECT indexrelid::regclass::text FROM pg_index WHERE indrelid = 'outbox'::regclass)")
+				testkit.Exec(t, url, "DROP INDEX "+only)
+			}
+		}
+	}
+}

@@ -184,6 +184,11 @@ func ExamineTable(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (a out
 	case a.Indexed:
 	case altered != nil:
 		altered.SQL = append(altered.SQL, a.CreateIndex...)
+	case a.Unhashable != "" && len(a.CreateIndex) == 0:
+		found = append(found, &Problem{
+			Seen: "no index can have its unpublished rows by aggregate, because of the type of column " + a.Unhashable + ": one batch runs at a time",
+			Or:   "if that is too slow, make the column text, and run tidegate doctor again", Mild: true,
+		})
 	default:
 		found = append(found, &Problem{Seen: "no index of unpublished rows by aggregate: one batch runs at a time, and may read the whole table", SQL: a.CreateIndex, Mild: true})
 	}

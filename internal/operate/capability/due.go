@@ -48,19 +48,22 @@ func (o *outbox) dueCondition() string {
 	}
 }
 
-// waysOutOfDue returns the alternatives after which the due column puts no event out of order. The first suits every application.
+// waysOutOfDue returns the alternatives after which the due column puts no event out of order. The first is the best.
 func (o *outbox) waysOutOfDue() []Note {
 	if !o.dueDecides {
 		return nil
 	}
 	t, due := o.table, o.table.Due
 
-	null := Note{Text: "let the application write NULL to " + due + " in rows without a delay"}
-	if t.GrowthOf(due).AlwaysFilled() {
-		null.Text += ", after"
-		null.SQL = t.AllowNull(due) + ";"
+	writeNull := "let the application write NULL to " + due + " in rows without a delay"
+	removeDue := "if no row is ever delayed, remove the key due, and " + due + " from order_by"
+	ways := []Note{{Text: writeNull}, {Text: "or, " + removeDue, Aside: true}}
+	switch allowNull := t.AllowNull(due); {
+	case allowNull == "":
+		ways = []Note{{Text: removeDue + "; a key or a constraint of the table may not allow NULL in it"}}
+	case t.GrowthOf(due).AlwaysFilled():
+		ways[0] = Note{Text: writeNull + ", after", SQL: allowNull + ";"}
 	}
-	ways := []Note{null, {Text: "or, if no row is ever delayed, remove the key due, and " + due + " from order_by", Aside: true}}
 	if grow := t.MakeGrow(due); grow != "" {
 		ways = append(ways, Note{Text: "or, if the application writes " + due + " only to delay a row", SQL: grow + ";", Aside: true})
 	}

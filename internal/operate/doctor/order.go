@@ -15,7 +15,8 @@ func orderOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 	if t == nil || t.outbox == nil { // the checks of table and columns report it
 		return nil
 	}
-	if f.polls() && !t.outbox.Pollable() {
+	lacksMark := t.outbox.Marks && !t.outbox.Has(t.outbox.MarkColumn()) // the index of the fix would name it
+	if f.polls() && (!t.outbox.Pollable() || lacksMark) {
 		return one(notChecked("the table cannot be polled (polling)"))
 	}
 	r, err := capability.Read(ctx, f.sql, o, t.outbox)

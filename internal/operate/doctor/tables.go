@@ -194,46 +194,6 @@ func orAddColumn(sql string) Step {
 	return aside("or, if the application tolerates another column").withSQL(sql + ";")
 }
 
-// addKey returns the fix for a missing primary key. That of a partitioned table must contain the columns that it is partitioned by.
-func (f *Facts) addKey(ctx context.Context, name, id string) Step {
-	const query = `SELECT coalesce(string_agg(DISTINCT ', ' || quote_ident(a.attname), '') FILTER (WHERE a.attname <> $2), ''), coalesce(bool_or(p.partexprs IS NOT NULL), false)
-		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, pg_partition_tree(c.oid) t JOIN pg_partitioned_table p ON p.partrelid = t.relid
-		LEFT JOIN pg_attribute a ON a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) WHERE n.nspname || '.' || c.relname = $1`
-	var (
-		more       string
-		expression bool
-	)
-	if err := f.sql.QueryRow(ctx, query, name, id).Scan(&more, &expression); err != nil || expression {
-		return step(Do, "add a primary key on column %s to the table, or to each of its partitions", id)
-	}
-	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", pgquote.Table(name), pgquote.Ident(id), more)
-}
-
-func checkKeys(ctx context.Context, f *Facts) (all []Finding) {
-	for _, o := range f.outboxes {
-		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			all = append(all, f.primaryKey(ctx, o.Table.Name, t).of(o.Table.Name))
-		}
-	}
-	return all
-}
-
-func (f *Facts) primaryKey(ctx context.Context, name string, t *tableFacts) Finding {
-	if t.primaryKey {
-		return ok("it has a primary key")
-	}
-
-	const seen = "it has no primary key, so an id can be used twice"
-	id := "id"
-	if t.outbox != nil {
-		id = t.outbox.IDName()
-	}
-	if t.mapped() {
-		return found(Warn, seen, step(Do, "make sure that the application writes each value of column %s once", id))
-	}
-	return found(Warn, seen, f.addKey(ctx, name, id))
-}
-
 // checkReads checks whether the role may read the outboxes. Replication itself does not need this.
 func checkReads(_ context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
