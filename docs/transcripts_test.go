@@ -16,7 +16,7 @@ var (
 	varyingValue = regexp.MustCompile(strings.Join([]string{
 		`\d{8}T\d{6}\.\d+Z`, `20\d\d-\d\d-\d\d(?:T|\s+)[\d:.]{8,}Z?`, // times
 		`\b[0-9A-F]{8}-[0-9A-F]{16}-`, `\b[0-9A-F]/[0-9A-F]{6,8}\b`, // positions
-		`\b(?:pid|process)\s+\d+`,
+		`\b(?:pid|process)[\s=]+\d+`,
 		`\b[\d.]+\s+(?:B|[KMG]iB)\b`,
 		`\b(?:\d+m\d+s|[\d.]+[mµ]?s)\b`,
 	}, "|"))
