@@ -8,25 +8,46 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
 // TestQuickStartPublishesAGeometry follows the README from an empty database to its spatial message.
 func TestQuickStartPublishesAGeometry(t *testing.T) {
-	t.Parallel()
+	for name, isAddedLater := range map[string]bool{"PostGIS from the start": false, "PostGIS after the quick start": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			publishGeometry(t, isAddedLater)
+		})
+	}
+}
+
+func publishGeometry(t *testing.T, isAddedLater bool) {
 	pg, nats, sh := testkit.Postgres(t, testkit.Password("hunter2")), testkit.NATS(t), newShell(t)
 	testkit.Exec(t, pg.URL("postgres"), "CREATE DATABASE app")
 	server := submatch(`@([^/]+)/`, pg.URL("app"))
 	page := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server, "127.0.0.1:4222", nats.Address()).Replace(read(t, "../README.md"))
 	_, section, _ := strings.Cut(page, "\n### A spatial message\n")
 
-	sh.want(submatch("`(tidegate migrate up .*?)`", page)+" "+submatch("`(--.*?)` to `migrate up`", section), 0, "")
-	commands := commandsUnder(t, page, "Quick start", 4)
-	for _, line := range commands[:3] {
-		sh.want(line, 0, "")
+	migrate, commands := submatch("`(tidegate migrate up .*?)`", page), commandsUnder(t, page, "Quick start", 4)
+	quickStart := func(initFlags string) *testkit.Process {
+		sh.want(commands[0]+" "+initFlags, 0, "")
+		sh.want(commands[1], 0, "")
+		sh.want(commands[2], 0, "")
+		bridge := sh.start("exec " + commands[3])
+		bridge.WaitLog(t, time.Minute, "tidegate explain ID")
+		return bridge
 	}
-	sh.start("exec "+commands[3]).WaitLog(t, time.Minute, "tidegate explain ID")
+
+	initFlags := ""
+	if isAddedLater {
+		sh.want(migrate, 0, "")
+		env.Stop(t, quickStart(""))
+		initFlags = submatch("`(--\\S+)` added to the first", section)
+	}
+	sh.want(migrate+" "+submatch("`(--.*?)` to `migrate up`", section), 0, "")
+	quickStart(initFlags)
 	testkit.Exec(t, pg.URL("app"), submatch("(?s)```sql\n(.*?)```", section))
 
 	stream, err := nats.JetStream(t).Stream(t.Context(), "OUTBOX")
