@@ -23,6 +23,7 @@ func TestOutboxAndTable(t *testing.T) {
 	tell(t, "outbox-and-table", func(s *session) {
 		s.quietly("tidegate migrate up" + atDatabase)
 		s.sql("CREATE TABLE products (id int PRIMARY KEY, name text); INSERT INTO products VALUES (1, 'Rope'), (2, 'Anchor')")
+		s.sql("ALTER TABLE products REPLICA IDENTITY FULL") // otherwise init prints one more line from PostgreSQL 18 on
 
 		s.do(initialize + " --outbox outbox --table products")
 		s.sql(s.quietly("tidegate init --sql"))
