@@ -122,3 +122,11 @@ func TestMapsPagePublishesAnEvent(t *testing.T) {
 		t.Errorf("the row is not published:\n%s", out)
 	}
 }
+
+func TestReadmeNamesTheLastRelease(t *testing.T) {
+	version := submatch(`(?m)^## \[([\d.]+)]`, read(t, "../CHANGELOG.md"))
+	commit := submatch(`(?m)^RELEASES := .* (\w+)$`, read(t, "../make/suites.mk"))
+	if want := "[" + version + "](CHANGELOG.md), is the commit `" + commit + "`"; !strings.Contains(read(t, "../README.md"), want) {
+		t.Errorf("the README does not say %q", want)
+	}
+}
