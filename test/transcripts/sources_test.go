@@ -31,7 +31,7 @@ func TestOutboxAndTable(t *testing.T) {
 		s.start(streaming)
 		s.await(`"last_copy"`)
 		s.events(1, 1)
-		s.do("tidegate verify")
+		s.quietly("tidegate verify")
 		s.look("tidegate status")
 	})
 }
