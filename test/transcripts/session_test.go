@@ -43,7 +43,7 @@ type session struct {
 }
 
 // differsSince names the stories that have transcripts of their own from a version of PostgreSQL on. To update those, set POSTGRES_BIN.
-var differsSince = map[string]int{"lost-slot": 17, "tables": 18}
+var differsSince = map[string]int{"failover": 17, "lost-slot": 17, "tables": 18}
 
 // tell runs a story twice: in a pipe and on a terminal.
 func tell(t *testing.T, name string, story func(*session)) {
