@@ -76,15 +76,23 @@ func TestIncompleteRecoveryEndsWithItsReason(t *testing.T) {
 		}
 	}
 	r.Steps = nil
-	left := recoveryExitError(plan, &recovery.Result{})
+	left := recoveryExitError(plan, recovery.Options{}, &recovery.Result{})
 	printOutcome(out, r, left)
 	wantAll(t, text.String(), []string{"ORDERS", strings.TrimPrefix(left.Error(), "recover: ")})
 }
 
 func TestBlockedRecoveryAdvisesToReadThePlanAgain(t *testing.T) {
 	plan := incident.Make(&incident.State{Slot: incident.Held, Rival: "stop the bridge"})
-	hint := exitcode.Hint(recoveryExitError(plan, &recovery.Result{}))
+	hint := exitcode.Hint(recoveryExitError(plan, recovery.Options{}, &recovery.Result{}))
 	wantAll(t, hint, []string{"read the plan of tidegate recover again, and then run tidegate recover --yes"})
+}
+
+func TestNextStepOfAPlanKeepsItsChoiceOfRows(t *testing.T) {
+	plan := &incident.Plan{Happened: []incident.Incident{incident.StreamLost.Incident("OUTBOX")}}
+	for flag, o := range map[string]recovery.Options{"--dismiss": {Dismiss: true}, "--all": {All: true}} {
+		hint := exitcode.Hint(recoveryExitError(plan, o, &recovery.Result{}))
+		wantAll(t, hint, []string{"tidegate recover --yes " + flag + " carries out"})
+	}
 }
 
 func TestInterruptedReplaySaysSo(t *testing.T) {

@@ -95,7 +95,7 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 
 	text.printVerdict(r)
 	if !yes && !s.json {
-		err = concludePlan(s, r)
+		err = concludePlan(s, r, o)
 		text.printDetails(r)
 		return err
 	}
@@ -108,7 +108,7 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 		}
 	}
 
-	left := recoveryExitError(r.Plan, &done)
+	left := recoveryExitError(r.Plan, o, &done)
 	switch {
 	case s.json:
 		err = printJSON(cmd.OutOrStdout(), struct {
@@ -126,18 +126,29 @@ func runRecovery(ctx context.Context, cmd *cobra.Command, s *settings, cfg *conf
 }
 
 // concludePlan prints the next step for a plan that is only shown, and returns the error that carries the exit code.
-func concludePlan(s *settings, r *recovery.Recovery) error {
-	left := recoveryExitError(r.Plan, &recovery.Result{})
+func concludePlan(s *settings, r *recovery.Recovery, o recovery.Options) error {
+	left := recoveryExitError(r.Plan, o, &recovery.Result{})
 	switch {
 	case r.State.Unused:
 		s.out.Next("tidegate run")
 	case len(r.Steps) > 0 && left == nil:
-		s.out.Next(carryOutPlan)
+		s.out.Next(carryOut(o) + carriesOutPlan)
 	}
 	return s.conclude(left)
 }
 
-const carryOutPlan = "tidegate recover --yes carries out the steps of this plan"
+// carryOut returns the command that carries out a plan. Without the same choice of rows, it would make another plan.
+func carryOut(o recovery.Options) string {
+	switch {
+	case o.Dismiss:
+		return "tidegate recover --yes --dismiss"
+	case o.All:
+		return "tidegate recover --yes --all"
+	}
+	return "tidegate recover --yes"
+}
+
+const carriesOutPlan = " carries out the steps of this plan"
 
 const dismissDeleted = "tidegate recover --yes --dismiss ends the report of the deleted rows"
 
@@ -148,29 +159,29 @@ func (e incompleteError) Error() string { return "recover: " + string(e) }
 
 // recoveryExitError returns the error that carries the exit code. It is nil if no incident is left. done is zero if the plan was only printed. Of
 // several reasons it names the first; deleted rows come last, unless the plan has no step.
-func recoveryExitError(p *incident.Plan, done *recovery.Result) error {
+func recoveryExitError(p *incident.Plan, o recovery.Options, done *recovery.Result) error {
 	found := func(why, hint string) error {
 		return &exitcode.Error{Code: exitcode.Found, Err: incompleteError(why), Hint: hint}
 	}
 	stillDeleted := found("deleted rows cannot be published", dismissDeleted)
 	switch {
 	case p.Blocked():
-		return found("a step needs you", `do the steps marked "you", read the plan of tidegate recover again, and then run tidegate recover --yes`)
+		return found("a step needs you", `do the steps marked "you", read the plan of tidegate recover again, and then run `+carryOut(o))
 	case p.Has(incident.FixTable):
-		return found("a step needs you", `do the steps marked "you", and run tidegate recover --yes`)
+		return found("a step needs you", `do the steps marked "you", and run `+carryOut(o))
 	case p.KeepsDeleted() && len(p.Steps) == 0:
 		return stillDeleted
 	case !done.Done && len(p.Happened) > 0:
-		return found("nothing was changed", carryOutPlan)
+		return found("nothing was changed", carryOut(o)+carriesOutPlan)
 	}
 	for i := range done.Verified {
 		if c := &done.Verified[i]; c.Missing > 0 {
 			return found(fmt.Sprintf("stream %s still lacks %s of %s", c.Stream, units.Rows(c.Missing), c.Table),
-				"fix the cause of each refused row, and run tidegate recover --yes again; if none was refused, the stream's limits have removed the messages already")
+				"fix the cause of each refused row, and run "+carryOut(o)+" again; if none was refused, the stream's limits have removed the messages already")
 		}
 	}
 	if done.GapOpen {
-		return found("the gap stays open, because not all of its rows could be published", "fix the cause of each refused row, and run tidegate recover --yes again")
+		return found("the gap stays open, because not all of its rows could be published", "fix the cause of each refused row, and run "+carryOut(o)+" again")
 	}
 	if p.KeepsDeleted() {
 		return stillDeleted

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -58,7 +59,8 @@ func followingFix(refusal error, fix string) []Step {
 	}
 	table := errkind.Table(refusal)
 	return []Step{
-		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL", table),
+		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL. %s",
+			table, sqlcaution.FullBlocksUpdates),
 		step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)),
 	}
 }

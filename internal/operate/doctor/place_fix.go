@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -26,7 +27,7 @@ func (f *Facts) canTakePlaceFromWAL(i int, captured bool) bool {
 // fixPlace returns the steps after which the events of outbox i say where a feature was.
 func (f *Facts) fixPlace(ctx context.Context, i int, o *source.Outbox, captured bool) (fix []Step) {
 	if f.canTakePlaceFromWAL(i, captured) {
-		return []Step{step(Do, "run this for the table and for each partition. Every update then writes the old row to the WAL too (%s)", placeGuide).
+		return []Step{step(Do, "run this for the table and for each partition. Every update then writes the old row to the WAL too (%s). %s", placeGuide, sqlcaution.FullBlocksUpdates).
 			withSQL(fullIdentitySQL(o.Features.Table))}
 	}
 

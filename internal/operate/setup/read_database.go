@@ -94,8 +94,8 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	}
 	wantsOnlyTables := len(o.Tables) > 0 && len(o.Outboxes) == 0
 	if wantsOnlyTables {
-		db.Unasked, err = unaskedOutboxes(ctx, conn, db)
-		return db, err
+		db.Unasked = unaskedOutboxes(ctx, conn, db)
+		return db, nil
 	}
 	if db.Outboxes, db.Skipped, err = detect.Outboxes(ctx, conn, db.Schemas, o.Outboxes...); err != nil {
 		return nil, err
@@ -108,9 +108,10 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	return db, nil
 }
 
-// unaskedOutboxes returns the outboxes that init takes without --table, except those that db.Proposal has or omits.
-func unaskedOutboxes(ctx context.Context, conn *pgx.Conn, db *Database) (names []string, err error) {
-	finds, _, err := detect.Outboxes(ctx, conn, db.Schemas)
+// unaskedOutboxes returns the outboxes that init takes without --table, except those that db.Proposal has or omits. The file does not
+// depend on them, so a search that fails is no error.
+func unaskedOutboxes(ctx context.Context, conn *pgx.Conn, db *Database) (names []string) {
+	finds, _, _ := detect.Outboxes(ctx, conn, db.Schemas)
 	finds, _ = detect.WithoutStores(finds, func(string) bool { return false })
 	for _, outbox := range finds {
 		isProposed := slices.ContainsFunc(db.Tables, func(t detect.Table) bool { return t.Name == outbox.Table })
@@ -119,7 +120,7 @@ func unaskedOutboxes(ctx context.Context, conn *pgx.Conn, db *Database) (names [
 			names = append(names, outbox.Table)
 		}
 	}
-	return names, err
+	return names
 }
 
 // resolveUserSchema returns the schemas with the name of the connected role in place of config.UserSchema.

@@ -13,6 +13,9 @@ var names = regexp.MustCompile(`"[^"]*"`)
 // and cannot always build the index again for another type.
 const IndexBlocksTypes = "the index can make a change of its columns' types fail, as when an enum is replaced: drop the index before such a migration, and create it again afterwards"
 
+// FullBlocksUpdates is the caution for REPLICA IDENTITY FULL on a table whose publications were not examined.
+const FullBlocksUpdates = "UPDATE and DELETE then fail if a publication leaves out one of its columns, as with a column list or a virtual generated column"
+
 var effects = []struct {
 	statement *regexp.Regexp
 	effect    string
