@@ -89,7 +89,7 @@ BEGIN
   LOOP
     IF %[2]s THEN
       EXECUTE format('GRANT SELECT ON %%s TO %%I', other, CASE WHEN NOT has_any_column_privilege(%[3]s, other, 'SELECT') THEN %[3]s
-        ELSE (SELECT pg_get_userbyid(relowner)::text FROM pg_class WHERE oid = other::regclass) END); -- the owner gains nothing
+        ELSE (SELECT pg_get_userbyid(relowner)::text FROM pg_class WHERE oid = other::regclass) END); -- only a trial: the owner has that privilege
       CONTINUE WHEN has_any_column_privilege(%[3]s, other, 'SELECT');
     END IF;
     RAISE insufficient_privilege USING MESSAGE = 'it does not own ' || other;

@@ -17,7 +17,7 @@ func (n *needs) effects(roles []string) []string {
 
 	outboxes := n.ofOutboxes.name + ": empty, but the slot needs it."
 	if len(n.outboxes) > 0 {
-		outboxes = n.ofOutboxes.name + ": the inserts into " + some(n.ofOutboxes.tables) + ". Adding a table takes a lock that blocks no read or write."
+		outboxes = n.ofOutboxes.name + ": the inserts into " + some(n.ofOutboxes.tables) + ". That takes a SHARE UPDATE EXCLUSIVE lock, which blocks no read or write."
 	}
 	return append(effects, labelled("Publications", []string{outboxes})...)
 }
@@ -108,10 +108,12 @@ func (n *needs) serverParts() (parts []serverPart) {
 		parts = append(parts, serverPart{
 			label: "Indexes",
 			effect: []string{
-				"An index of unpublished rows, with a comment, on " + some(n.outboxes.names()) + ", unless there is one, or the table is above 16 MB.",
+				"An index of unpublished rows by aggregate and order, with a comment, on " + some(n.outboxes.names()) + ".",
+				"None is created if such an index exists, if the table is above 16 MB, or if no column orders its rows.",
 				"Creating it takes a SHARE lock, which blocks writes until it is built. The script waits 2 s for that lock at most.",
+				"A later change of the type of one of its columns can fail until you drop it.",
 			},
-			leftOut: "the index of unpublished rows, if an outbox lacks it",
+			leftOut: "the index of unpublished rows, without which a batch may read the whole outbox",
 		})
 	}
 	if len(n.features)+len(n.tables) > 0 {
@@ -129,6 +131,11 @@ func (s *script) allEffects() []string {
 	roles := s.roleEffects()
 	if s.detects && !s.cfg.Polls() {
 		roles = slices.Insert(roles, 1, "On Amazon RDS and Aurora, it becomes a member of rds_replication instead. On Neon, it must exist already.")
+	}
+	if s.cfg.Polls() {
+		roles = slices.Insert(roles, 1, "The script creates it, unless it exists. An existing role keeps its attributes.")
+	} else {
+		roles = slices.Insert(roles, 1, "The script creates it, or gives an existing role what it lacks of these.")
 	}
 	if s.password != "" {
 		roles = slices.Insert(roles, 1, "If the script creates it, it gets the password of postgres.password_file, as a salted hash.")

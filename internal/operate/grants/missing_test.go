@@ -73,3 +73,15 @@ func TestScriptAsksTheOwnerOnlyForTheMissingColumn(t *testing.T) {
 		t.Errorf("the script ends with %#v", err)
 	}
 }
+
+func TestScriptSparesUpdatesOfAnOutboxInAnExistingPublication(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, "CREATE TABLE keyless (id int); CREATE TABLE keyed (id int PRIMARY KEY); INSERT INTO keyless VALUES (1); CREATE PUBLICATION tidegate")
+	c := load(t, "postgres: {url: '"+url+"'}\nsource: {name: app}\noutboxes: [{table: public.keyless, subject: a.x}, {table: public.keyed, subject: b.x}]\n")
+	testkit.Exec(t, url, script(t, c, grants.SQLOptions{Role: "spares"}))
+
+	testkit.Exec(t, url, "UPDATE keyless SET id = 2")
+	if got := testkit.Value[string](t, url, "SELECT string_agg(tablename, ' ') FROM pg_publication_tables"); got != "keyed" {
+		t.Errorf("published are %s", got)
+	}
+}

@@ -109,13 +109,16 @@ func (s *script) head(lines []string) {
 	s.comment(
 		"Run it in database {database}, as a superuser, or first as a role that may create roles and then as the owner of the tables:",
 		"  psql -d {database} -v ON_ERROR_STOP=1 -f FILE",
-		"",
+		"If it stops, its earlier changes stay.",
 		"The server: "+s.provider.title)
+	if len(lines) > 0 {
+		s.comment("Prepare it yourself, because the script does not:")
+	}
 	for _, line := range lines {
 		s.comment("  " + line)
 	}
 	if s.detects {
-		s.comment("The script also recognizes managed services. With --provider, these lines say how to prepare yours.")
+		s.comment("The script also recognizes managed services. With --provider, it says here how to prepare yours.")
 	}
 	s.checkRoleName()
 	s.checkSuffix()
@@ -234,11 +237,16 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
          (SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = wanted))
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
-      EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
+      IF (SELECT pubupdate OR pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s) THEN
+        RAISE WARNING '%% is not added: it has no replica identity, so in publication %% its updates and deletes would fail', wanted, %[1]s
+          USING HINT = 'tidegate doctor shows the fix.';
+      ELSE
+        EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
+      END IF;
     END IF;
   END LOOP;%[4]s
 END`, pgquote.Literal(p.name), p.create, each(p.tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then,
-		pgcatalog.Excepted("p", "wanted"))
+		pgcatalog.Excepted("p", "wanted"), slot.UnidentifiedSQL("NULL", "ARRAY[wanted::text]"))
 }
 
 func (s *script) monitoring() {
