@@ -145,7 +145,7 @@ var serverHints = []serverHint{
 	{"42501", "replication slots", fixReplication},
 	{"42501", "", "the role lacks a privilege: run the output of tidegate init --sql, which grants what this source needs"},
 	{"53400", "", fixNoFreeSlot},
-	{"53300", "max_wal_senders", "raise max_wal_senders, and restart PostgreSQL: a bridge needs one walsender, and two to begin a first copy or a replay. " + orWithoutSlot},
+	{"53300", "max_wal_senders", "raise max_wal_senders, and restart PostgreSQL: a bridge needs one walsender, and two to begin an initial copy or a replay. " + orWithoutSlot},
 	{"53300", "connections for role", "as an administrator, run: ALTER ROLE <role> CONNECTION LIMIT -1; " + privilege.OnlyProvider},
 	{"53300", "connections for database", "as the database's owner, run: ALTER DATABASE <database> CONNECTION LIMIT -1;"},
 	{"53300", "", "close other connections, or raise max_connections, or the CONNECTION LIMIT of the role or the database"},

@@ -9,14 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// NeedsJetStream reports whether a problem of a bridge may come from the lack of JetStream.
-func NeedsJetStream(b *slotmonitor.Bridge, p health.Problem) bool {
-	if p.What == health.ProblemSession {
-		return b.PostgresFault == ""
-	}
-	return p.What == health.ProblemPublish || p.What == health.ProblemCheckpoint || p.What == health.ProblemSetup
-}
-
 // natsFault returns how NATS keeps the bridge from publishing, or "". The bridge knows best, because it has credentials of its own.
 func (f *Facts) natsFault() natsfault.Fault {
 	if f.Bridge != nil && f.Bridge.NATSFault.IsNamed() {
@@ -30,7 +22,7 @@ func (f *Facts) hasNATSFault(p health.Problem) bool {
 	if p.What == health.ProblemPermission {
 		return f.natsFault() == natsfault.Subject
 	}
-	return f.natsFault() != "" && (p.What == health.ProblemNATS || NeedsJetStream(f.Bridge, p))
+	return f.natsFault() != "" && (p.What == health.ProblemNATS || f.Bridge.NeedsJetStream(p))
 }
 
 // refusedSubject returns the text of the bridge that names the subject, or "".

@@ -153,7 +153,7 @@ func Keys() []Key {
 		{Path: "outboxes[].columns.schema_version", Kind: "feature", Doc: "Kind feature: the schema version, which is copied into the message."},
 
 		{Path: "outboxes[].published.column", Doc: "" +
-			"The column that says whether a row is published, for polling and the first copy. A timestamp, boolean or nullable bigint (epoch milliseconds) needs no values. " +
+			"The column that says whether a row is published, for polling and the initial copy. A timestamp, boolean or nullable bigint (epoch milliseconds) needs no values. " +
 			"`published: name` is short for this key. Default with polling: `published_at`."},
 		{Path: pending, Default: "[]", Doc: "The value, or values, of rows that are not yet published. In a list, `null` stands for NULL: `[null]`, `[null, NEW]`."},
 		{Path: "outboxes[].published.done", Doc: "The value that polling sets."},

@@ -9,6 +9,10 @@ import (
 
 // Joined returns the plan for a person: its incidents and steps say once what is the same for many tables. Caveats does that for its costs.
 func (p *Plan) Joined(s *State, names *units.Tables) *Plan {
+	if s.Unused { // its plan is empty, whatever its tables lack
+		return p
+	}
+
 	joined := *p
 	joined.Happened = slices.DeleteFunc(slices.Clone(p.Happened), func(i Incident) bool { return i.Kind == TableUnpublished })
 	joined.Steps = slices.DeleteFunc(slices.Clone(p.Steps), func(step Step) bool { return step.Action == FixTable })

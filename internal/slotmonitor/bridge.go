@@ -105,3 +105,11 @@ func ParkedText(rows, waiting int) string {
 	}
 	return fmt.Sprintf("%s, and %s behind %s", text, units.Count(waiting, "waits", "wait"), units.Agree(parked, "it", "them"))
 }
+
+// NeedsJetStream reports whether a problem of the bridge may come from the lack of JetStream.
+func (b *Bridge) NeedsJetStream(p health.Problem) bool {
+	if p.What == health.ProblemSession {
+		return b.PostgresFault == ""
+	}
+	return p.What == health.ProblemPublish || p.What == health.ProblemCheckpoint || p.What == health.ProblemSetup
+}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
@@ -63,6 +62,6 @@ func (s *Service) waitsForJetStream() bool {
 		return false
 	}
 	return slices.ContainsFunc(b.Problems, func(p health.Problem) bool {
-		return condition.NeedsJetStream(&b, p) && time.Since(p.Since) >= probeEvery
+		return b.NeedsJetStream(p) && time.Since(p.Since) >= probeEvery
 	})
 }

@@ -90,7 +90,8 @@ func (s *session) adviseGrants(ctx context.Context, err error) {
 
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	refusal.Hint = cmp.Or(privilege.Advice(ctx, s.conn, s.asked.Table, privilege.SpatialReferences), refusal.Hint)
+	grants, _ := privilege.MissingToRead(ctx, s.conn, s.asked.Table, s.asked.Columns(), privilege.ToRead(privilege.SpatialReferences)...)
+	refusal.Hint = cmp.Or(privilege.Describe(grants), refusal.Hint) // there are none if the server does not answer
 }
 
 // mayBeTimeout reports whether statement_timeout may have caused err. That includes every value error, because PostGIS can report the

@@ -46,6 +46,12 @@ type Table struct {
 	Properties []string // columns that are read with the geometry
 }
 
+// Columns returns the columns that a look-up reads.
+func (t *Table) Columns() []string {
+	columns := slices.Concat(t.ID, []string{t.Version, t.Geom}, t.Properties)
+	return slices.DeleteFunc(columns, func(name string) bool { return name == "" })
+}
+
 // Row is one feature to look up. Next fills Feature, which must not be nil. Its slices stay valid until it is filled again, or until Release.
 type Row struct {
 	Table   *Table

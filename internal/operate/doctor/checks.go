@@ -45,7 +45,7 @@ func serverChecks() []check {
 			checkWALLevel,
 		},
 		{
-			"postgres-capacity", "whether a replication slot and enough walsenders are free", "the bridge needs one of each, and a second walsender to begin a first copy or a replay",
+			"postgres-capacity", "whether a replication slot and enough walsenders are free", "the bridge needs one of each, and a second walsender to begin an initial copy or a replay",
 			[]need{withSlot(), sql, server},
 			checkCapacity,
 		},

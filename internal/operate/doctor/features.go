@@ -79,8 +79,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 // missingToLookUp returns the grants that the role lacks on a feature table, and with them those for PostGIS. It returns none if the role
 // may read the columns of a look-up, or if the server does not answer.
 func (f *Facts) missingToLookUp(ctx context.Context, l *lookup.Table, t *tableFacts) []privilege.Grant {
-	columns := slices.Concat(l.ID, []string{l.Version, l.Geom}, l.Properties)
-	columns = slices.DeleteFunc(columns, func(name string) bool { return !t.has(name) })
+	columns := slices.DeleteFunc(l.Columns(), func(name string) bool { return !t.has(name) })
 	if own, _ := privilege.MissingToRead(ctx, f.sql.PgConn(), l.Table, columns); len(own) == 0 {
 		return nil
 	}

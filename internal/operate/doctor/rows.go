@@ -71,7 +71,7 @@ func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 		finding := found(Warn, fmt.Sprintf("%d of %s %s neither pending nor done, and none is pending", others, sampled, units.Agree(others, "is", "are")),
 			step(Do, "if %s to be published, add %s value to outboxes[%d].published.pending; case matters",
 				units.Agree(others, "it is", "they are"), units.Agree(others, "its", "their"), outbox))
-		finding.Why = "polling and the first copy publish only pending rows"
+		finding.Why = "polling and the initial copy publish only pending rows"
 		return finding
 	}
 	return ok("rows sampled: %d, all can be published", s.rows)

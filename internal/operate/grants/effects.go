@@ -85,7 +85,7 @@ func (n *needs) serverParts() (parts []serverPart) {
 	if n.ofFeatures.name != "" {
 		parts = append(parts, serverPart{
 			effect: []string{
-				n.ofFeatures.name + ": all changes of " + some(n.ofFeatures.tables) + ". If one has no replica identity, the script stops before that.",
+				n.ofFeatures.name + ": the inserts, updates and deletes of " + some(n.ofFeatures.tables) + ". If one has no replica identity, the script stops before that.",
 				"From PostgreSQL 18 on, it may get publish_generated_columns = stored.",
 			},
 			leftOut: "publication " + n.ofFeatures.name + " of the feature tables, each of which first needs a replica identity",
@@ -100,7 +100,7 @@ func (n *needs) serverParts() (parts []serverPart) {
 			effect: []string{
 				"REPLICA IDENTITY FULL on " + some(n.ofTables.tables) + ", with all partitions. Updates and deletes then write the old row to the WAL.",
 				"From PostgreSQL 18 on, the key instead where that is enough. A change takes a brief ACCESS EXCLUSIVE lock, which blocks reads and writes.",
-				"The script waits 2 s for that lock at most.",
+				"The script waits 2 s at most for each lock. If a later migration drops a key that is the identity, updates and deletes fail.",
 			},
 		})
 	}

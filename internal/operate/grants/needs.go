@@ -103,7 +103,7 @@ func (n *needs) addFeature(f config.Feature) {
 	n.features[i].columns = distinct(n.features[i].columns, f.ID, []string{f.Version, f.Geometry}, f.Properties)
 }
 
-// configuredColumns returns the columns that an entry of tables[] names. The server knows the primary key and the only geometry.
+// configuredColumns returns the columns that an entry of tables[] names. A geometry that it does not name may be private.
 func configuredColumns(t config.Table) []string {
 	columns := distinct(t.Key, t.Columns, slices.Sorted(maps.Keys(t.Only)))
 	if t.Geometry == config.NoGeometry {

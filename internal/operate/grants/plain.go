@@ -141,6 +141,9 @@ func (p *plain) grants() {
 	if len(p.maintained) > 0 {
 		purpose += " The role of tidegate maintain may also delete those of outboxes."
 	}
+	if len(p.features)+len(p.tables) > 0 {
+		purpose += " To keep grants on columns, use the script."
+	}
 	p.kind(purpose, onTables...)
 }
 

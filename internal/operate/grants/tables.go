@@ -34,7 +34,7 @@ END`, pgquote.Literal(name), pgquote.Ident(name), s.ofTables.create)
 		s.privilegedFor(t.Table, publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
 			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
 			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"),
-			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"), s.tables[i].readIfMissing(s.role, implied(t)))
+			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"), pgcatalog.Excepted("p", "wanted"), s.tables[i].readIfMissing(s.role, "attname = ANY (key_columns)"))
 	}
 }
 
@@ -45,16 +45,6 @@ func keyOf(t config.Table) string {
 	}
 	return `ARRAY(SELECT attname FROM pg_index, pg_attribute
     WHERE indrelid = wanted AND indisprimary AND attrelid = wanted AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))`
-}
-
-// implied returns the condition on pg_attribute that the bridge reads a column which the configuration need not name, in publishTable.
-func implied(t config.Table) string {
-	const inKey = "attname = ANY (key_columns)"
-	if t.Geometry != "" {
-		return inKey
-	}
-	return inKey + `
-        OR atttypid IN (SELECT t.oid FROM pg_type t JOIN pg_proc p ON p.oid = typoutput WHERE proname IN ('geometry_out', 'geography_out'))`
 }
 
 // needsFull returns the condition that the bridge needs more of an old row than its key. In publishTable, wanted is the table, and

@@ -4,9 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -16,7 +14,7 @@ import (
 // checkJetStream asks NATS for a fault of JetStream, if that would explain a problem for which the bridge names none. Earlier releases never do.
 // It sets Facts.JetStreamFault only for a clear answer, and ignores every error.
 func (s *Summary) checkJetStream(ctx context.Context, cfg *config.Config, b *slotmonitor.Bridge) {
-	mayExplain := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return condition.NeedsJetStream(b, p) })
+	mayExplain := slices.ContainsFunc(b.Problems, b.NeedsJetStream)
 	if !mayExplain || b.NATSFault != "" {
 		return
 	}
