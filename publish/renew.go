@@ -41,15 +41,17 @@ func (c *Conn) renewOptions(cfg Config, h Hooks) []nats.Option {
 }
 
 // reportRound reports a round through all servers that has failed. last is the error of its last attempt, and nil if that has reached no
-// server. Such a round is reported only if its fault is new.
+// server. Such a round is logged only if its fault is new, and reaches the hook only if that fault says more than the loss of the connection.
 func (c *Conn) reportRound(last error, h Hooks) {
 	c.outage.note(last)
 	changed, err := c.outage.endRound()
+	fault := natsfault.Of(err)
 	if changed {
-		fault := natsfault.Of(err)
 		c.log.Warn("cannot reconnect to nats", "error", err, "cause", fault.Title(), "hint", fault.Step())
 	}
-	if (changed || last != nil) && h.Disconnected != nil {
+
+	saysMore := last != nil || changed && fault != natsfault.NoAnswer
+	if saysMore && h.Disconnected != nil {
 		h.Disconnected(fmt.Errorf("reconnect: %w", err))
 	}
 }
