@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // listedStream has consumers of any age, which a real server would have only after a wait.
@@ -29,6 +31,36 @@ type consumerList chan *jetstream.ConsumerInfo
 
 func (l consumerList) Info() <-chan *jetstream.ConsumerInfo { return l }
 func (l consumerList) Err() error                           { return nil }
+
+// limitedJetStream creates a consumer only after one was deleted from the stream.
+type limitedJetStream struct {
+	jetstream.JetStream
+	stream   *listedStream
+	requests int
+}
+
+func (j *limitedJetStream) CreateConsumer(context.Context, string, jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	j.requests++
+	if len(j.stream.deleted) == 0 {
+		return nil, jetstream.ErrMaximumConsumersLimit
+	}
+	return shownReader{}, nil
+}
+
+func TestReadingResumesAtTheLimitOfConsumersOnlyWithRoom(t *testing.T) {
+	for owner, wantRequests := range map[string]int{"billing": 2, "shipping": 1} {
+		stream := &listedStream{Stream: emptyStream{}, consumers: make(consumerList, 1)}
+		stream.consumers <- &jetstream.ConsumerInfo{Config: jetstream.ConsumerConfig{Description: pinned.InboxReader + owner}, TimeStamp: time.Now()}
+		close(stream.consumers)
+		js := &limitedJetStream{stream: stream}
+		c := &Consumer{js: js, cfg: Config{Name: "billing"}}
+
+		_, err := c.createConsumer(t.Context(), stream, jetstream.ConsumerConfig{})
+		if js.requests != wantRequests || (err == nil) != (owner == "billing") {
+			t.Errorf("beside an abandoned consumer of %s: %d requests, and the error %v", owner, js.requests, err)
+		}
+	}
+}
 
 func TestOnlyAnAbandonedConsumerOfTheInboxMakesRoom(t *testing.T) {
 	edits := map[string]func(*jetstream.ConsumerInfo){

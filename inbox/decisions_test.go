@@ -26,6 +26,8 @@ func TestWhenAnAttemptIsRepeated(t *testing.T) {
 		{"a lost connection is tried again", io.EOF, false, 9, true},
 		{"the tenth attempt is the last", io.EOF, false, 10, false},
 		{"an instance that was taken over stops", errTakenOver, false, 1, false},
+		{"a read-only server gets one attempt on a new connection", errReadOnly, false, 1, true},
+		{"then the session ends", errReadOnly, false, 2, false},
 		{"what needs an operator is not tried again", needsOperator, false, 1, false},
 		{"the same error of a handler does not stop the consumer", needsOperator, true, 1, true},
 	} {

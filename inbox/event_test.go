@@ -36,3 +36,22 @@ func TestDifferentEventsAndAggregatesStayApart(t *testing.T) {
 		}
 	}
 }
+
+func TestMessageOfAnotherPublisherBelongsToItsSubject(t *testing.T) {
+	for name, header := range map[string]nats.Header{
+		"no aggregate":             {nats.MsgIdHdr: {"a/b/c"}},
+		"a marker without a table": {nats.MsgIdHdr: {"7"}, "Tidegate-Marker": {"truncated"}},
+	} {
+		if e := newEvent("here", header, nil, ""); e.aggregate != "here" || e.Marker != "" {
+			t.Errorf("%s: the aggregate is %q, and the marker %q", name, e.aggregate, e.Marker)
+		}
+
+		// It is left to the owner of its partition, and does not wait for that one as a marker would.
+		g := &group{Partitions: []partition{{Owner: "other"}}}
+		s := &session{Consumer: quietConsumer(nil), lease: &lease{}, queue: newQueue(streamPlace{}, 1), share: &share{member: "own", start: g}}
+		s.share.latest.Store(g)
+		if wanted, err := s.wants(stopped(t), &nats.Msg{Subject: "here", Header: header}, streamPlace{seq: 1}); wanted || err != nil {
+			t.Errorf("%s: wants = %t, %v", name, wanted, err)
+		}
+	}
+}

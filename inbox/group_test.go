@@ -52,28 +52,69 @@ func TestPartitionsGoToMembersThatReachTheirApplication(t *testing.T) {
 	}
 }
 
-func TestGroupOutlastsASilentMemberAndARestore(t *testing.T) {
+func TestPartitionsStayOnlyWithRightfulMembers(t *testing.T) {
 	t.Parallel()
-	s := newServers(t).activate(t, singly, Config{Partitions: 2})
-	s.stop(0)
-	join := func(id string) *group {
-		g, err := s.updateGroup(t.Context(), s.store, id, func(g *group) {
-			g.beat(id, false)
-			g.balance(id)
+	v := newServers(t)
+	t.Run("a silent member and a restore", func(t *testing.T) { groupOutlastsASilentMemberAndARestore(t, v.activateGroup(t)) })
+
+	for name, replace := range map[string]func(*stepped){
+		"members with other subjects": func(s *stepped) { s.update("reader SET subjects = 'other'") },
+		"members of another stream":   func(s *stepped) { s.update("reader SET stream = 'other', holder = gen_random_uuid()") },
+		"a handler that never ends": func(s *stepped) {
+			s.share.ending = true
+			s.stats.stalled.Add(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := v.activateGroup(t)
+			s.join("own")
+			replace(s)
+			if err := s.save(t.Context(), s.store, streamPlace{}, 0, false); !errors.Is(err, errTakenOver) {
+				t.Errorf("the save ended with %v, want the loss of the partitions", err)
+			}
 		})
-		succeed(t, err)
-		return g
 	}
-	before := join("silent")
+
+	t.Run("a successor in another stream", func(t *testing.T) {
+		s := v.activateGroup(t)
+		s.update("reader SET stream = 'former'")
+		s.admitted = tenure{"former", s.lease.holder}
+		if g := s.join("own"); len(g.owned("own")) != 2 {
+			t.Errorf("an instance that was admitted lacks partitions: %+v", g)
+		}
+	})
+}
+
+// activateGroup returns a session of a consumer with two partitions, whose lease is free.
+func (v *servers) activateGroup(t *testing.T) *stepped {
+	t.Helper()
+	s := v.activate(t, singly, Config{Partitions: 2})
+	s.stop(0)
+	return s
+}
+
+// join makes the session that of a new member, which takes its share of the partitions.
+func (s *stepped) join(id string) *group {
+	s.t.Helper()
+	g, err := s.updateGroup(s.t.Context(), s.store, id, func(g *group) {
+		g.beat(id, false)
+		g.balance(id)
+	})
+	succeed(s.t, err)
+	s.share = &share{member: id, start: g, end: func() {}}
+	s.share.latest.Store(g)
+	return g
+}
+
+func groupOutlastsASilentMemberAndARestore(t *testing.T, s *stepped) {
+	before := s.join("silent")
 	s.update(`sharing SET state = jsonb_set(state, '{members,0,beat}', '"2000-01-01T00:00:00Z"')`)
-	g := join("next")
+	g := s.join("next")
 	if len(g.owned("next")) != 2 {
 		t.Fatalf("the silent member keeps partitions: %+v", g)
 	}
 	s.wantRows("active", "holder <> '"+before.holder+"'")
 
-	s.share = &share{member: "next", start: g, end: func() {}}
-	s.share.latest.Store(g)
 	succeed(t, s.save(t.Context(), s.store, streamPlace{5, 50}, 6, false))
 	s.wantRows("reader", "(seq, stored, seen) = (5, 50, 6)")
 	if !s.share.ending {

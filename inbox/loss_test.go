@@ -82,6 +82,43 @@ func TestEveryDroppedMessageIsOnRecord(t *testing.T) {
 		})
 	}
 
+	for name, c := range map[string]struct {
+		change func(*queue)
+		lost   int64
+	}{
+		"without a reader while memory is full":    {func(q *queue) { q.max = 0 }, 3},
+		"without a reader while reading is paused": {func(q *queue) { q.pause(true) }, 3},
+		"unless the next reader is about to look":  {func(*queue) {}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := v.activate(t, singly, Config{StartSequence: StartAtEnd})
+			v.publish(t, 3)
+			succeed(t, s.lookAtStream(t.Context())) // before the first reader
+			succeed(t, v.stream.DeleteConsumer(t.Context(), s.startReader().CachedInfo().Name))
+			c.change(s.queue)
+			succeed(t, v.stream.Purge(t.Context()))
+			succeed(t, s.lookAtStream(t.Context()))
+			s.stop(c.lost)
+		})
+	}
+
+	t.Run("unless it was deleted within the stream", func(t *testing.T) {
+		v.publish(t, 1)
+		s := v.activate(t, singly, Config{StartSequence: StartAtEnd})
+		succeed(t, v.stream.DeleteMsg(t.Context(), v.publish(t, 2)-1))
+		succeed(t, s.readOne(s.startReader()))
+		s.stop(0)
+	})
+
+	t.Run("unless it is older than a new consumer", func(t *testing.T) {
+		v.publish(t, 2)
+		s := v.activate(t, singly, Config{})
+		succeed(t, v.stream.Purge(t.Context()))
+		v.publish(t, 1)
+		succeed(t, s.readOne(s.startReader()))
+		s.stop(0)
+	})
+
 	t.Run("unless it can be read again", func(t *testing.T) {
 		s := v.activate(t, singly, Config{StartSequence: StartAtEnd})
 		v.publish(t, 2)

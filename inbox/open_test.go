@@ -32,4 +32,12 @@ func TestSessionBeginsBeforeEveryUnfinishedMessage(t *testing.T) {
 			t.Errorf("%s: it begins after %v and has seen %d, want %d", name, at, s.seen.Load(), c.want)
 		}
 	}
+
+	// The message before the first one of a stream has no time.
+	succeed(t, v.stream.DeleteMsg(t.Context(), 1))
+	s.lease = &lease{stream: "former"}
+	succeed(t, s.open(t.Context()))
+	if at := s.queue.position(); at != (streamPlace{seq: 1}) {
+		t.Errorf("in another stream without its first message, it begins after %v", at)
+	}
 }

@@ -27,6 +27,13 @@ func TestSending(t *testing.T) {
 		"an expired lease starts no request":          expiredLeaseStartsNoRequest,
 		"a wait is recorded without keeping its lock": waitIsRecorded,
 		"a full table is reported":                    fullTableIsReported,
+		"a renewed lease lets a request start":        renewedLeaseStartsTheRequest,
+		"a slow aggregate moves to the table":         slowAggregateLeavesMemory,
+		"an event without a turn waits in the table":  eventWithoutATurnIsSetAside,
+		"a brief refusal parks nothing":               briefRefusalParksNothing,
+		"a refusal leaves a failed event failed":      refusalKeepsTheError,
+		"a stop ends the repeats":                     stopEndsTheRepeats,
+		"a stop sends no parked event":                stopSendsNoParkedEvent,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := v.activate(t, byRequest, Config{})
@@ -133,6 +140,76 @@ func expiredLeaseStartsNoRequest(t *testing.T, s *stepped) {
 		t.Errorf("%d events are unfinished after the error %v", s.queue.length(), err)
 	}
 	s.wantApplied()
+}
+
+func renewedLeaseStartsTheRequest(t *testing.T, s *stepped) {
+	s.beat = time.Millisecond
+	s.sender.renewed(t.Context(), s.store, time.Now().Add(-s.expiry))
+	s.app.onAwait = func() {
+		s.app.onAwait = func() { s.sender.renewed(t.Context(), s.store, time.Now()) } // during the second wait for a turn
+	}
+	s.process("ta1")
+	s.wantApplied("ta1")
+}
+
+func eventWithoutATurnIsSetAside(t *testing.T, s *stepped) {
+	s.app.aside = true
+	s.add("ta1")
+	for range 2 { // from memory, and then from the table
+		succeed(t, s.finishLanes())
+		s.wantRows("parked", "count(*) = 1 AND count(error) = 0 AND sum(attempts) = 0")
+		succeed(t, s.heartbeat(t.Context(), s.store))
+	}
+	s.wantApplied()
+
+	s.app.aside = false
+	s.process()
+	s.wantApplied("ta1")
+}
+
+func briefRefusalParksNothing(t *testing.T, s *stepped) {
+	recently := time.Now().Add(time.Hour) // also on a slow machine
+	s.sender.waitedAt.Store(&recently)
+	refuseOnce := func(name string, since time.Time) {
+		s.app.waiting = receiver.Wait{Cause: receiver.Refusing, Since: since}
+		s.app.outcomes = []receiver.Outcome{receiver.Refused}
+		s.add(name)
+		succeed(t, s.finishLanes())
+		s.wantRows("parked", "count(*) = 0")
+	}
+
+	refuseOnce("ta1", time.Time{}) // for long, but memory has room
+	s.queue.max = 1
+	refuseOnce("ta2", recently)
+	s.wantApplied("ta1", "ta2")
+}
+
+func refusalKeepsTheError(t *testing.T, s *stepped) {
+	s.parkDue("ta1")
+	s.app.outcomes = []receiver.Outcome{receiver.Refused}
+	succeed(t, s.finishLanes())
+	s.wantRows("parked", "error = 'it fails' AND attempts = 1")
+}
+
+func stopEndsTheRepeats(t *testing.T, s *stepped) {
+	s.sender.starting, s.app.onSend = context.WithCancel(t.Context())
+	s.app.outcomes = []receiver.Outcome{receiver.Later}
+	s.app.after = time.Hour
+	s.add("ta1")
+	if err := s.finishLanes(); !errors.Is(err, context.Canceled) || s.queue.length() != 1 {
+		t.Errorf("%d events are unfinished after the error %v", s.queue.length(), err)
+	}
+	s.wantApplied()
+}
+
+func stopSendsNoParkedEvent(t *testing.T, s *stepped) {
+	s.parkDue("ta1")
+	s.sender.starting = stopped(t)
+	if err := s.finishLanes(); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+	s.wantApplied()
+	s.wantRows("parked", "retry_at <= now()")
 }
 
 func waitIsRecorded(t *testing.T, s *stepped) {

@@ -175,8 +175,12 @@ type application struct {
 
 	// outcomes holds the answers to the next requests.
 	outcomes []receiver.Outcome
-	// onAwait and onSend run once, in the next call.
-	onAwait, onSend func()
+	// after is the pause that they ask for.
+	after time.Duration
+	// onApply, onAwait and onSend run once, in the next call.
+	onApply, onAwait, onSend func()
+	// aside makes Await give no turn.
+	aside bool
 	// turns counts those that are neither used nor cancelled.
 	turns        int
 	waiting      receiver.Wait
@@ -184,6 +188,7 @@ type application struct {
 }
 
 func (a *application) apply(events ...*Event) error {
+	runOnce(&a.onApply)
 	var names []string
 	for _, e := range events {
 		name := string(e.Data)
@@ -211,6 +216,9 @@ func runOnce(hook *func()) {
 
 func (a *application) Await(context.Context, string) (receiver.Turn, error) {
 	runOnce(&a.onAwait)
+	if a.aside {
+		return nil, receiver.ErrAside
+	}
 	a.turns++
 	return a, nil
 }
@@ -220,6 +228,7 @@ func (a *application) Send(_ context.Context, e *receiver.Event) (result receive
 	a.turns--
 	if len(a.outcomes) > 0 {
 		result.Outcome, a.outcomes = a.outcomes[0], a.outcomes[1:]
+		result.After = a.after
 		return result
 	}
 	if err := a.apply(&Event{ID: e.ID, Subject: e.Subject, Header: e.Header, Data: e.Body}); err != nil {
