@@ -45,9 +45,13 @@ func (g *guess) checkEventType() {
 	if !hasBoth || ofFramework {
 		return
 	}
-	if len(g.sample(specific, documentRows)) >= len(g.sample(g.eventType, documentRows)) {
-		g.eventType, g.native = specific, false
+	if len(g.sample(specific, documentRows)) < len(g.sample(g.eventType, documentRows)) {
+		return
 	}
+
+	g.eventType = specific
+	// A table with Debezium's names gets no key columns.event_type (see needsNoKeys), so the bridge would still read the column type.
+	g.native = false
 }
 
 // checkID is for a table whose id is unique only together with another column, such as a tenant.

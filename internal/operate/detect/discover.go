@@ -61,7 +61,7 @@ type Find struct {
 	hasUnknown          bool     // some of Keys are unknownColumn
 	lacksAggregate      bool     // no column has the aggregate's type, or none its id
 	hasPositionTable    bool     // a note names the table in which its relay keeps its position
-	keeps               bool     // see keepsEvents
+	isEventStore        bool     // see looksLikeEventStore
 
 	// failures has those Notes that report an error of the search. The file does not get them.
 	failures []string
@@ -115,7 +115,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 	for _, g := range taken {
 		g.findZone(ctx, conn)
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
-		g.keeps = g.keepsEvents()                              // reads Own, which is false in all earlier steps
+		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
