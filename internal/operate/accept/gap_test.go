@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -78,12 +79,16 @@ func TestARecoveryLooksForTheLossOfEveryStreamAndOfTheSlot(t *testing.T) {
 		{Name: "trimmed", Last: 9, Fingerprint: trimmed},
 		{Name: "complete", Last: 9, Fingerprint: publish.Fingerprint{First: 1}},
 		{Name: "restored", Last: 9, Fingerprint: trimmed, Lost: &publish.LostError{From: 2, After: at}},
+		{Name: "rewound", Last: 9, Fingerprint: publish.Fingerprint{First: 1}, Lost: &publish.LostError{From: 2, After: at}},
 		{Name: "purged", Last: 9, Fingerprint: trimmed, Lost: &publish.LostError{From: 1, After: at}},
 		{Name: "deleted", Missing: true, Lost: &publish.LostError{From: 2, After: at}},
 	}
 	for snapshot, want := range map[string]losses{
-		"publish": {"complete": {Whole: true}, "restored": {Since: at}, "purged": {Since: at, Whole: true}, "deleted": {Since: at, Whole: true}},
-		"skip":    {"restored": {Since: at}, "purged": {Since: at}, "deleted": {Since: at}},
+		"publish": {
+			"complete": {Whole: true}, "restored": {Since: at},
+			"rewound": {Since: at, Whole: true}, "purged": {Since: at, Whole: true}, "deleted": {Since: at, Whole: true},
+		},
+		"skip": {"restored": {Since: at}, "rewound": {Since: at}, "purged": {Since: at}, "deleted": {Since: at}},
 	} {
 		a := ofOneOutbox()
 		a.source.Config.Slot.Snapshot = snapshot
@@ -102,7 +107,7 @@ func TestWithoutACheckpointAnEmptyStreamMayHaveLostEverything(t *testing.T) {
 	for snapshot, want := range map[string][]string{"publish": {"empty", "used"}, "skip": {"empty"}} {
 		a := ofOneOutbox()
 		a.source.Config.Slot.Snapshot = snapshot
-		err := a.findWholeGap(t.Context(), nil, &history.Server{}, []history.Stream{{Name: "used", Last: 9}, {Name: "empty"}})
+		err := a.findWholeGap(t.Context(), nil, &history.Server{}, []history.Stream{{Name: "used", Last: 1}, {Name: "empty"}})
 		if err != nil || a.whole == nil || !slices.Equal(slices.Sorted(maps.Keys(a.whole.Losses)), want) {
 			t.Errorf("%s: the gap is %v; error %v", snapshot, a.whole, err)
 		}
@@ -122,5 +127,24 @@ func TestRowsAreDoubtedIfNoHorizonCoversTheirOutbox(t *testing.T) {
 	}
 	if gap := gapAfter(withoutOutbox, srv, true); !gap.Since.Equal(withoutOutbox.CommittedAt) {
 		t.Errorf("a check after the last published commit moves the gap to %v", gap.Since)
+	}
+}
+
+func TestAGapOpensAsSoonAsTheSlotIsAheadOfTheCheckpoint(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*publish.Checkpoint)
+		want   *missing.Gap
+	}{
+		"level":              {func(*publish.Checkpoint) {}, nil},
+		"behind":             {func(cp *publish.Checkpoint) { cp.Confirmable++ }, nil},
+		"ahead":              {func(cp *publish.Checkpoint) { cp.Confirmable-- }, &missing.Gap{Why: missing.SlotAhead, Since: time.Unix(50, 0), Floor: 7}},
+		"ahead, in a replay": {func(cp *publish.Checkpoint) { cp.Confirmable, cp.Phase = 49, pipeline.PhaseReplay }, nil},
+		"another database":   {func(cp *publish.Checkpoint) { cp.Identity.DatabaseOID++ }, &missing.Gap{Why: missing.Replaced, Since: time.Unix(50, 0)}},
+	} {
+		cp, srv := agreeing()
+		c.change(cp)
+		if got := gapAfter(cp, srv, false); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: the gap is %#v, want %#v", name, got, c.want)
+		}
 	}
 }
