@@ -43,4 +43,23 @@ func TestAChangeOfStreamOrKeysIsRecordedOnceAndKept(t *testing.T) {
 			t.Errorf("%s: %+v becomes %+v", name, c.got, again)
 		}
 	}
+
+	// If the newest time cannot be read, every existing row may have had another id.
+	testkit.Exec(t, url, "CREATE ROLE without_privileges")
+	defer testkit.Exec(t, url, "DROP ROLE without_privileges")
+	_, err := s.now.Exec(t.Context(), "SET ROLE without_privileges")
+	s.must(err)
+	if got := next(undated, "OUT"); !got.OtherIDs || got.Redated.Before(time.Now().Add(14*time.Hour)) {
+		t.Errorf("without the privilege to read: %+v", got)
+	}
+	_, err = s.now.Exec(t.Context(), "RESET ROLE; TRUNCATE outbox")
+	s.must(err)
+
+	// No row has had another id, unless the record says so.
+	for _, had := range []bool{false, true} {
+		undated.OtherIDs = had
+		if got := next(undated, "OUT"); got.OtherIDs != had {
+			t.Errorf("created_at is mapped in an empty table: %+v becomes %+v", undated, got)
+		}
+	}
 }

@@ -155,12 +155,14 @@ func TestSelection(t *testing.T) {
 		{"t dd dddd d e.xe", "without transaction ids, it doubts the rows of the day before", given{recovery, gap, estimated, expired}},
 		{"t dd deee e eexe", "it doubts older rows if the stream has never removed a message", given{recovery, untrimmed}},
 		{"t .. .eee e eexe", "unless the first start has skipped them", given{recovery, untrimmed, skip}},
+		{"t .. .... . ..x.", "then it doubts none, even if the table has no message", given{recovery, untrimmed, skip, quiet}},
 
 		{"t .d ...e e eexe", "replay expects only recent rows, and those of the gap", given{replay, gap, lastHours}},
 		{"t .d .eee e eexe", "it leaves unsent rows to a recovery", given{replay, gap, unsent2}},
 		{"t ee eeee e eexe", "it expects every row of a table that has never had a message", given{replay, gap, untrimmed, quiet}},
 		{"t .e eeee e eexe", "except those of an accepted loss, unless they may be in the gap", given{replay, gap, untrimmed, quiet, accepted}},
 		{"t ee eeee e eexe", "or the loss was accepted during this outage", given{replay, gap, untrimmed, quiet, justAccepted}},
+		{"t .. eeee e e.xe", "without a gap, it expects no row of an accepted loss", given{replay, untrimmed, quiet, accepted}},
 
 		{"t .. eeee e eexe", "skipped rows are not expected, even updated ones, but a backdated row is", given{skip, untrimmed, quiet, skipped}},
 		{"t .. eeee e eexe", "many skipped rows are known by their counter", given{skip, untrimmed, quiet, skippedBy("id", "3")}},
@@ -184,6 +186,7 @@ func TestSelection(t *testing.T) {
 		{"t .. .... . ..x.", "a window with an end ignores the gap, and unsent rows", given{gap, expired, unsent2, toID}},
 		{"t .. ..ee e e.xe", "the rows from before a move are in another stream", given{untrimmed, quiet, moved}},
 		{"t .. ..ee e e.xe", "also if the new stream has removed messages", given{quiet, moved}},
+		{"t .. .eee e enxe", "a move makes an edge, as expiry does", given{untrimmed, moved}},
 		{"t .. .... e e.xe", "a date that was added later shows no age", given{untrimmed, quiet, dismissed, redated}},
 		{"t .. .eee e eexe", "there is no edge after a message was deleted", given{holed}},
 		{"t .. .... . ..x.", "a work queue may have delivered any row", given{recovery, untrimmed, workQueue}},
