@@ -59,7 +59,7 @@ func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			stop := e.start(pollConfig).stop
-			testkit.Eventually(t, 20*time.Second, func() bool { return e.count() == 100 }, "the stream is full")
+			testkit.Drain(t, 20*time.Second, func() int { return distance(e.count(), 100) }, "the stream is full")
 			if err := stop(); err != nil {
 				t.Error(err)
 			}
@@ -99,9 +99,7 @@ func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 			for n := 200; n <= rows; n += 7 { // 200 and the rows that wait behind it
 				parked++
 			}
-			testkit.Eventually(t, 20*time.Second, func() bool {
-				return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 1+parked
-			}, "all rows but the parked and the waiting ones are marked")
+			e.wantUnmarked("outbox", 1+parked)
 			stored := e.messages()["a"]
 			last := map[int]int{}
 			for _, n := range stored {

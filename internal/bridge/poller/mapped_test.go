@@ -47,8 +47,8 @@ func mappedRows(key string, from, to, size int) string {
 
 func (e *pollEnv) wantPending(n int) {
 	e.t.Helper()
-	testkit.Eventually(e.t, time.Minute, func() bool {
-		return testkit.Value[int](e.t, e.URL, "SELECT count(*)::int FROM outbox WHERE sent_at IS NULL AND sent IS NULL") == n
+	testkit.Drain(e.t, time.Minute, func() int {
+		return distance(testkit.Value[int](e.t, e.URL, "SELECT count(*)::int FROM outbox WHERE sent_at IS NULL AND sent IS NULL"), n)
 	}, "%d rows are neither marked nor deleted", n)
 }
 
@@ -62,7 +62,7 @@ func (e *pollEnv) storeUnmarked(config string, n int) (*bridge, func(sql string)
 	}
 	exec("BEGIN; SELECT FROM outbox FOR UPDATE")
 	b := e.start(config)
-	testkit.Eventually(e.t, time.Minute, func() bool { return e.count() == n }, "the rows are stored")
+	testkit.Drain(e.t, time.Minute, func() int { return distance(e.count(), n) }, "the rows are stored")
 	return b, func(sql string) { exec(sql + "; COMMIT") }
 }
 

@@ -147,8 +147,8 @@ func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
 	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
 	testkit.Exec(t, e.URL, insert)
 	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
-	testkit.Eventually(t, 5*time.Second, func() bool {
-		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
+	testkit.Drain(t, 5*time.Second, func() int {
+		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL")
 	}, "every row is marked")
 	if err := bridge.stop(); err != nil {
 		t.Error(err)

@@ -64,11 +64,25 @@ const insertOne = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type,
 func (e *pollEnv) wantMessages(n uint64) {
 	e.t.Helper()
 	js := e.NATS.JetStream(e.t)
-	testkit.Eventually(e.t, 20*time.Second, func() bool {
+	testkit.Drain(e.t, 20*time.Second, func() int {
 		s, err := js.Stream(e.t.Context(), "OUTBOX")
-		return err == nil && s.CachedInfo().State.Msgs == n
+		if err != nil {
+			return int(n) + 1 // the stream itself is missing too
+		}
+		return distance(int(s.CachedInfo().State.Msgs), int(n))
 	}, "the stream has %d messages", n)
 }
+
+// wantUnmarked waits until exactly n rows of a table have no published_at.
+func (e *pollEnv) wantUnmarked(table string, n int) {
+	e.t.Helper()
+	testkit.Drain(e.t, time.Minute, func() int {
+		return distance(testkit.Value[int](e.t, e.URL, "SELECT count(*)::int FROM "+table+" WHERE published_at IS NULL"), n)
+	}, "%d rows of %s are not marked", n, table)
+}
+
+// distance is what Drain has left until a count is exactly as wanted. A count that overshoots does not end the wait.
+func distance(count, want int) int { return max(count-want, want-count) }
 
 func (e *pollEnv) waitForSlot() {
 	e.t.Helper()
@@ -117,7 +131,5 @@ func TestReusedIDDoesNotStopPolling(t *testing.T) {
 		UPDATE outbox SET id = (SELECT id FROM outbox WHERE seq = 801) WHERE seq = 901;
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'other', 'created' FROM generate_series(1, 20)`)
 	e.start(pollConfig)
-	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
-	}, "all rows are published")
+	e.wantUnmarked("outbox", 0)
 }

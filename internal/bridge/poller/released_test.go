@@ -59,9 +59,7 @@ func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
 		env.RequestParked(t, e.NATS.URL(), "app", parking.Retry, isParked)
 	}
 	wantPending := func(n int) {
-		testkit.Eventually(t, time.Minute, func() bool {
-			return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM feature_outbox WHERE published_at IS NULL") == n
-		}, "%d rows are unpublished", n)
+		e.wantUnmarked("feature_outbox", n)
 	}
 	e.wantMessages(1)
 	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgs, c.MaxMsgSize = -1, 4000 })

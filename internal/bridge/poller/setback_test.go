@@ -198,9 +198,7 @@ func TestLockedRowsOfOneOutboxLeaveAWorkerForTheOthers(t *testing.T) {
 	e.insertInto("outbox", 1)
 	e.WantEvents("outbox", "1")
 	commit()
-	testkit.Eventually(t, time.Minute, func() bool {
-		return testkit.Value[bool](t, e.URL, "SELECT NOT EXISTS (SELECT FROM t1 WHERE published_at IS NULL)")
-	}, "every row is marked")
+	e.wantUnmarked("t1", 0)
 
 	state, err := b.Resources.Source.Outboxes[0].Stream.Info(t.Context())
 	if err != nil || state.Last != 201 {
