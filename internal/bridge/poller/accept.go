@@ -19,15 +19,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// LostRecords holds the batch records and stream records whose stream has lost messages since. They keep their rows from being published.
+// LostRecords describes the streams that have lost messages, and the records in the bucket that still refer to those messages.
+// A poller stops when it meets such a record. Once an operator has accepted the loss, Remove corrects the records, and polling resumes.
 type LostRecords struct {
 	Streams []*publish.LostError
 	// Purged names those of the streams that were purged.
 	Purged []string
-	// keys holds all batch records by their keys, as they are to be written if their stream has lost messages.
+	// keys holds the new value of each batch record, by its key. Remove writes only those whose stream is in Streams.
 	keys          map[kvrecord.Record[batchRecord]]savedRecord
 	streamRecords []lostStreamRecord
-	// parked holds the unresolved rows that belong to Streams.
+	// parked holds the bucket's entries of unresolved rows, for the outboxes that publish to one of Streams.
 	parked []*parking.Row
 }
 
@@ -38,7 +39,10 @@ type lostStreamRecord struct {
 	end     uint64
 }
 
-// FindLostRecords compares the batch records of a source with its streams. It changes nothing.
+// FindLostRecords compares the batch records and stream records of a source with its streams. It changes nothing.
+//
+// For example, a batch record says that the stream had reached sequence 900, but the stream ends at 700. It was then restored or
+// recreated, and has lost at least the messages 701 to 900.
 func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostRecords, error) {
 	found := &LostRecords{keys: map[kvrecord.Record[batchRecord]]savedRecord{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
@@ -63,7 +67,8 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 				}
 				ends[n.Stream] = end
 			}
-			// All batches that can run at once send at most this many messages: a row has two if it has a departure.
+			// An interrupted batch may have stored messages in the restored stream, so the records go back to before its end. All batches
+			// that can run at once send at most this many messages: a moved feature has two, one of them for the place that it has left.
 			recent := uint64(2 * partitions * src.Config.Poll.Batch)
 			found.keys[key] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), Version: version}
 			if n.After <= end {
@@ -96,8 +101,9 @@ func (l *LostRecords) has(stream string) bool {
 	return slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == stream })
 }
 
-// forgetParked releases the entries of parked rows. A restored bucket may list rows that were published and marked since, and a
-// retry would take those for discarded. The others are still unpublished in their tables, and are parked again.
+// forgetParked sets the entries in l.parked to Released, so that they block no row. A restored bucket may still list a row as parked that
+// was published and marked after the backup. A retry would not find it among the unpublished rows, and would take it for discarded.
+// A row that still cannot be published is not lost: it is unmarked in its table, and the next batch parks it again.
 func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) error {
 	for _, r := range l.parked {
 		var m event.Message
@@ -111,8 +117,8 @@ func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) erro
 	return nil
 }
 
-// rewound returns the batch record with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
-// at lower sequences than the batch record has.
+// rewound returns the batch record with each stream sequence lowered to at most to. The record's batch may have gone on sending after
+// the stream was restored or recreated. Those messages lie below the recorded sequences, where the next batch would not look for them.
 func (r *batchRecord) rewound(to uint64) batchRecord {
 	next := *r
 	next.After = min(r.After, to)
@@ -124,7 +130,8 @@ func (r *batchRecord) rewound(to uint64) batchRecord {
 	return next
 }
 
-// checkStreamRecord adds the loss that the stream record of a stream shows. It replaces what the batch records show, which is less exact.
+// checkStreamRecord compares a stream with the record of what it has acknowledged, and adds any loss to l. That replaces a loss found
+// through batch records, which know only where the stream ended before each batch.
 func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
 	key, subjects := streamKey(src.Config.Source.Name, name), src.Subjects(name)
 	r, version, err := key.Read(ctx, conn)
@@ -171,9 +178,12 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove rewinds the batch records and empties the stream records of the streams that have lost messages, so that the source resumes.
-// The keys stay, because a crash of NATS would revive older batch records under purged keys (see parking.Settled). Parked rows are released
-// first. A batch record that was written since FindLostRecords is left as it is; for such a stream record, the error is publish.ErrChanged.
+// Remove lets the source resume after a loss. For the streams that have lost messages, it releases the parked rows, lowers the sequences
+// in the batch records, and empties the stream records. It overwrites records and deletes none, because a crash of NATS can bring back an
+// older value of a purged key (see parking.Settled).
+//
+// A bridge may have written a record since FindLostRecords. Such a batch record is left as it is. For a stream record, the error is
+// publish.ErrChanged.
 func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 	if err := l.forgetParked(ctx, conn); err != nil {
 		return err

@@ -12,8 +12,11 @@ import (
 // followEvery is the interval of followAddress.
 const followEvery = 10 * time.Second
 
-// followAddress returns errorpolicy.ErrMoved if the server is read-only by default, and a new connection reaches another one. A switchover
-// may retire a primary in that way, without ending its sessions. The setting alone proves nothing: a role or a full disk may be its cause.
+// followAddress returns errorpolicy.ErrMoved if postgres.url has begun to lead to another server, so that the next session connects there.
+//
+// A switchover may make the old primary read-only by default, and leave its connections open. The poller would go on reading that server, and
+// see no new row. The setting alone is no proof: it may also be set for the role, or because of a full disk. So if it is on,
+// followAddress opens a new connection, and compares the two servers.
 func (c *chores) followAddress(ctx context.Context) error {
 	if time.Since(c.followedAt) < followEvery {
 		return nil

@@ -7,18 +7,19 @@ import (
 	"time"
 )
 
-// lockedTryEvery is the least time between two tries at outboxes that may still be locked, however many there are. So such tries take only a
-// small part of the first worker's time.
+// lockedTryEvery is the least time between two tries at outboxes that may still be locked, however many there are. Such a try can wait for
+// the whole lock_timeout, and the first worker publishes nothing meanwhile.
 const lockedTryEvery = time.Second
 
-// retrySetbacks tries the outboxes again that are set back, as far as that is due.
+// retrySetbacks tries to publish from the outboxes that were locked or have failed, if their turn has come (see dueSetbacks). After a try
+// without an error, all workers poll the outbox again.
 func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error) {
 	due, err := c.dueSetbacks(ctx)
 	if err != nil || len(due) == 0 {
 		return done, err
 	}
 
-	// A table that is not open may be polled only after all its checks.
+	// A table that has failed, or was never opened, must first pass the checks of a start.
 	var open, closed []*table
 	for _, t := range due {
 		if b, _ := c.setbacks.of(t); b.reopens || t.described == nil {
@@ -44,9 +45,12 @@ func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error)
 	return done, nil
 }
 
-// dueSetbacks returns the outboxes to try now: those whose lock has ended, those that have failed and waited out their back-off, and at most one
-// that may still be locked. That one is tried although pg_locks shows a lock, because writers that lock the table briefly, one after the other,
-// let a waiting poller in.
+// dueSetbacks returns the outboxes that are set back, and are to be tried now:
+//
+//   - each one whose lock has disappeared from pg_locks;
+//   - each one that has failed, and whose back-off is over;
+//   - at most one that may still be locked. Writers may lock a table briefly, one after the other. pg_locks then always shows a lock,
+//     but a poller that waits for it gets its turn.
 func (c *chores) dueSetbacks(ctx context.Context) (due []*table, err error) {
 	now := time.Now()
 	if now.Sub(c.retriedAt) < retryFirst || !slices.ContainsFunc(c.tables, c.setbacks.has) {
@@ -83,7 +87,8 @@ func (c *chores) dueSetbacks(ctx context.Context) (due []*table, err error) {
 	return due, nil
 }
 
-// tryAgain does with an open table what a pass would, and adds the result to done. It always takes the table's locks.
+// tryAgain checks the mapping of an open table, polls it once, and adds the result to done. If no batch may begin, it still takes the
+// table's locks. Otherwise a table that is still locked would cause no error, and its setback would end.
 func (c *chores) tryAgain(ctx context.Context, t *table, ids idsReader, done *passResult) error {
 	if err := c.showPresence(ctx); err != nil {
 		return err

@@ -9,8 +9,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
-// errAtomicRefused ends a batch early, because the stream has refused an atomic batch of its messages. It may have stored some of
-// them, so the batch records stay as they are: the next batch reads the stream, and sends single messages, whose refusals name their rows.
+// errAtomicRefused ends a batch early, because the stream has refused an atomic batch: a group of messages that JetStream is asked to
+// store together. The refusal does not say which row has caused it, and some of the messages may be stored. So the batch records keep all
+// rows. The next batch searches the stream for them, and sends the missing ones singly, so that a refusal shows its row.
 var errAtomicRefused = errors.New("the stream has refused an atomic batch")
 
 // singleFor is how long a poller sends no atomic batches of a table after a refusal.
@@ -21,7 +22,8 @@ func endsEarly(err error) bool {
 	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused) || errors.Is(err, errTimeIsUp)
 }
 
-// allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches. A change replaces the publisher.
+// allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch. A change replaces the
+// publisher, so it must be idle.
 func (w *worker) allowAtomic(allowed bool) {
 	if w.single == allowed {
 		w.single = !allowed
@@ -29,7 +31,8 @@ func (w *worker) allowAtomic(allowed bool) {
 	}
 }
 
-// atomicSender counts the messages of refused atomic batches. To the publisher, they stay in flight.
+// atomicSender passes messages on to NATS, and counts those of refused atomic batches. The publisher goes on counting these as in flight,
+// although no further answer will come. With the count, drain knows when to stop waiting.
 type atomicSender struct {
 	ordered.Sender
 	// staged counts the messages since the last one with a reply subject. Such a message ends an atomic batch.

@@ -24,7 +24,8 @@ func (c *chores) showBacklog(ctx context.Context) error {
 	return nil
 }
 
-// countBacklog counts the outboxes with the statements that the batches use now. For one that is set back, the number is unknown.
+// countBacklog adds up the unpublished rows of all outboxes. An outbox that is locked or has failed is not read. It is reported as
+// uncounted, so that it does not look empty.
 func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
 	if err := c.setPolling(ctx, true); err != nil { // a count that waited for a locked outbox would stop the chores
 		return all, err
@@ -52,7 +53,8 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 	return c.counter.Total(ctx, c.sql, &sum)
 }
 
-// timeBehind returns for how many seconds rows of the table have been left unpublished.
+// timeBehind returns for how many seconds the table has had rows that batches left unpublished, or has had its oldest parked row, if that
+// is longer.
 func (c *chores) timeBehind(t *table) slotmonitor.Number {
 	var longest time.Duration
 	if since := t.behindSince.Load(); since != nil {

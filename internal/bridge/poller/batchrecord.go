@@ -44,14 +44,16 @@ type batchRecord struct {
 	// rows may have the same due time, or none.
 	LastSecondOrderValue int64 `json:"last_tie,omitempty"`
 	// TopSecondOrderValue is the highest second order value of all batches so far. InterruptedSecondOrderValue is what it was at the
-	// last interruption. A row above that was not sent by an interrupted batch, even if its order value is low, as that of a new row
-	// without a due time is.
+	// last interruption. For example, if that is seq 50, no interrupted batch has sent a row with seq 51. The order value
+	// cannot show that, because a new row without a due time sorts before older rows that have one.
 	TopSecondOrderValue         int64 `json:"top_tie,omitempty"`
 	InterruptedSecondOrderValue int64 `json:"interrupted_tie,omitempty"`
-	// Whole is set if the batch had all due rows of the partition. If it completes, no row of an interrupted batch is left.
+	// Whole is set if the batch has read all due rows of the partition. If such a batch completes, it has also finished the rows of all
+	// interrupted batches, and Interrupted can be cleared.
 	Whole bool `json:"whole,omitempty"`
-	// IDs holds the low four bytes of the hash of each row's id; it is empty if they do not fit into a NATS message. A batch that fails
-	// may still mark its first row, so any of these rows that is still unpublished shows an interruption.
+	// IDs holds the low four bytes of the hash of each row's id. It is empty if they do not fit into a NATS message. If any of these rows is
+	// still unpublished, the batch was interrupted. Looking only at the first row is not enough, because a batch that fails marks the rows
+	// that were acknowledged.
 	IDs []byte `json:"ids,omitempty"`
 	// Interrupted spans the rows of all interrupted batches. It is carried from record to record until a batch has got past those rows.
 	Interrupted *span `json:"interrupted,omitempty"`
@@ -61,9 +63,9 @@ type batchRecord struct {
 	// id: Rows for the rows of this batch, and Open for the rows of interrupted batches that were still due.
 	Rows []byte `json:"rows,omitempty"`
 	Open []byte `json:"open,omitempty"`
-	// Former is where the stream ended at least lostCommits before this batch, or before the first batch. After a failover the database
-	// may have lost the marks of completed batches too, and the stream is then read from Former. Recent is where the stream ended at the
-	// time At. The first batch that comes lostCommits after At moves Recent to Former, and sets Recent and At anew.
+	// After a failover, the database may have lost the marks of completed batches too. The stream is then read from Former, which is where it
+	// ended at least lostCommits before this batch, or before the first batch. Recent is the next value of Former: it is where the stream
+	// ended at the time At. Once At is lostCommits ago, the next batch moves Recent to Former, and sets Recent and At anew.
 	Former uint64    `json:"former"`
 	Recent uint64    `json:"recent"`
 	At     time.Time `json:"at"`
@@ -83,8 +85,12 @@ type span struct {
 // noneSent is returned instead of a stream sequence if no earlier batch can have sent the rows, so the stream need not be read.
 const noneSent = math.MaxUint64
 
-// follow returns the record that replaces r for a new batch of rows, and the stream sequence after which some of them may already be
-// stored, or noneSent. end is the stream's last sequence. interrupted tells whether r's batch was interrupted.
+// follow returns the record for a new batch of rows, which replaces r. end is the stream's last sequence, and interrupted tells whether r's
+// batch was interrupted.
+//
+// after is the stream sequence from which the caller must search for messages of these rows, or noneSent if there can be none. A value
+// that is too low only costs a longer read. One that is too high misses stored messages, and their rows are sent again. See batchRecord
+// for an example.
 func (r *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next batchRecord, after uint64) {
 	next = *r
 	next.cover(end, rows)
@@ -143,9 +149,10 @@ func (r *batchRecord) cover(after uint64, rows *unpublished) {
 	}
 }
 
-// overlaps reports whether any row of n's batch is still unpublished. It searches the rows that were just read, and queries the
-// table if the row could lie beyond them. A collision of the four-byte hashes gives a wrong true, which only costs a read of the stream. If n
-// lists no ids, the result is false.
+// overlaps reports whether any row that the record n lists is still unpublished, which shows that n's batch was interrupted. It looks
+// among the rows that were just read, and queries the table if such a row could lie beyond them. If n lists no ids, the result is false.
+//
+// Two ids may have the same four-byte hash. That gives a wrong true, which only costs a read of the stream.
 func (w *worker) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
@@ -178,8 +185,9 @@ func (w *worker) recordKey(t *table, part int32) string {
 	return parking.PollKey(w.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
-// batchKey describes the batch record under a key. Without a record, the rows of an interrupted batch would be sent again. So the step
-// records an interruption that may have sent any row, and the whole stream is searched until the partition has no backlog.
+// batchKey describes the batch record under a key, with the advice that an operator gets if it is damaged. Deleting the record would hide an
+// interrupted batch, whose rows would be sent again. So the advice is to write a record that says that any row may have been sent. Batches
+// then search the whole stream, until the partition has no backlog.
 func batchKey(key string, o *source.Outbox) kvrecord.Record[batchRecord] {
 	anyRow := fmt.Sprintf(`{"stream":%s,"interrupted":{"after":0,"first":%d,"last":%d}}`, pgjson.AppendString(nil, []byte(o.StreamName)), int64(lowest), int64(math.MaxInt64))
 	return kvrecord.Record[batchRecord]{
@@ -188,7 +196,8 @@ func batchKey(key string, o *source.Outbox) kvrecord.Record[batchRecord] {
 	}
 }
 
-// readKey is Record.Read for a running poller, to which a missing bucket is an error.
+// readKey reads a record from the bucket. Unlike Record.Read, it returns an error if the bucket is missing: a running poller has
+// opened the bucket, so it must have been lost.
 func readKey[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Record[T]) (value T, version kvrecord.Version, err error) {
 	m, err := conn.Get(ctx, record.Key)
 	if err != nil {
@@ -202,8 +211,9 @@ func (w *worker) getRecord(ctx context.Context, t *table, key string) (n savedRe
 	return n, err
 }
 
-// retryIfChanged classifies the error of writing a batch record that this worker has just read or written under the partition's
-// lock. A revision conflict becomes errRecordGone.
+// retryIfChanged classifies the error of writing a batch record. The worker has just read or written that record under the partition's
+// lock, so no other poller should have changed it. A revision conflict therefore becomes errRecordGone, and the next session reads the
+// bucket again.
 func retryIfChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
 		return errorpolicy.FromNATS(errRecordGone)
@@ -226,8 +236,8 @@ func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRec
 	return batchKey(key, t.Outbox).Write(ctx, w.res.Conn, n, over)
 }
 
-// withMessages returns a partition's rows that have a message in the stream. A departure counts too. full is always set, so that a record of
-// these rows is not Whole.
+// withMessages returns the rows of a partition that are finished, or whose departure is stored. It always sets full, because the
+// partition has other unpublished rows. So a record of these rows is not Whole.
 func (b *batch) withMessages(part int32) *unpublished {
 	stored := &unpublished{full: true}
 	for _, r := range b.rows {
@@ -238,9 +248,13 @@ func (b *batch) withMessages(part int32) *unpublished {
 	return stored
 }
 
-// narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
-// or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream. Call it only if
-// every message was answered.
+// narrowRecords removes the rows that are known not to be stored from the records of a batch. The stream was full, time was up,
+// or they are parked or wait behind another row.
+//
+// For example, a batch has read rows 41 to 43, and the full stream has refused row 43. If the record kept that row, the next batch would
+// find it unpublished, assume an interruption, and read the stream for nothing.
+//
+// Call it only if every message was answered. A stored row that is removed from the record would be sent again.
 func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
@@ -290,8 +304,11 @@ func (r *savedRecord) coverPreviousBatch() {
 	r.Whole = false
 }
 
-// shareRecords exchanges the newest batch records of locked partitions with the other pollers of the session, which saves reading
-// them from NATS. Before such a record is replaced, an SQL statement must have shown that the locks are still held.
+// shareRecords exchanges the batch records of locked partitions with the other workers of this instance. The record with the higher revision
+// wins. That saves reading it from NATS.
+//
+// A worker that has lost its locks could get the record of a later batch here, and must not overwrite it. So between this call and the
+// write, an SQL statement must succeed in the batch's transaction.
 func (w *worker) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
 		key := w.recordKey(t, part)
@@ -366,8 +383,9 @@ func (u *unpublished) endsAfter(n *batchRecord) bool {
 	return u.secondOrderValues[last] > n.LastSecondOrderValue
 }
 
-// endsAfterText is endsAfter for an order by text, which no record stores. known is the record that this session has last written, and revision is
-// that of the present one. Only ASCII has the same order in every encoding.
+// endsAfterText is endsAfter for a table that is ordered by a text or a UUID. No record in the bucket stores that text, so it uses known,
+// the record that this session has last written. revision is that of the record in the bucket. The result is false if that is another
+// record, or if a text is not ASCII, because the database's encoding may sort it differently. A wrong false only costs a query.
 func (u *unpublished) endsAfterText(known *savedRecord, revision uint64) bool {
 	if known.Revision != revision || known.lastText == "" {
 		return false
@@ -376,9 +394,11 @@ func (u *unpublished) endsAfterText(known *savedRecord, revision uint64) bool {
 	return isASCII && u.lastText > known.lastText
 }
 
-// earliest returns the order values of the first row that may have been marked before, by a commit that the database has lost. It
-// skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked. If it skips
-// all rows, both are math.MaxInt64.
+// earliest returns the order values of the first row that may have lost its mark in a failover. revision is that of the partition's batch
+// record.
+//
+// An old row that is unpublished suggests such a loss, unless it has been waiting: it was parked, or behind a parked row. So earliest skips
+// rows that were released after the record was written. If it skips all rows, both results are math.MaxInt64.
 func (u *unpublished) earliest(revision uint64) (first, second int64) {
 	for i, orderValue := range u.orderValues {
 		// If the read was cut short, its last row stands for those that were not read.
@@ -404,8 +424,11 @@ func (w *worker) isFirstRowUnpublished(ctx context.Context, t *table, part int32
 	return is, err
 }
 
-// writeRecord writes the batch record of one partition. known is the last one that this session has written. It is assumed to be
-// current, and the bucket is read only if the write shows that it is not. after is as for follow.
+// writeRecord decides whether the previous batch of one partition was interrupted, and writes the record of the new batch. after is as
+// for follow.
+//
+// known is the last record of the partition that this session has written. writeRecord assumes that it is current, which saves a read. If
+// another instance has written one since, the write fails. It then reads that record, and decides again.
 func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream := t.Stream.Name
 	// Before the first batch that this session has of the partition, the database may have lost commits.

@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// writeRecordsByID writes the batch records of a table whose rows are recognized by id. It returns the stream sequence after which the stream has
-// to be read first, or noneSent. end is the stream's last sequence.
+// writeRecordsByID is writeRecords for a table whose order values do not identify its rows, such as one that is ordered by a time. Its
+// records list the ids of their rows. It returns the stream sequence after which the stream has to be read first, or noneSent. end is the
+// stream's last sequence.
 //
 // A batch was interrupted if a row that its record lists is still due. The rows that were just read usually show that. If a listed row may lie
 // beyond them, one query for all partitions finds it.
@@ -65,12 +66,12 @@ func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	return after, nil
 }
 
-// followByID returns the record that replaces r if rows are recognized by id, and the stream sequence after which some of the rows
-// may already be stored, or noneSent. end is the stream's last sequence.
+// followByID is follow for a table whose rows are recognized by id. It also decides whether r's batch was interrupted. That is so if a row
+// that r lists is still due. due maps the id hashes of the due rows to their order values. end is the stream's last sequence.
 //
-// due maps the id hashes of due rows to their order values. fresh
-// means that this session has not published the partition yet. The database may then have lost commits, including those that
-// inserted the rows which r lists.
+// fresh means that this session has not published the partition yet, so a failover may have come in between. The database may then have
+// lost the rows that r lists, together with the marks of earlier rows. No listed row is due in that case, and suggestsLostCommits
+// decides.
 func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
 	// stillDue returns the ids of a packed list whose rows are due, and widens s to their order values.
 	stillDue := func(list []byte, s *span) (ids []int64) {
@@ -129,8 +130,10 @@ func (r *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 	return second < r.TopSecondOrderValue
 }
 
-// areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it. The stream is
-// then not read, so false is the safe answer. r.Interrupted must be set, and r.Open sorted.
+// areNew reports whether no interrupted batch, and no batch before it, can have sent any of the rows. That holds if each row has a higher
+// second order value (such as seq) than all rows of those batches, and is not listed in r.Open.
+//
+// After true the stream is not read, so a wrong true can store an event twice. r.Interrupted must be set, and r.Open sorted.
 func (r *batchRecord) areNew(rows *unpublished) bool {
 	open := unpack(r.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }

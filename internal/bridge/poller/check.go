@@ -10,7 +10,7 @@ import (
 // lockEvery is how often a table without rows is checked as a batch would check it: for its privileges, locks and columns.
 const lockEvery = 5 * time.Second
 
-// poll is that of a worker, after the checks of the table that are due.
+// poll makes the checks of a table that are due (see checkTable), and then polls it as any worker does.
 func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err error) {
 	checking, limit := newTimeLimit(ctx, c.whyOverdue)
 	usable, err := c.checkTable(checking, t)
@@ -20,8 +20,9 @@ func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err err
 	return c.worker.poll(ctx, t)
 }
 
-// checkTable makes the checks of a table that are due, and reports whether the table may be searched. No row depends on them,
-// because each batch checks the table again. They report a fault before rows meet it, and follow changes of the index.
+// checkTable reports whether a table may be searched for rows. Every lockEvery, it checks privileges, locks and columns. Every indexEvery, or
+// if the column of the mark has changed, it also checks the marks. Each batch makes these checks too, so no row depends on them.
+// They serve to report a fault while the outbox is empty, and to notice a new or dropped index.
 func (c *chores) checkTable(ctx context.Context, t *table) (usable bool, err error) {
 	if err := c.setPolling(ctx, true); err != nil {
 		return false, err
@@ -47,7 +48,8 @@ func (c *chores) checkTable(ctx context.Context, t *table) (usable bool, err err
 	return err == nil, err
 }
 
-// checkIndex chooses the statements of a locked table again, if that is due.
+// checkIndex looks every indexEvery whether the table has the index of unpublished rows, and chooses the SQL statements that fit. The
+// caller holds the table's lock.
 func (c *chores) checkIndex(ctx context.Context, t *table) error {
 	if time.Since(t.indexAt) < indexEvery {
 		return nil

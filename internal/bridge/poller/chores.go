@@ -12,8 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
-// chores is the work that an instance does only once: it carries out requests, asks for its mapping, looks after stopped outboxes, and
-// reports health, parked rows and the backlog. It runs between the batches of the first worker, so it needs no connection of its own.
+// chores is the work that an instance does only once, and not in each worker. It carries out the requests of commands, agrees on the
+// mapping with other instances, tries stopped outboxes again, and reports health, parked rows and the backlog. It runs between the
+// batches of the first worker, so it needs no connection of its own.
 type chores struct {
 	*worker
 	requests
@@ -26,7 +27,8 @@ type chores struct {
 	followedAt time.Time
 }
 
-// open prepares the first worker, and claims the source. No other worker may run before that.
+// open prepares the first worker, and records in NATS that this PostgreSQL server owns the source. No other worker may run before that.
+// found and strict are for openTables.
 func (c *chores) open(ctx context.Context, found survey, strict bool) error {
 	c.listTables()
 	if err := c.openTables(ctx, found, strict); err != nil {
@@ -65,7 +67,8 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
 }
 
-// loop is the life of the first worker: it makes pass after pass, with the chores before and after each.
+// loop runs the first worker until ctx ends or something fails. It makes pass after pass over the outboxes, with the chores before and
+// after each.
 func (c *chores) loop(ctx context.Context) error {
 	c.res.Metrics.Active.Set(1)
 	c.res.Began()
@@ -106,7 +109,8 @@ func (c *chores) loop(ctx context.Context) error {
 	}
 }
 
-// beforePass does the chores that may let rows go on. A request that has changed anything counts as published.
+// beforePass does the chores that may free waiting rows: it tries stopped outboxes again, and carries out requests such as a retry. If a
+// request has changed anything, it sets done.published, so that the next pass follows soon.
 func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
 	if done, err = c.retrySetbacks(ctx); err != nil {
 		return done, err
@@ -133,7 +137,8 @@ func (c *chores) afterPass(ctx context.Context) error {
 	return nil
 }
 
-// pollInPass is the pollFunc of the first worker. Each poll extends a lull, so that a pass over many outboxes does not look held up.
+// pollInPass is the pollFunc of the first worker. Each poll extends a lull, in which the other workers rest. Otherwise they would take a long
+// pass over many outboxes for a sign that this worker is stuck, and poll too.
 func (c *chores) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
 	if !c.mayPoll(t) {
 		return 0, false, nil
@@ -142,7 +147,8 @@ func (c *chores) pollInPass(ctx context.Context, t *table) (n int, again bool, e
 	return c.poll(ctx, t)
 }
 
-// extendLull tells the other workers that the first one polls next after delay. They make their first pass in any case.
+// extendLull tells the other workers that the first one polls next after delay, so that they can rest while there are no rows. It does
+// nothing until each worker has completed one pass, because only then does the session count as working.
 func (c *chores) extendLull(delay time.Duration) {
 	if c.unproven.Load() == 0 {
 		c.lull.extend(time.Now(), delay)

@@ -14,10 +14,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// contain keeps the error of a step with the outbox that the step was about. It ends the transaction, sets the outbox back, and returns nil, so
-// that the others go on. It returns an error that concerns the session, such as a lost connection or any error of NATS. err may be nil.
+// contain keeps the error of one outbox from stopping the others. If err concerns only the table t, such as a lock timeout or a missing
+// grant, it rolls the transaction back, sets the outbox back, and returns nil. If err concerns all outboxes, such as a lost connection or
+// a failure of NATS, it returns err, which ends the session. err may be nil.
 //
-// To the rows, a contained error is like the end of a session: stored rows that are not marked stay in their batch records.
+// The rollback may undo the marks of stored rows. The batch records still list those rows, so the next batch finds them in the stream.
 func (w *worker) contain(ctx context.Context, t *table, err error) error {
 	if err == nil || ctx.Err() != nil || w.sql.IsClosed() {
 		return err
@@ -34,13 +35,14 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 	if pgsession.IsLockTimeout(err) {
 		return w.setBackLocked(ctx, t)
 	}
-	// Each try after a refused mark would send the rows again that their stream has removed meanwhile.
+	// An error with an exit code, such as a refused mark, is final for the outbox. Each further try would send the unmarked rows again, if
+	// their stream has removed their messages meanwhile.
 	err = retryIfAltered(err)
 	return w.stop(t, err, errorpolicy.IsCoded(err))
 }
 
-// concernsOneOutbox reports whether other outboxes may work despite an error. A wrong true hides a fault of the server only until it has
-// reached every outbox: see stop.
+// concernsOneOutbox reports whether other outboxes may work despite an error. A wrong false interrupts healthy outboxes. A wrong true
+// does little harm: a fault of the whole server soon makes every outbox fail, and stop then ends the session.
 func concernsOneOutbox(err error) bool {
 	if errors.Is(err, errorpolicy.ErrHeldUp) || errors.As(err, new(errorpolicy.NATSError)) {
 		return false
@@ -59,8 +61,10 @@ func concernsOneOutbox(err error) bool {
 	return true
 }
 
-// stop sets an outbox back because of an error. It returns the error, which ends the session, if no outbox is left that could be published.
-// So a source with one outbox ends or retries as errorpolicy decides. A command reports every error at once.
+// stop sets an outbox back because of an error, and returns nil. With final, this session does not try the outbox again.
+//
+// It returns the error instead if all outboxes have failed, if the source has only one, or if the poller runs for a command. That ends
+// the session, and errorpolicy decides whether another follows.
 func (w *worker) stop(t *table, err error, final bool) error {
 	if w.res.ForCommand || len(w.tables) == 1 {
 		return err

@@ -46,9 +46,12 @@ func finishArgs(rows []*row) []any {
 	}
 }
 
-// finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them,
-// and postpone them. It must follow the statement Finish, so that it reads only the rows which that has missed. If an event was changed, it
-// leaves that row unpublished, finishes the others, and returns errUpdated.
+// finishUpdated marks or deletes the published rows that the statement Finish has missed, and must run after it. Finish finds rows by their
+// ctid, which changes with each UPDATE. So finishUpdated reads the rows again by id, and compares them with what was published:
+//
+//   - A row with the same event is finished. For example, a framework has only counted an attempt in it.
+//   - A row whose event was changed stays unpublished, and the error is errUpdated. A mark would lose the new event.
+//   - The same holds for a new row that has taken the id of a published one.
 func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	published := map[int64]*row{}
 	for _, r := range b.rows {
@@ -79,7 +82,8 @@ func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	return err
 }
 
-// digestOf returns a hash of what makes a row's event: the parts that isRemapped compares.
+// digestOf returns a hash of a row's event: its key, aggregate, type, version and payload. Other columns do not count. isRemapped
+// compares the same parts.
 func (t *table) digestOf(r *row) (digest uint64) {
 	ev := &r.Event
 	for _, part := range [...][]byte{ev.Key, ev.AggregateType, ev.AggregateID, ev.EventType, ev.Version, ev.Payload} {

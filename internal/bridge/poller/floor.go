@@ -7,13 +7,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// floor is the order value from which the workers of an instance search for partitions with due rows. Beginning there skips the dead index entries
-// of published rows, which vacuum cannot remove while an old snapshot is open. With 400,000 of them, the search took ninety times as
-// long.
+// floor is the order value at which the workers of an instance begin their search for partitions with due rows. It only saves time.
+// Published rows leave dead index entries, which vacuum cannot remove while an old snapshot is open. With 400,000 of them, a search from the
+// beginning took ninety times as long.
 //
-// New rows can appear below the floor: they commit late, a sequence is restarted, or the application chooses the values. So a locked
-// partition is always read from its beginning, and the search ignores the floor as often as it can afford to. That is nearly always,
-// unless there are many dead entries.
+// New rows can appear below the floor: they commit late, a sequence is restarted, or the application chooses the values. Two rules keep
+// them from being missed. A batch always reads its partitions from the beginning. And some searches ignore the floor: the quicker such a
+// search is, the sooner the next one follows (see searched).
 type floor struct {
 	mu sync.Mutex
 	// orderValue is that of the oldest due row that the last search has found, or newest if the outbox is quiet.
@@ -34,14 +34,15 @@ const (
 	// After a search without the floor, it applies for floorFactor times as long as that took, and at most for floorAtMost.
 	floorFactor = 10
 	floorAtMost = 5 * time.Second
-	// An outbox without a row for quietAfter is quiet. The floor then applies for quietFactor times what dead entries cost, but for no
-	// longer than half of the quiet time. So a late commit waits only if its transaction has been open for longer.
+	// An outbox without a row for quietAfter is quiet. The floor then applies longer: for quietFactor times the time that dead entries add to
+	// a search, but for at most half of the time since the last row. So a row that commits late is delayed by less than its transaction has
+	// been open.
 	quietAfter  = time.Second
 	quietFactor = 2000
 )
 
-// next returns the floor, and whether the next search is to use it. Only one worker at a time searches without it. So a result of false makes the
-// floor apply for the others, until the caller calls searched or floorAtMost has passed.
+// next returns the floor, and whether the caller's search is to use it. A search without the floor may be slow, so only one worker at a
+// time makes one. After a result of false, the others get true until the caller calls searched, or floorAtMost has passed.
 func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -79,7 +80,8 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	}
 }
 
-// read records the last row of a batch.
+// read records the order value of a batch's last row. After a quiet time, it also makes the next search ignore the floor, because the same
+// transaction may have written rows below it.
 func (f *floor) read(orderValue int64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -15,9 +15,10 @@ import (
 // clashEvery is how often the clash of a stopped outbox is checked again.
 const clashEvery = 2 * time.Second
 
-// clash describes rows that cannot be marked or deleted without hitting others. It stops their outbox, and no other.
+// clash describes rows of a foreign table that cannot be marked or deleted without hitting others. It stops their outbox, and no other.
 //
-// postgres_fdw finds a remote row by its ctid alone, and each partition of the remote table can have a row with that ctid.
+// postgres_fdw finds a remote row by its ctid alone. If the remote table is partitioned, each of its partitions can have a row with that ctid.
+// Marking one published row would then also mark the others, which would never be published.
 type clash struct {
 	// rows holds their relations and ctids, as the arguments of SharedCtid.
 	rows   []any

@@ -8,8 +8,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// forget carries out a request to forget discarded rows, once they are marked or deleted in their tables. Any number of instances may
-// do this, also repeatedly. done means that the request is answered. Otherwise the caller tries again later.
+// forget carries out a command's request to remove discarded rows from the bucket. An entry may go only once its row is marked or deleted
+// in the table. Otherwise the next batch would not know that the row was discarded, and would try to publish it.
+//
+// done means that the request is answered. Otherwise the caller tries again later. Any number of instances may do this, also repeatedly.
 func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	entries := map[*table][]*parking.Row{}
@@ -43,9 +45,13 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 	return true, c.answer(ctx, r, &answer, 0)
 }
 
-// finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
-// as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now. A call that marks rows still
-// returns false, and the next one finds them gone. The result is false too while the table is set back or has lost its marks, or its mapping is not agreed.
+// finishDiscarded reports whether the rows of all entries are marked or deleted, so that the entries may be removed. In doubt it returns
+// false: while the table is set back, has lost its marks, or is polled with another mapping.
+//
+// Normally a batch finishes a discarded row, but none runs while too many rows are parked. So finishDiscarded finishes such rows itself,
+// if it can lock all partitions. It then still returns false, and the next call finds them gone.
+//
+// If a new row has taken the id of an entry, it leaves that row alone, and adds the entry's name to reused.
 func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
 	if c.setbacks.has(t) || t.waitsForMarks() {
 		return false, nil
@@ -58,7 +64,8 @@ func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	if locked, err := c.lockTable(ctx, t); !locked {
 		return false, err
 	}
-	if intact, err := c.checkMarks(ctx, t); !intact { // a mark on a discarded row would look as if the marks were back
+	// If the marks were lost, one new mark on a discarded row would look as if they were back, and all old rows would be published again.
+	if intact, err := c.checkMarks(ctx, t); !intact {
 		return false, err
 	}
 	parts, err := c.lockAll(ctx, t)

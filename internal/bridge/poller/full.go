@@ -19,11 +19,12 @@ var errStreamFull = errors.New("the stream is full")
 const (
 	// retryFull is how long an outbox is left out after its stream has refused a whole batch.
 	retryFull = 200 * time.Millisecond
-	// forgetFull, plus poll.max_delay, is how long a stream counts as full after a refusal. Another instance may have published the rows.
+	// forgetFull, plus poll.max_delay, is how long a stream counts as full after its last refusal. The report must expire, because another
+	// instance may publish the rows, and this one would then never see the stream take one.
 	forgetFull = 5 * time.Second
 )
 
-// fullStreams reports the streams that have refused the last batch of an outbox. The workers of an instance share it.
+// fullStreams remembers which streams are full, for each outbox, and reports them to the health check. The workers of an instance share it.
 type fullStreams struct {
 	health *health.Health
 	forget time.Duration

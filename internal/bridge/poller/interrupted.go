@@ -10,8 +10,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// findStored writes the batch records of a batch, and reads which of its rows an interrupted batch has stored. It leaves the result in the rows,
-// for skipStored, and decides whether the batch may send atomic batches. It must precede the first message.
+// findStored keeps a batch from sending rows that an interrupted batch has stored. It must run before the first message is sent.
+//
+// It writes the batch records. If the previous ones show an interruption, it searches the stream, and notes in each row what it has
+// found. skipStored acts on that. It also decides whether atomic batches are allowed: not after an interruption, nor soon after a
+// refusal.
 func (w *worker) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
@@ -54,8 +57,12 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 	return w.classifyOvertaken(ctx, b)
 }
 
-// unrecordedFrom returns the stream sequence after which a batch may have stored rows whose record was lost with the bucket, or noneSent. end
-// is the stream's last sequence. It concerns only the first batch of a partition, soon after a start that has found messages but no records.
+// unrecordedFrom covers the case that the bucket was lost, with its batch records, while the stream has kept its messages. A batch may
+// have been interrupted just before, and no record shows it. So the first batch of each partition searches the last messages that the
+// stream had at the start of the session: as many as the workers of one instance can have sent without marking them.
+//
+// It returns the stream sequence after which to search. It returns noneSent if the session has begun with a stream record or an empty
+// stream, or if the stream has grown by more than mostRead since. end is the stream's last sequence.
 func (w *worker) unrecordedFrom(b *batch, end uint64) uint64 {
 	const mostRead = 20_000
 	foundEnd := w.streams.byName[b.StreamName].endWithoutRecord(end)
@@ -142,13 +149,18 @@ func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state pub
 	}
 }
 
-// isQuiet reports whether all messages of an interrupted batch had arrived at the last look-up.
+// isQuiet reports whether no more messages of an interrupted batch are expected. The server may store those of a killed instance with a
+// delay. That counts as over once the searches have found no new one for the duplicate window, and at least for minQuiet. A wrong true
+// can store a row twice.
 func (b *batch) isQuiet() bool {
 	return b.lookedUp.Sub(b.quietSince) >= max(b.Stream.DuplicateWindow, minQuiet)
 }
 
-// lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read. Rows that it finds are finished, and
-// the publisher goes on with the others. No message may be in flight. Requested rows have no batch, so their outcome stays unknown.
+// lookUpAgain continues the search for messages of an interrupted batch. The publisher asks for it if the last search is too old to rely
+// on: a delayed message may have been stored since, and left the duplicate window. Rows that it finds are finished, and the publisher
+// goes on with the others.
+//
+// No message may be in flight. For rows that a command has requested there is no batch to search for, and the error is errUnknownOutcome.
 func (w *worker) lookUpAgain(ctx context.Context) error {
 	if w.batch == nil {
 		return errorpolicy.FromNATS(errUnknownOutcome)

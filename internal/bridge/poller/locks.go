@@ -9,9 +9,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// A poller loses its locks with its connection to PostgreSQL, and another one may then publish the same rows at once. JetStream
-// drops the second copy of a message only within the duplicate window. So a poller may have messages in flight only for a lease after
-// PostgreSQL has last answered. The lease is half of the duplicate window, within these limits.
+// A poller loses its locks with its connection to PostgreSQL, and may not notice at once. Another poller may then send the same rows.
+// JetStream drops the second copy of a message only within the duplicate window. So a poller pings PostgreSQL every pingEvery while it
+// sends, and stops if no ping has succeeded for a time called the lease. The lease is half of the duplicate window, but between minLease
+// and maxLease.
 const (
 	minLease  = 1500 * time.Millisecond
 	maxLease  = 10 * time.Second
@@ -37,8 +38,8 @@ func (w *worker) confirmLocks(ctx context.Context, deadline time.Time) error {
 	return w.confirmLocksBy(ctx, ping, deadline)
 }
 
-// confirmLocksBy is confirmLocks with any statement. A stop does not interrupt it, because that would close the connection before stored
-// rows are marked.
+// confirmLocksBy is confirmLocks with any statement. It goes on if ctx ends, for example at a shutdown. Cancelling the statement would
+// close the connection, and the rows that are already stored could not be marked.
 func (w *worker) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
@@ -48,9 +49,11 @@ func (w *worker) confirmLocksBy(ctx context.Context, statement string, deadline 
 	return nil
 }
 
-// whileLocked calls send, which publishes to a stream and may use w.sql only through withSQL. If the locks are in doubt, it drops what NATS has not
-// received, and cancels send. When it returns, no message is in flight and the publisher is idle.
-// The statement first confirms the locks before send begins.
+// whileLocked calls send, which publishes to the stream s, and meanwhile keeps confirming that the transaction still has its locks. It
+// runs the SQL statement first as the first confirmation, before send begins. send may use w.sql only through withSQL.
+//
+// If a confirmation fails, another poller may be publishing the same rows. whileLocked then cancels send, and drops the connection to
+// NATS, so that buffered messages do not arrive later. When it returns, no message is in flight and the publisher is idle.
 func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first string, send func(context.Context) error) error {
 	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)
 	confirmed := time.Now()

@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// A migration that drops the mark and adds it again makes all rows pending. So the mapping record says which column is the mark, and
-// whether that column has marked a row. An outbox stops if the column is a new one, the former one had marked rows, and no row is marked now.
+// A migration may drop the column of the mark, such as published_at, and add it again. All rows then look unpublished, and would be sent
+// a second time. To notice that, the mapping record identifies the column, and says whether it has ever marked a row. An outbox stops if the
+// column is a new one, the former one had marked rows, and the table has rows of which none is marked.
 const (
 	// searchTimeout limits the search for a marked row, which may read the whole table.
 	searchTimeout = "statement_timeout = '10s'"
@@ -24,7 +25,7 @@ const (
 	searchPause = 10
 )
 
-// errMarkReplaced has the table described again. The new column may have another type.
+// errMarkReplaced makes the poller read the table's definition again, because the new column may have another type.
 var errMarkReplaced = fmt.Errorf("the column of the mark was replaced: %w", errorpolicy.ErrOutboxChanged)
 
 // markStop describes an outbox that is stopped because the column of its mark was replaced.
@@ -34,8 +35,11 @@ type markStop struct {
 	until time.Time
 }
 
-// checkMarks reports whether the rows that look pending may be published. If not, it stops the outbox and ends the transaction.
-// It follows lockTable, and sends nothing while the mark is the recorded column.
+// checkMarks reports whether the table's marks can be trusted, so that unmarked rows may be published. If the marks were lost with their
+// column, it stops the outbox and ends the transaction. A wrong true publishes the whole table again.
+//
+// The caller has just locked the table, which has read t.layout. While the mark is the recorded column, checkMarks makes no request to
+// either server.
 func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
 	if t.layout.Mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
 		if _, err := w.getMapping(ctx, t); err != nil {
@@ -98,8 +102,9 @@ func (w *worker) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, 
 	return lost, w.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
 }
 
-// stopIfGrantWasDropped is called after the server has denied the table's lock. A privilege on a column is dropped with the
-// column. If that explains the denial, it reports that and returns nil. Otherwise it returns an error.
+// stopIfGrantWasDropped handles a "permission denied" for the table's lock, given as denial. A migration that replaces the column of the mark
+// also drops the privileges on that column. In that case it stops the outbox, reports the missing grants, and returns nil. If the column was
+// replaced since the poller has read the table's definition, it returns errMarkReplaced. In all other cases it returns denial.
 func (w *worker) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
 	layout, err := t.described.ReadLayout(ctx, w.sql, "")
 	if err != nil || !w.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
@@ -143,16 +148,19 @@ func (t *table) waitsForMarks() bool {
 	return stop != nil && time.Now().Before(stop.until)
 }
 
-// recordMarking records that the mark's column has marked rows, unless that is recorded. A batch calls it before it publishes, so that
-// no crash leaves marks without the record.
+// recordMarking notes in the mapping record that the column of the mark is in use, unless the record says so already. A batch calls it
+// before it publishes. In the other order, a crash could leave marks that the record does not know of, and checkMarks would not notice
+// their loss.
 func (w *worker) recordMarking(ctx context.Context, t *table) {
 	if t.described.Marks && !t.seenMark.HadDone {
 		w.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
 	}
 }
 
-// recordMark stores seen in the mapping record. The caller holds the table's lock, so the column is still the mark. A failure stops no
-// batch, because a full bucket gets room only through batches. The next batch tries again.
+// recordMark stores in the mapping record which column is the mark, and whether it has marked rows. The caller holds the table's lock, so
+// no migration can replace the column meanwhile.
+//
+// A failure is only logged, and the next batch tries again. The bucket may be full, and it gets room only if batches go on.
 func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
 	err := w.mappingKey(t).Change(ctx, w.res.Conn, func(r mappingRecord) mappingRecord {
 		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone // another poller has begun to mark rows

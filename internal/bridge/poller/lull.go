@@ -14,15 +14,16 @@ const (
 	lullSlack = 200 * time.Millisecond
 	// keepAliveEvery is how often a waiting worker uses its connection, so that no server or proxy closes it as idle.
 	keepAliveEvery = 4 * time.Second
-	// keepAliveLead is how much earlier than the first worker such a worker listens. Listening serves to use its connection.
+	// keepAliveLead lets a waiting worker take the next call of listen, by asking this much earlier than the first worker does. That
+	// query has to be sent anyway, and so keeps the waiting worker's connection alive at no cost.
 	keepAliveLead = listenEvery / 20
 )
 
-// lull is a time without rows, in which only the first worker of an instance polls. It ends with the next row, or when that worker
-// is held up.
+// lull saves queries while the outboxes are empty. It is a time in which only the first worker of an instance polls, and the others wait.
+// It begins after lullAfter without a row. It ends with the next row, or if the first worker is late with a poll.
 //
-// While rows come one by one, each pass also begins a short lull, for the other workers whose last pass was empty. A poll
-// right after another one finds little, and polls that are spread evenly let rows wait less.
+// A short lull spreads the polls evenly while rows arrive one by one. When a worker begins a pass, those whose last pass was empty wait
+// briefly. A poll right after another one would find little, and leave a longer gap afterwards.
 type lull struct {
 	// short is how long a short lull lasts.
 	short time.Duration
@@ -60,7 +61,7 @@ func (l *lull) end(now time.Time, rows int) {
 	l.ended = make(chan struct{})
 }
 
-// beginShort records that the first worker, which sits out no lull, begins a pass.
+// beginShort begins a short lull, because the first worker begins a pass. The other workers do that through enter.
 func (l *lull) beginShort(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,24 +15,27 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// mappingRecord stores in NATS the mapping with which a table is polled (see outboxsql.Polling.Mapping). Partition locks, batch
-// records and parked rows are valid only for one mapping. So each batch checks this record while it holds its locks, and a poller
-// must hold all locks of the table to replace it.
+// mappingRecord stores in NATS the mapping with which a table is polled (see outboxsql.Polling.Mapping). The mapping decides how rows are
+// ordered, and to which partition each belongs. Two pollers with different mappings could lock different partitions for one row, and both
+// publish it. Batch records and parked rows are valid only for one mapping too. So each batch checks this record while it holds its
+// locks, and a poller must hold all locks of the table to replace it.
 //
 // A poller with another mapping sets Asked, and any poller with the recorded mapping clears it. If Asked stays set, those pollers
-// have stopped, and the mapping may be replaced.
+// have stopped, and the mapping may be replaced. In a rolling restart, the new instances therefore wait until the last old one has ended.
 type mappingRecord struct {
 	// Mapping is "" if there is none yet, or if its replacement is incomplete.
 	Mapping string `json:"mapping"`
 	Asked   bool   `json:"asked,omitempty"`
-	// Mark outlasts a change of Mapping: see checkMarks. It is no part of Mapping, which pollers of earlier releases compare.
+	// Mark identifies the column that marks rows: see checkMarks. It is kept when Mapping changes. It is a field of its own, because pollers
+	// of earlier releases compare Mapping with theirs, and would take a longer text for another mapping.
 	Mark             polled.SeenMark `json:"mark,omitzero"`
 	kvrecord.Version `json:"-"`
 }
 
-// agreement is what a poller knows about the record of a table.
+// agreement is what a worker knows about the mapping record of a table.
 type agreement struct {
-	// agreed is set while the recorded mapping is this worker's. refused is set once it has logged that others keep theirs.
+	// agreed is set while the recorded mapping is this worker's. Only then may it publish the table.
+	// refused is set once it has logged that other instances still use another mapping.
 	agreed, refused bool
 	checkedAt       time.Time
 	// asked is the last revision at which this worker has found Asked set, or has set it.
@@ -71,12 +74,14 @@ func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (er
 	return errorpolicy.FromNATS(err)
 }
 
-// followMapping is what a worker without chores does about the mapping of a table.
+// followMapping checks whether the recorded mapping of a table is this worker's: see agree. It never asks for a change, which only the
+// chores do.
 func (w *worker) followMapping(ctx context.Context, t *table) error {
 	return w.unlessPaused(t, func() error { return w.agree(ctx, t) })
 }
 
-// checkMapping is what the chores do about it. The first time that the mapping is agreed, they also record the form of the message ids.
+// checkMapping checks whether the recorded mapping of a table is this instance's, and otherwise asks for a change: see negotiate. The
+// first time that the mapping is agreed, it also records in NATS how the outbox's message ids are formed.
 func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) error {
 	return c.unlessPaused(t, func() error {
 		if err := c.negotiate(ctx, t); err != nil || !t.agreed || t.as.Table != "" {
@@ -107,7 +112,8 @@ func (c *chores) idsOnce(ctx context.Context) idsReader {
 	return sync.OnceValues(func() (records.IDs, error) { return c.res.Records().ReadIDs(ctx) })
 }
 
-// unlessPaused checks the mapping of a table, unless that depends on a damaged record. It sets t.paused.
+// unlessPaused calls check, which checks the mapping of a table. It does not if a record of the table in the bucket is known to be
+// damaged. In that case, and if check fails, it sets t.paused, and no batch of the table begins.
 func (w *worker) unlessPaused(t *table, check func() error) error {
 	if t.paused = w.res.WaitsForRecord(t.Table.Name); t.paused {
 		return nil
@@ -119,8 +125,9 @@ func (w *worker) unlessPaused(t *table, check func() error) error {
 	return nil
 }
 
-// agree sets t.agreed to whether the recorded mapping is this worker's, if that is due, and answers an instance that asks for another one.
-// It believes a recent look of another worker. No row depends on that, because each batch reads the record under its locks.
+// agree updates t.agreed from the mapping record, every agreeEvery or while the mapping is not agreed. If an instance has asked for
+// another mapping, it answers by clearing Asked. It saves the read if another worker has just made one. A stale result does no harm,
+// because each batch reads the record again under its locks.
 func (w *worker) agree(ctx context.Context, t *table) error {
 	if at := t.adopted.agreedAt.Load(); at != nil && at.After(t.checkedAt) {
 		t.agreed, t.checkedAt = true, *at
@@ -134,8 +141,9 @@ func (w *worker) agree(ctx context.Context, t *table) error {
 
 func (a *agreement) isAgreementDue() bool { return !a.agreed || time.Since(a.checkedAt) >= agreeEvery }
 
-// defendMapping reads the record of a table, and clears Asked if it has this worker's mapping. It also writes a first record for which nothing
-// has to be adapted. differs is set if neither applies, so that the mapping has to be asked for.
+// defendMapping reads the mapping record of a table. If that has this worker's mapping, it clears Asked, which shows other instances that the
+// mapping is still in use. If there is no record and hasOriginalMapping holds, it writes the first one. In all other cases
+// it sets differs: the worker may not publish the table until the record is replaced.
 func (w *worker) defendMapping(ctx context.Context, t *table) (r mappingRecord, differs bool, err error) {
 	t.checkedAt = time.Now()
 	r, err = w.getMapping(ctx, t)
@@ -151,8 +159,8 @@ func (w *worker) defendMapping(ctx context.Context, t *table) (r mappingRecord, 
 	return r, true, nil
 }
 
-// negotiate is agree, and also takes the next step of the exchange that mappingRecord describes. The instance stays ready while it waits.
-// Otherwise a rolling restart would never stop the instances with the old mapping.
+// negotiate does what agree does. If the recorded mapping is another one, it also asks for a change, or makes it (see mappingRecord).
+// The instance reports that it waits, but stays ready. Otherwise a rolling restart would never stop the instances with the old mapping.
 func (c *chores) negotiate(ctx context.Context, t *table) error {
 	if !t.isAgreementDue() {
 		return nil
@@ -205,7 +213,8 @@ func unlessChanged(err error) error {
 	return err
 }
 
-// hasOriginalMapping reports whether the table is polled as by a release that wrote no mapping record. Such a release may be running.
+// hasOriginalMapping reports whether the table is read in the same way as by the early releases that wrote no mapping record. Their batch
+// records and parked rows then need no change, and such a release may go on running beside this one.
 func (t *table) hasOriginalMapping() bool { return !t.sql.ByID && len(t.Table.Fields) == 0 }
 
 // isUnanswered reports whether Asked has stayed set for longer than timeout. revision is that of the record at the last check.

@@ -21,13 +21,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// survey is what one look at the catalog has shown of some outboxes. It serves one start, or one round of reopen.
+// survey holds the definitions of some outboxes, as read from PostgreSQL's catalog at one time. Each start and each call of reopen reads
+// a new one.
 type survey struct {
 	layouts   map[string]outboxsql.Layout
 	described source.Described
-	// locked names the outboxes that a start could not read. It has neither checked them nor recorded their takeovers.
+	// locked names the outboxes that another session had locked during the start. The start has left out their checks, and reopen makes them
+	// later.
 	locked map[string]bool
-	// neverPolled is set at the first start of a source. That waits for a locked outbox, because no later start could tell who has marked its rows.
+	// neverPolled is set at the first start of a source. That start waits for a locked outbox instead of leaving it out. It has to record which
+	// rows another relay has marked (the takeover), and a later start could not tell those marks from this source's.
 	neverPolled bool
 }
 
@@ -55,8 +58,9 @@ func (s survey) readable(all []*source.Outbox) []*source.Outbox {
 	return slices.DeleteFunc(slices.Clone(all), func(o *source.Outbox) bool { return s.locked[o.Table.Name] })
 }
 
-// checkIDs is earlier.Search.CheckIDsOf for some of the surveyed outboxes. An outbox with a damaged record passes, and checkMapping pauses it.
-// sql must wait for locks, because a check that times out counts as passed.
+// checkIDs returns an error if some of the outboxes were published before under other message ids: see earlier.Search.CheckIDsOf.
+// A damaged record of one outbox is no error here, because checkMapping pauses that outbox later.
+// sql must have no short lock_timeout, because a check that times out counts as passed.
 func (s survey) checkIDs(ctx context.Context, r *instance.Resources, sql *pgx.Conn, outboxes []*source.Outbox) error {
 	some := source.Described{}
 	for _, o := range outboxes {
@@ -68,8 +72,9 @@ func (s survey) checkIDs(ctx context.Context, r *instance.Resources, sql *pgx.Co
 	return nil
 }
 
-// openTables opens the outboxes that the start has checked, and sets the others back. With strict, an outbox that is missing, unfit or
-// without a grant is a wrong set-up, and its error is returned.
+// openTables hands the outboxes that pass their checks to the workers. It sets the others back, so that the chores try them again later.
+// With strict, it returns an error instead if an outbox is missing, cannot be polled, or lacks a grant. A locked outbox is set back in
+// either case.
 func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 	if err := c.res.Source.ReadTimeZone(ctx, c.sql); err != nil {
 		return err
@@ -106,8 +111,8 @@ func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 	return nil
 }
 
-// reopen does for some outboxes what the start of a session does: it describes and checks them, and records their takeovers. It returns
-// those that are open now, and sets the others back.
+// reopen repeats the steps of a start for some outboxes that were set back. It reads their definitions, checks them, and records which
+// rows another relay has marked (the takeover). It returns those that may be polled, and sets the others back again.
 func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table, err error) {
 	if len(tables) == 0 {
 		return nil, nil
@@ -158,7 +163,7 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 		tables = passing(tables, func(t *table) error { return s.checkIDs(ctx, c.res, c.sql, []*source.Outbox{t.Outbox}) })
 	}
 
-	// 3. Record the takeovers, while no mark of this source can be taken for another relay's.
+	// 3. Record the takeovers before the first batch. Afterwards, this source's marks could not be told from another relay's.
 	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, t.Outbox, nil) })
 	for _, t := range tables {
 		c.admit(t, openings[t])
@@ -173,7 +178,8 @@ func outboxesOf(tables []*table) (all []*source.Outbox) {
 	return all
 }
 
-// containUnopened is contain for an error in opening a table. It also keeps a refusal of the table with its outbox.
+// containUnopened is contain for an error in opening a table. Some further errors then stop only that outbox: the table is missing, has
+// changed, or does not fit the configuration. The chores try it again, because a migration may correct that.
 func (c *chores) containUnopened(ctx context.Context, t *table, err error) error {
 	isWrongSetUp := errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
 	isRefused := errorpolicy.IsDrift(err) || isWrongSetUp
@@ -197,7 +203,8 @@ func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, err
 	return &opening{Table: opened, mild: mild, layout: layout, newestRecords: &sync.Map{}, agreedAt: &atomic.Pointer[time.Time]{}}, nil
 }
 
-// admit hands an outbox that has passed all checks to the workers. It logs what is doubtful about it, and keeps its columns for later sessions.
+// admit hands an outbox that has passed all checks to the workers. It warns if polling will be slow, or the order inexact. It also pins the
+// columns that the outbox uses, so that later sessions use the same ones.
 func (c *chores) admit(t *table, o *opening) {
 	for _, problem := range o.mild {
 		c.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))

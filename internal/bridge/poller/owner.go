@@ -20,14 +20,17 @@ import (
 )
 
 const (
-	// listenEvery is how often workers check whether a starting instance asks who polls these tables (see CheckNoOtherSource). They
-	// check between outboxes, and while they rest. If none of them gets to it, standIn does.
+	// A starting instance asks through PostgreSQL who else polls its tables, and running ones answer (see CheckNoOtherSource). listenEvery is
+	// how often the workers check for such a question. They check between outboxes, and while they rest. If all are busy, standIn does it.
 	listenEvery = askFor / 2
 	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
 	askFor = 900 * time.Millisecond
 )
 
-// CheckNoOtherSource returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
+// CheckNoOtherSource returns an *exitcode.Error if a running bridge of another source polls the same rows. Each would publish and mark a
+// part of them, so no stream would get all events. For example, a staging bridge was given the URL of the production database.
+//
+// Instances of one source are recognized by its token, which the source's first start stores in NATS.
 func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
 	me, err := records.Of(src, conn).AsPoller(ctx)
 	if err != nil {
@@ -59,11 +62,11 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 	return nil
 }
 
-// presence is how the workers of a session show that they own the source and its rows.
+// presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that.
 type presence struct {
-	// me gets its token during the first start of the source.
+	// me identifies this source in the answers. Its token is empty until the first start of the source has stored one in NATS.
 	me atomic.Pointer[owner.Poller]
-	// claimed is set once the session has claimed the source. Until then, listening renews no claim.
+	// claimed is set once the session may record in NATS that its server owns the source. Until then, listen does not renew that claim.
 	claimed atomic.Bool
 	// listenAt is when the workers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
@@ -91,13 +94,15 @@ func (p *presence) isSibling(token, name string, now time.Time) bool {
 // untilListening returns the time until the workers next check whether a starting instance asks.
 func (p *presence) untilListening() time.Duration { return time.Until(time.Unix(0, p.listenAt.Load())) }
 
-// takeTurn reports whether the caller is to listen now. It is true for one caller in listenEvery, and at most early before that is due.
+// takeTurn reports whether the caller is to call listen now. Only one caller in each listenEvery gets true. With early, a caller can take
+// the turn that much before it is due.
 func (p *presence) takeTurn(early time.Duration) bool {
 	now, due := time.Now(), p.listenAt.Load()
 	return now.Add(early).UnixNano() >= due && p.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano())
 }
 
-// answer shows this instance to those that are starting, and reports one that is another source's. It returns the server of sql.
+// answer tells starting instances that this one polls their tables. If one of them belongs to another source and wants the same rows, it
+// reports that. It returns the identity of the PostgreSQL server that sql is connected to.
 func (p *presence) answer(ctx context.Context, r *instance.Resources, sql *pgx.Conn) (owner.Server, error) {
 	now := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
@@ -146,8 +151,9 @@ func (c *chores) rest(ctx context.Context, lasts time.Duration) error {
 	return retry.Sleep(ctx, time.Until(end))
 }
 
-// renewClaim renews the record in NATS that this server owns the source. It fails if the claim is lost, but not if only the write does.
-// here must have been read just now, because a pooler may have moved the connection.
+// renewClaim renews the record in NATS that says which PostgreSQL server owns the source. It returns an error if another server has taken
+// the source over. A write that merely fails is only logged. here identifies this worker's server. It must have been read just now,
+// because a pooler may have moved the connection to another one.
 func (w *worker) renewClaim(ctx context.Context, here *owner.Server) error {
 	owns, err := w.res.Guard.Renew(ctx, w.res.Conn, here)
 	if !owns {

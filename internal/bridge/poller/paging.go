@@ -8,10 +8,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// skippedPages remembers the blocked rows at the beginning of a table whose aggregates SQL cannot compute (outboxsql.Polling.Paged). The
-// poller has to skip these rows itself, and avoids fetching them again for each batch.
+// skippedPages saves fetching the same blocked rows for each batch. A row is blocked if it waits behind a parked row of its aggregate.
+// Usually SQL leaves such rows out. If SQL cannot compute the aggregate (outboxsql.Polling.Paged), the poller has to fetch them and skip
+// them itself.
 //
-// It cannot simply continue after the last one: it would miss a row that commits late among them, and the next row of that aggregate
+// It cannot simply continue after the last blocked row: it would miss a row that commits late among them, and the next row of that aggregate
 // would overtake it. So PostgreSQL still scans them, but returns only a running checksum for each page of pageRows rows. The pages
 // from the first changed checksum on are fetched again.
 type skippedPages struct {
