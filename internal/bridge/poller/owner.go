@@ -45,8 +45,7 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 	}
 	for _, peer := range peers {
 		switch {
-		case peer.Token == me.Token && strings.HasPrefix(me.Source, peer.Source): // PostgreSQL may have cut the name short
-		case peer.Token == "" && me.Token != "": // it has never polled, and gives way
+		case !isRival(me, &peer):
 		case peer.SameRows:
 			return &exitcode.Error{
 				Code: exitcode.Usage,
@@ -60,6 +59,14 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 		}
 	}
 	return nil
+}
+
+// isRival reports whether a peer belongs to another source, and will not give way to this one.
+func isRival(me *owner.Poller, peer *owner.Peer) bool {
+	sameName := strings.HasPrefix(me.Source, peer.Source) // PostgreSQL may have cut the peer's name short
+	sameSource := peer.Token == me.Token && sameName
+	givesWay := peer.Token == "" && me.Token != "" // it has never polled, and this source has
+	return !sameSource && !givesWay
 }
 
 // presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that.
