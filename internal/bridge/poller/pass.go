@@ -11,7 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// loop is the life of a worker without chores: it makes pass after pass, and sits out lulls.
+// loop runs a worker that has no chores, until ctx ends or something fails. It repeats passes, each of which polls every
+// outbox, and sleeps between them. While the source is idle, it leaves the polling to the first worker: see sitOutLull.
 func (w *worker) loop(ctx context.Context) error {
 	select {
 	case <-w.prepared:
@@ -43,7 +44,7 @@ func (w *worker) loop(ctx context.Context) error {
 
 // passResult describes a pass over the outboxes.
 type passResult struct {
-	// published is set if rows were marked or deleted, and more if the next pass is to follow at once.
+	// published is set if the pass has marked or deleted rows. more is set if the next pass should follow without a pause.
 	published, more bool
 }
 
@@ -97,11 +98,13 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Contex
 	return nil
 }
 
-// pollFunc polls an outbox if the caller may. Its results are those of worker.poll.
+// pollFunc polls an outbox, or skips it if this worker must not publish it now. Its results are those of worker.poll.
 type pollFunc func(context.Context, *table) (n int, again bool, err error)
 
-// pass polls each outbox. Those with a backlog then get further batches, for as long as the others have taken, and at most for
-// poll.max_delay. Otherwise each batch of a backlog would cost a probe of every other outbox.
+// pass polls each outbox once. It then gives further batches to the outboxes that have a backlog. They get as much extra
+// time as polling the other outboxes took, but at most poll.max_delay.
+//
+// Without that extra time, one busy outbox among 100 idle ones would get only one batch for every 100 empty searches.
 func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err error) {
 	if w.waitsForParking() {
 		if _, err := w.readParked(ctx); err != nil {
@@ -124,7 +127,8 @@ func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err 
 	return done, err
 }
 
-// visit polls some outboxes once, and adds the results to done. It returns those that have more rows, and the time that the others have taken.
+// visit polls each of some outboxes once, and adds the results to done. behind lists the outboxes that should be polled
+// again at once. others is the time spent on the remaining ones.
 func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done *passResult) (behind []*table, others time.Duration, err error) {
 	for _, t := range tables {
 		if err := w.showPresence(ctx); err != nil {
@@ -154,8 +158,9 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 // waitsForParking reports whether no batch may begin, because too many rows are parked and none of them is to be retried.
 func (w *worker) waitsForParking() bool { return w.isFull() && !w.parked.retries() }
 
-// prove records that the worker has completed a pass. The session counts as working only after each worker has. So a failure that every
-// session repeats keeps its age.
+// prove records that this worker has completed a pass, unless a stream is full. Once every worker has, it tells Health that
+// the session works. If a session counted as working earlier, an error that ends every session would look new each time, and
+// health would never show how long it has lasted.
 func (w *worker) prove() {
 	if w.proven || w.full.any() {
 		return
@@ -166,8 +171,8 @@ func (w *worker) prove() {
 	}
 }
 
-// pollInPass is the pollFunc of a worker without chores. It leaves a paged table alone, because each worker would have to skip the blocked rows
-// for itself.
+// pollInPass is the pollFunc of a worker without chores. It leaves a paged table (see readPaged) to the first worker. In
+// such a table a worker has to read past the blocked rows, and each further worker would repeat that work.
 func (w *worker) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
 	if !w.isPollable(t) || t.markStop.Load() != nil || t.sql.Paged {
 		return 0, false, nil
@@ -175,12 +180,18 @@ func (w *worker) pollInPass(ctx context.Context, t *table) (n int, again bool, e
 	return w.poll(ctx, t)
 }
 
-// isPollable reports whether nothing keeps all workers from a table.
+// isPollable reports whether a worker may publish rows of a table now. It may not in any of these cases:
+//
+//   - The instances have not agreed on this worker's mapping, or the ids of earlier messages (t.as) are not known yet.
+//   - A record of the table in the bucket is damaged.
+//   - The stream has just refused a batch because it is full.
+//   - The outbox is stopped because of a foreign table: see clash.
 func (w *worker) isPollable(t *table) bool {
 	return t.agreed && t.as.Table != "" && !t.paused && !w.full.waits(t) && t.clash.Load() == nil
 }
 
-// checkStreams checks the streams if that is due, also while there is nothing to publish.
+// checkStreams checks each stream for lost messages, if its full check is due. It also runs while there is nothing to
+// publish. It returns an error, which ends the session, if the connection to NATS was lost since the worker was opened.
 func (w *worker) checkStreams(ctx context.Context) error {
 	if w.res.Link.State().Drops != w.drops { // NATS may have been restored: the next session begins with a full check
 		return errorpolicy.FromNATS(nats.ErrDisconnected)

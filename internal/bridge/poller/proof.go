@@ -21,8 +21,9 @@ import (
 // comparisons is the number of messages that are fetched at once, to compare them with rows.
 const comparisons = 16
 
-// claims holds stored messages of a table by the id of the row that they appear to belong to. The id alone is no proof: an application
-// can reuse it for another event, and any NATS client can set it.
+// claims holds messages from the stream, grouped by the row id that their message id names. Such a message only claims to be
+// that row's. An application can reuse an id for another event, and any NATS client can set a message id. Skipping a row
+// because of its id alone could lose an event, so matchMessages compares the content too.
 type claims map[string][]*publish.Message
 
 // claimedKey returns the key (event.AppendKey) in the id of a message.
@@ -31,21 +32,24 @@ func claimedKey(m *publish.Message) string {
 	return id.Key
 }
 
-// of returns the messages that have the key of a row, or one that it may have had before created_at was changed.
+// of returns the messages that may be a row's, judging by their keys. A key consists of the row's id and, for some tables,
+// its created_at. If the mapping of created_at has changed, the row may be stored under another key: see
+// missing.PublishedAs.MayHaveHad.
 func (c claims) of(t *table, r *row) []*publish.Message {
 	return slices.DeleteFunc(slices.Clone(c[string(r.Event.ID)]), func(m *publish.Message) bool {
 		return !t.as.MayHaveHad(string(r.Event.Key), claimedKey(m))
 	})
 }
 
-// matchMessages compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
-// content, and row.reused if one differs.
+// matchMessages finds out which rows are already stored. For each row that is still to be sent and has messages in found, it
+// builds what the row would publish, and compares the two. The results are left in the rows: see compare.
 func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
 		stillToSend := r.Row != nil && !r.finished && r.Unpublishable == nil
 		if stillToSend && len(found.of(t, r)) > 0 {
-			// A copy, because the publisher may have the row, and the memory may not hold the geometries of all.
+			// Prepare a copy of the row. The publisher may be using the original. Also, a copy is dropped after its comparison, so
+			// the geometries of all rows need not fit into memory at once.
 			items = append(items, inflight.Item{Row: &inflight.Row{Event: r.Event, Outbox: r.Outbox, Owner: r}})
 		}
 	}
@@ -71,8 +75,14 @@ func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found
 	return nil
 }
 
-// compare sets r.message and r.departure to those of some messages that are the row's, and r.reused if one is not shown to be. own holds what the
-// row would publish. It must be a copy, because compare changes its Begun and its message ids.
+// compare compares a row with stored messages that have its id, and records the result in the row:
+//
+//   - r.message is set to a message that is the row's event. The row then need not be sent again.
+//   - r.departure is set to a message that is the row's departure, which a moved feature sends to the place that it has
+//     left.
+//   - r.reused is set if a message has other content, or is gone and so cannot be compared.
+//
+// own holds what the row would publish. It must be a copy, because compare changes its Begun and its message ids.
 func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
 	for _, m := range messages {
 		left := strings.HasSuffix(m.MsgID(), event.LeftMark)
@@ -101,8 +111,12 @@ func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row,
 	return nil
 }
 
-// isRemapped reports whether m differs from a row's message only in its subject and in optional headers. The interrupted batch may
-// have had another configuration.
+// isRemapped reports whether m is the row's event, published under another configuration. For example, a batch is
+// interrupted, and the bridge restarts with a new subject template. The stored message then has the old subject, but sending
+// the row again would store it twice.
+//
+// The id, event type, aggregate and version must be equal. So must the body, unless it depends on a look-up (own.Varies).
+// The subject and other headers may differ.
 func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *publish.Message) (bool, error) {
 	for _, h := range own.Outgoing().Headers {
 		switch h.Name {
@@ -116,8 +130,11 @@ func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *pu
 	return stored != nil && (own.Varies || bytes.Equal(stored.Data, own.Outgoing().Body)), err
 }
 
-// readLater returns unpublished rows beyond the batch whose message is the newest stored one of an aggregate in the batch. Such rows
-// exist if the interrupted batch was larger than this one. most is the number of rows to search in each partition.
+// readLater returns unpublished rows that come after this batch, but may be stored already. classifyOvertaken needs them as
+// evidence. most is the number of rows to search in each partition.
+//
+// For example, an interrupted batch has stored rows 1 to 3 of an aggregate, and the stream has kept only the last message.
+// This batch is smaller, and has only row 1. readLater reads row 3, because the aggregate's newest message has its id.
 func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
 	found := claims{}
 	for _, r := range b.rows {
@@ -160,12 +177,16 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	return later, w.matchMessages(ctx, b.table, later, found)
 }
 
-// classifyOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
+// classifyOvertaken decides about each row that has no message in the stream, although a later row of its aggregate has one.
+// Wrongly taking such a row for stored would lose its event. Wrongly sending it would store it twice.
 //
-// A batch sends a row only after the earlier rows of its aggregate are stored. So if interrupted batches read this row before the
-// later one, it was stored too. If the stream removes messages by itself (by interest, as a work queue, or by a limit for each
-// subject), the row counts as published. Otherwise it was committed late, or its message was purged. It is then published with the
-// header Tidegate-Late, unless the stream has a limit for each subject: see skipStored.
+// For example, rows 1 and 2 of an aggregate are unpublished, and the stream holds only the message of row 2:
+//
+//   - Row 1 counts as stored (row.removed) if an interrupted batch read it before row 2, and the stream removes messages by
+//     itself. A batch sends row 2 only after row 1 is stored, so the stream must have removed it. Interest streams and work
+//     queues do that, as do streams with a limit for each subject.
+//   - Otherwise row 1 was committed late, or its message was purged. It is published with the header Tidegate-Late. A stream
+//     with a limit for each subject gets it without that header, followed by row 2 again: see skipStored.
 func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
@@ -199,8 +220,11 @@ func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// wasStoredBefore reports whether a row without a message must have been stored, because a later row of its aggregate is. rank and
-// storedRank are their places in batchRecord.Seen, or 0 if no interrupted batch has read them. reused is row.reused.
+// wasStoredBefore reports whether a row without a message must have been stored, because a later row of its aggregate is
+// stored. That holds if an interrupted batch read the row before the stored one.
+//
+// rank and storedRank are the places of the two rows in batchRecord.Seen, counted from 1. They are 0 for a row that no
+// interrupted batch has read. reused is row.reused.
 func wasStoredBefore(rank, storedRank int, reused bool) bool {
 	if reused {
 		// Ranks go by id, so this one may belong to the other event.
@@ -212,9 +236,11 @@ func wasStoredBefore(rank, storedRank int, reused bool) bool {
 // replaces reports whether the stream keeps only the last messages of a subject.
 func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 
-// skipStored sets Pub.Done of the rows that an interrupted batch has stored. There is one exception, for a stream that keeps only the
-// last messages of a subject. Sending a missing row may there displace the messages of later rows of its aggregate, so these are
-// sent again.
+// skipStored keeps rows that an interrupted batch has stored from being sent again, by setting their Pub.Done.
+//
+// There is one exception, for a stream that keeps only the last messages of a subject. For example, row 1 of an aggregate is
+// missing there, and row 2 is stored. Sending only row 1 could replace the message of row 2, and leave the older event as
+// the last one. So after a missing row, the later rows of its aggregate are sent again.
 func (w *worker) skipStored(b *batch, rows []*row) {
 	for _, r := range rows {
 		switch {

@@ -14,14 +14,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// lockAll locks all free partitions until the transaction ends, or none if partition 0 is taken. A caller that needs every one must count them.
+// lockAll tries to lock every partition of a table until the transaction ends, and returns those that it got. It skips
+// partitions that another worker has locked. If partition 0 is one of those, it locks none. A caller that needs all
+// partitions must check the length of the result.
 func (c *chores) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
 	err = c.sql.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
 	return parts, err
 }
 
-// query runs a statement of t.sql that returns rows, and calls each until that returns false. Later rows are still received, and dropped. each
-// may keep its row, but must not use w.sql.
+// query runs a statement of t.sql, and passes the resulting rows to the function each. Once each returns false, the
+// remaining rows are received and dropped. each may keep its row. It must not use w.sql, which is still busy with the
+// statement.
 func (w *worker) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
 	more := true
 	described := *t.described
@@ -72,16 +75,19 @@ func (w *worker) query(ctx context.Context, t *table, query string, args []any, 
 	})
 }
 
-// readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole.
-// It must be a later statement than the one that takes the locks, so that its snapshot includes the marks of the poller that held
-// them before.
+// readRows reads up to limit due rows of some partitions, and calls each with them in the table's order. Every partition
+// gets an equal share of limit, unless the table is read as a whole (t.sql.Whole).
+//
+// The partitions must have been locked by an earlier statement. A statement that both locked and read could use a snapshot
+// from before the previous holder's commit. It would then see rows as unpublished that were just marked.
 func (w *worker) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
 	query, args := t.readStatement(parts, blocked, limit)
 	return w.query(ctx, t, query, args, each)
 }
 
-// readListed calls each with the due rows whose hash of the id has the same four low bytes as one of ids, in the table's order. It leaves out
-// blocked rows, and stops when each returns false.
+// readListed reads the due rows that a batch record lists, and calls each with them in the table's order, until that returns
+// false. It leaves out blocked rows. ids holds hashes of row ids. Only their low four bytes are compared, so an unlisted row
+// may match by chance.
 func (w *worker) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
 	if len(ids) == 0 {
 		return nil
@@ -98,8 +104,9 @@ func (w *worker) readListed(ctx context.Context, t *table, parts []int32, ids []
 	})
 }
 
-// locate returns the unpublished rows that have the ids of parked entries, by name and without their values. An entry without such a row is
-// absent. Of several rows with one name, it returns the first in the table's order.
+// locate looks up the rows of some parked entries in their table. It returns them by the name of the entry, without their
+// values. An entry whose row was marked or deleted is absent from the result. If several unpublished rows have the same
+// name, it returns the first in the table's order.
 func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
 	found, ids := map[string]*row{}, make([]string, len(entries))
 	if len(entries) == 0 {
@@ -117,7 +124,8 @@ func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (
 	})
 }
 
-// postponedTo returns the time for which the row of a parked entry waits, or "".
+// postponedTo returns the due time of a parked entry's row, if that is in the future. No batch reads the row before then.
+// Otherwise it returns "".
 func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
 	t := c.tableOf(entry)
 	if t == nil || t.described.Due == "" || entry.Key == "" {
@@ -133,8 +141,8 @@ func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	return row.NotBefore, err
 }
 
-// hasUnpublished reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value. It uses a
-// transaction of its own.
+// hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. A retry discards the entry
+// if it is not. Several rows may have the entry's order value, so the id is compared too. It uses a transaction of its own.
 func (c *chores) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
 	if err := c.begin(ctx); err != nil {
 		return false, err

@@ -12,8 +12,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
-// batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping. over is the version that getMapping has just read.
+// replaceMapping makes this worker's mapping the recorded one of a table. A mapping says how the table is read, such as
+// which columns give the aggregate and the order. over is the version of the record that getMapping has just read.
+//
+// A new mapping may give a row another aggregate, partition or order value. Parked entries and batch records hold the old
+// ones, so they are adapted first. Otherwise a row could overtake a parked one, or be stored twice.
+//
+// It needs the locks of all partitions, and does nothing while any batch of the table is running. The record names no
+// mapping until the last step. So after an interruption no instance publishes, until one has repeated the work with its own
+// mapping.
 func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
 	if err := c.begin(ctx); err != nil {
 		return err
@@ -48,8 +55,9 @@ func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	return c.putMapping(ctx, t, &r)
 }
 
-// remapParked makes the parked rows of a table block the aggregates that they have now. The caller holds the locks of all partitions. An entry
-// whose row is no longer unpublished stays as it is.
+// remapParked updates the entries of a table's parked rows with the aggregate and row identity that the new mapping gives
+// them. An entry with the old aggregate would not block the rows behind it. An entry whose row was marked or deleted stays
+// as it is. The caller holds the locks of all partitions.
 func (c *chores) remapParked(ctx context.Context, t *table) error {
 	if _, err := c.readParked(ctx); err != nil {
 		return err
@@ -85,8 +93,12 @@ func (c *chores) remapParked(ctx context.Context, t *table) error {
 	return err
 }
 
-// remapRecords moves the rows of interrupted batches to the batch records of the partitions that they have now. The caller holds the locks of all
-// partitions.
+// remapRecords moves the rows that batch records list to the records of the partitions that the new mapping gives them. The
+// caller holds the locks of all partitions.
+//
+// For example, an interrupted batch has stored a row of partition 3, and the new mapping puts that row into partition 8. The
+// next batch of partition 8 reads only its own record. Unless that lists the row, the batch does not search the stream, and
+// stores the row twice.
 func (c *chores) remapRecords(ctx context.Context, t *table) error {
 	records, err := c.readRecords(ctx, t, everyPartition())
 	if err != nil {

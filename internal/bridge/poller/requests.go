@@ -14,12 +14,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// requests holds the requests of commands that have no final answer. Every instance reads all of them, so none is lost when an instance
-// ends.
+// requests holds the open requests of commands such as tidegate parked retry. A command writes its request to the bucket,
+// and waits there for the answer. Every instance reads all requests, so none is lost when an instance ends.
 //
-// A request to retry or discard rows only changes their states, by compare-and-set. The next batch with these rows acts on that. When
-// every row has a result, the first instance that sees it writes the answer. A request to publish rows is carried out by the instance that
-// has locked it.
+//   - To retry or discard rows, an instance only changes the states of their entries, by compare-and-set. The next batch
+//     that reads those rows does the rest. Once every row has a result, the first instance that notices writes the answer.
+//   - To publish rows, an instance takes an advisory lock, so that only one sends them at a time.
 type requests struct {
 	open []*request
 	// seen is the revision up to which requests were read.
@@ -90,7 +90,9 @@ func (c *chores) carryOutRequest(ctx context.Context, r *request) (changed, done
 	}
 }
 
-// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this worker's, or it is paused or set back.
+// awaitsMapping reports whether a request to publish rows of the named table has to wait. It waits while the instances have
+// not agreed on this worker's mapping, while a record of the table is damaged, and while the table is locked or has failed.
+// It does not wait for a table that is not configured: those rows are refused.
 func (c *chores) awaitsMapping(name string) bool {
 	return slices.ContainsFunc(c.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused || c.setbacks.has(t)) })
 }
@@ -110,9 +112,13 @@ func (c *chores) readRequests(ctx context.Context) error {
 	}
 }
 
-// retryOrDiscard carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
-// instances may do this, also repeatedly. It takes several calls: one changes the states, and a later one finds the results, answers, and returns
-// done. changed means that the next call should follow soon.
+// retryOrDiscard takes the next step of a request to retry or discard parked rows. It decides from the present state of each
+// row, so any number of instances may call it, any number of times. changed means that the next call should follow soon, and
+// done that the request is answered.
+//
+// For example, a retry takes at least two calls. The first changes the row from Parked to Waiting. A batch then publishes
+// the row, or parks it again. A later call finds the entry gone or parked again, and answers with success or with the new
+// reason.
 func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
@@ -171,7 +177,8 @@ func (c *chores) needsTable(r *request, entry *parking.Row, ref parking.Ref) boo
 	return c.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
 }
 
-// containFor is contain for the table of a parked row, which may not be configured.
+// containFor keeps an error with the table of a parked row, so that the other outboxes go on: see contain. If that table is
+// not configured, or the error concerns the whole session, it returns the error.
 func (c *chores) containFor(ctx context.Context, entry *parking.Row, err error) error {
 	if t := c.tableOf(entry); t != nil && concernsOneOutbox(err) {
 		return c.contain(ctx, t, err)
@@ -189,7 +196,8 @@ func (c *chores) tableOf(r *parking.Row) *table {
 	return nil
 }
 
-// everyPartition returns the numbers of all partitions. Conditions with them can use the index of unpublished rows.
+// everyPartition returns the numbers of all partitions. A statement about the whole table still lists them, so that
+// PostgreSQL can use the index of unpublished rows.
 func everyPartition() (all []int32) {
 	for part := range int32(partitions) {
 		all = append(all, part)
@@ -197,8 +205,9 @@ func everyPartition() (all []int32) {
 	return all
 }
 
-// retryOrDiscardRow discards or retries an unresolved row, unless another instance has changed its state. If the row was marked or deleted in
-// its table by hand, there is nothing to retry, and it counts as discarded.
+// retryOrDiscardRow sets the state of an entry to Discarded, or to Waiting for a retry. If another instance has changed the
+// entry meanwhile, it does nothing. A retry also ends as Discarded if the row was marked or deleted by hand. No batch would
+// read that row, so the entry would wait for ever.
 func (c *chores) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
 	state := parking.Discarded
 	if !discard {
@@ -237,7 +246,9 @@ func (c *chores) amend(ctx context.Context, entry *parking.Row, change func(*par
 	return errorpolicy.FromNATS(err)
 }
 
-// findStoredRows continues the search for the rows of a request that their stream has by now, and reports whether it is complete.
+// findStoredRows searches the stream for requested rows that were stored after the command found them missing. A repair
+// would otherwise store them twice. It searches for at most searchTime, and reports whether the search is complete. The next
+// call continues it.
 func (c *chores) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
 	turn, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
@@ -346,8 +357,10 @@ func (c *chores) publishNext(ctx context.Context, r *request) (changed, done boo
 	return true, answer.Done, c.answer(ctx, r, &answer, revision)
 }
 
-// publishLate publishes requested rows, except those that the stream already has at or after the sequence from. It sets row.finished for each
-// row that is stored, now or before. It may leave the last rows to the next call. It must be called through whileLocked.
+// publishLate publishes requested rows, and sets row.finished for each one that is stored. An interrupted attempt may have
+// stored some already, at or after the stream sequence from. These count as stored, and are not sent again.
+//
+// It may stop early, and leave the last rows to the next call. It must be called through whileLocked.
 func (c *chores) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
 	tail, err := stream.ReadTail(ctx, from-1, c.res.Config.Source.Name)
 	if err != nil {
@@ -375,7 +388,8 @@ func (c *chores) publishLate(ctx context.Context, items []inflight.Item, stream 
 	return nil
 }
 
-// sendLate sends requested rows that are prepared, and takes them out of the budget.
+// sendLate sends requested rows whose messages are prepared, and waits for the answers. It then returns their memory to the
+// budget.
 func (c *chores) sendLate(ctx context.Context, items []inflight.Item) error {
 	now := time.Now()
 	for _, it := range items {
@@ -390,7 +404,8 @@ func (c *chores) sendLate(ctx context.Context, items []inflight.Item) error {
 	return c.send(ctx)
 }
 
-// answer writes the answer to a request. If another instance was faster, its answer is the same.
+// answer writes the answer to a request over the given revision. If another instance has written first, that answer stays,
+// and this is no error.
 func (c *chores) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
 	_, err := c.putAnswer(ctx, r, a, revision)
 	if errors.Is(err, publish.ErrChanged) {

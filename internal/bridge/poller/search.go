@@ -35,8 +35,11 @@ func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err err
 	return 0, again, err
 }
 
-// search returns the partitions that have due rows and no batch, the oldest first. It runs outside a transaction.
-// Without the index of unpublished rows it returns all partitions, because a search would cost as much as the batch's own read.
+// search returns the partitions that have due rows and are not locked by a batch. The one with the oldest row comes first.
+// It runs outside a transaction.
+//
+// If the table lacks the index of unpublished rows, it returns all partitions without asking. A search would then cost as
+// much as reading the rows.
 func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) {
 	if !t.sql.Indexed {
 		return everyPartition(), nil
@@ -68,8 +71,9 @@ func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) 
 	return due, nil
 }
 
-// explainFailedSearch lets lockTable name the cause if the server has refused a search, such as a changed column.
-// It returns nil if lockTable has stopped the outbox.
+// explainFailedSearch returns the best error for a search that has failed. If PostgreSQL has refused the statement, the
+// table may have been altered. lockTable checks for that, and its error names the change. The result is nil if lockTable has
+// stopped the outbox and reported the reason itself.
 func (w *worker) explainFailedSearch(ctx context.Context, t *table, failure error) error {
 	if pgerr.Code(failure) == "" || pgsession.IsLockTimeout(failure) || w.sql.IsClosed() {
 		return failure

@@ -41,7 +41,8 @@ func (w *worker) send(ctx context.Context) error {
 	w.res.AddInFlight(rows, bytes)
 	defer w.res.AddInFlight(-rows, -bytes)
 
-	// Answers may have arrived during a slow look-up. A Tick before they are read would take them for overdue.
+	// Acknowledgements may have queued up during a slow look-up of geometries. They are read before the first Tick, which would
+	// otherwise take them for overdue.
 	unread := 0
 	if w.lookup != nil {
 		unread = len(w.acks.C)
@@ -77,8 +78,12 @@ func (w *worker) send(ctx context.Context) error {
 			return err
 		}
 
-		// The order of the checks matters. A refused atomic batch can make the publisher uncertain too, but is to end only the batch.
-		// Both checks precede errStreamFull and errTimeIsUp, after which publishBatch takes every unacknowledged row for not stored.
+		// The order of the checks matters:
+		//
+		//   - A refused atomic batch comes before an unknown outcome. It can make the publisher uncertain too, but should end only
+		//     the batch, and not the session.
+		//   - Both come before errStreamFull and errTimeIsUp. After those two errors, publishBatch assumes that a row without an
+		//     acknowledgement is not stored. If that were wrong, the row would be stored twice.
 		link := w.res.Link.State()
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
@@ -87,7 +92,8 @@ func (w *worker) send(ctx context.Context) error {
 			return errAtomicRefused
 		}
 		reason, unknown := w.publisher.Uncertain()
-		// A stale look-up is the only doubt that this batch can settle itself, by lookUpAgain below.
+		// ReasonStale means that the stream was searched for these rows too long ago. lookUpAgain, below, repeats the search. With
+		// any other reason, the outcome of a message is unknown.
 		outcomeUnknown := unknown && reason != publish.ReasonStale
 		if outcomeUnknown || link.Drops != w.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
@@ -118,8 +124,11 @@ func (w *worker) send(ctx context.Context) error {
 	return nil
 }
 
-// drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns cause or a
-// more serious error, never nil. endsEarly holds for the result only if every message was answered. The publisher must be replaced afterwards.
+// drain stops the sending after the error cause, and waits for the answers to the messages in flight, so that their rows can
+// still be marked. The publisher must be replaced afterwards.
+//
+// It returns cause or a more serious error, never nil. If a message stays unanswered, the result is never an error that ends
+// only the batch (see endsEarly). The caller would otherwise assume that this message is not stored.
 func (w *worker) drain(ctx context.Context, cause error) error {
 	w.publisher.Halt()
 	timeout := grace
@@ -183,8 +192,8 @@ func (w *worker) answered(ctx context.Context, m *nats.Msg) error {
 	return nil
 }
 
-// stored records that a stream has a row's message. A row of a table may then be marked. For a write to the bucket, it only calls the row's
-// Stored.
+// stored handles a message that NATS has stored. For a row of a table, it sets row.finished, which allows the row to be
+// marked, and updates the metrics. For a write to the bucket, it only calls the callback Stored.
 func (w *worker) stored(r *ordered.Row, now time.Time) {
 	in := inflight.Of(r)
 	if in.Stored != nil {
@@ -208,8 +217,9 @@ func (w *worker) stored(r *ordered.Row, now time.Time) {
 	}
 }
 
-// showsLatency reports whether a row's created_at can stand in for the time of its commit. It cannot if the row has waited on purpose, or if
-// its time zone has to be assumed.
+// showsLatency reports whether a row counts for the metric of the time from commit to acknowledgement. A poller does not
+// know the time of the commit, and uses created_at instead. That would mislead for a row that is late, requested or has a
+// due time, and for a created_at without a time zone.
 func (w *worker) showsLatency(r *inflight.Row) bool {
 	late := r.Event.Late != "" || ownerOf(r).requested
 	if late || w.batch == nil || r.Event.CreatedAt.IsZero() {
@@ -219,8 +229,13 @@ func (w *worker) showsLatency(r *inflight.Row) bool {
 	return t.Due == "" && !t.CreatedWithoutZone()
 }
 
-// verifyDuplicate checks that the message which the stream has under the row's id is the row's own. If another event has used the id,
-// the row gets a new one. If the stream has lost the message, the row stays unpublished until the stream has forgotten the id.
+// verifyDuplicate handles the answer that the stream has seen a row's message id before. That does not prove that the row is
+// stored, and marking it could lose its event. So it compares the row with the stored message:
+//
+//   - If they are the same, the row counts as stored.
+//   - If another event has used the id, the row is sent again under a new one.
+//   - If the message is lost, or the row cannot get a new id, the row stays unpublished. A later batch stores it, once the
+//     duplicate window has passed.
 func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
 	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
 	now := time.Now()
@@ -243,8 +258,9 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 	return nil
 }
 
-// parkOrFail parks a row that the stream or the client has refused permanently. A requested row only gets Unpublishable.
-// Any other refusal is returned, as is that of a write to the bucket.
+// parkOrFail handles a message that the stream or the client has refused. If the fault lies in the row itself, such as its
+// size, the row is parked. A row that a command has requested is not parked: it gets Unpublishable, which the answer
+// reports. Any other refusal is returned as an error, and so is a refused write to the bucket.
 func (w *worker) parkOrFail(r *ordered.Row, err error, now time.Time) error {
 	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == w.res.Bucket {
 		return errorpolicy.FromNATS(fmt.Errorf("publish to %s: %w", r.Msg.Subject, err))
@@ -258,7 +274,8 @@ func (w *worker) parkOrFail(r *ordered.Row, err error, now time.Time) error {
 	return nil
 }
 
-// remove takes a row and those behind it in its aggregate back from the publisher. They stay unpublished.
+// remove takes a row out of the publisher, together with the later rows of its aggregate, which must not overtake it. They
+// all stay unpublished, and this batch sends no further row of that aggregate.
 func (w *worker) remove(r *ordered.Row) {
 	w.waiting[ownerOf(inflight.Of(r)).aggregate] = true
 	for _, behind := range w.publisher.Remove(r) {

@@ -36,7 +36,8 @@ type session struct {
 	awaitingRows atomic.Int32
 	// counts is held while an event type is counted, which only one goroutine may do.
 	counts sync.Mutex
-	// prepared is closed once the chores have first checked the mappings. An earlier pass would skip every outbox, and prove nothing.
+	// prepared is closed once the first worker has checked the mappings. The other workers wait for that. An earlier pass would
+	// skip every outbox, and still count as completed: see prove.
 	prepared chan struct{}
 	// unproven counts the workers that have yet to complete a pass over all outboxes.
 	unproven atomic.Int32
@@ -60,9 +61,10 @@ func newSession(r *instance.Resources, streams *Streams, present *presence) *ses
 	return s
 }
 
-// run publishes until ctx ends or something fails. The caller then runs another session, unless the error is permanent. The streams and
-// the bucket of parked rows must be open. A command gets only the worker with the chores, which saves connections.
-// found and strict are for openTables.
+// run starts the workers, and publishes until ctx ends or one of them fails. The caller then runs another session, unless
+// the error is permanent. The streams and the bucket of parked rows must be open. found and strict are passed to openTables.
+//
+// A command that publishes by itself runs only the first worker, which saves connections.
 func (s *session) run(ctx context.Context, r *instance.Resources, found survey, strict bool) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
@@ -117,8 +119,11 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey, 
 	return context.Cause(ctx)
 }
 
-// connect opens a connection for each of n workers, or none. A start that lacks one must not record that the source is polled. It opens them
-// at once, because this instance answers no newcomer meanwhile.
+// connect opens a connection for each of n workers. If one fails, it closes the others. So a start that lacks a connection
+// ends before it records that the source is polled.
+//
+// The connections are opened in parallel to keep this step short. During it, this instance does not answer other instances
+// that ask who polls its tables.
 func connect(ctx context.Context, src *source.Source, n int) ([]*pgx.Conn, error) {
 	var all errgroup.Group
 	conns := make([]*pgx.Conn, n)

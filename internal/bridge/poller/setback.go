@@ -12,26 +12,30 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
-// The back-off of an outbox that is set back. A try at a locked one costs the whole lock_timeout.
+// retryFirst and retryMost bound the pause between two tries at an outbox that is set back. The pause grows, because each
+// try at a locked table holds the worker up for the whole lock_timeout.
 const (
 	retryFirst = 250 * time.Millisecond
 	retryMost  = 5 * time.Second
 )
 
-// setback says why the passes leave an outbox out. Only the chores try it again: see retrySetbacks.
+// setback describes an outbox that is left out of the polling for now, because its table is locked or has failed. Such an
+// outbox is called set back. The other outboxes go on. Only the first worker tries it again: see retrySetbacks.
 type setback struct {
 	why     string
 	retryAt time.Time
 	// pause is how long the next failure postpones retryAt.
 	pause time.Duration
 
-	// locked is set if another session was in the way last. lockSeen means that pg_locks has shown its lock, and so will show its end.
+	// locked is set if the last try has failed because another database session has locked the table. lockSeen is set if
+	// pg_locks has shown that lock. pg_locks then also shows when it is gone.
 	locked, lockSeen bool
-	// failed is set if the last try has ended in an error that neither waiting nor a new description is likely to end.
+	// failed is set if the last try has ended in an error other than a lock or an altered table. Those two usually pass without
+	// an operator.
 	failed bool
 	// reopens is set if the table must be described and checked again before its next batch.
 	reopens bool
-	// final is set if this session does not try again.
+	// final is set if the outbox stays stopped for the rest of this session.
 	final bool
 }
 
@@ -69,7 +73,8 @@ func (s *setbacks) countFailed() (n int) {
 	return n
 }
 
-// lock records that another session has locked a table. seen is setback.lockSeen. Only a try that has failed prolongs the back-off.
+// lock sets a table back because another database session has locked it. seen becomes setback.lockSeen. tried is set if a
+// statement on this table has just timed out. Only that prolongs the pause of a table that is already set back.
 func (s *setbacks) lock(name string, seen, tried bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,9 +8,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// pollingSettings belong to a poller's connection, so that a search needs no transaction.
+// pollingSettings are set for a worker's whole connection, and not for each transaction. So a search, which runs outside a
+// transaction, has them too.
 var pollingSettings = []pgsession.Setting{
-	// A poller gives up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
+	// A poller stops waiting for a lock well before deadlock_timeout. Otherwise PostgreSQL might resolve a deadlock by
+	// cancelling the application's statement.
 	{Name: "lock_timeout", Value: "250ms"},
 	// If this instance dies, the server ends its transaction and frees its locks.
 	{Name: "idle_in_transaction_session_timeout", Value: "60s"},
@@ -48,7 +50,8 @@ func (w *worker) setPolling(ctx context.Context, polling bool) error {
 	return pgsession.Set(ctx, w.sql.PgConn(), usualSettings...)
 }
 
-// beginBatch returns the statements that begin a batch. Without the index of unpublished rows, the planner knows best.
+// beginBatch returns the statements that begin a batch. pollingSettings steer the planner to the index of unpublished rows.
+// If the table has no such index, the batch undoes that, and lets the planner choose.
 func (t *table) beginBatch() string {
 	if t.sql.Indexed {
 		return beginByIndex
@@ -56,7 +59,8 @@ func (t *table) beginBatch() string {
 	return beginAsPlanned
 }
 
-// begin starts a transaction that is no batch. It reads values in the form that the replication stream has.
+// begin starts a transaction for work other than a batch. In it, PostgreSQL formats values as it does for logical
+// replication, so a row gives the same message as with a slot.
 func (w *worker) begin(ctx context.Context) error {
 	if err := w.setPolling(ctx, true); err != nil {
 		return err

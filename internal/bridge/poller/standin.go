@@ -11,17 +11,22 @@ import (
 )
 
 const (
-	// standInAfter is how late the workers may be with listening before the stand-in does it. The rest of askFor is its time to connect.
+	// standInAfter is how overdue the workers' listening may be before the stand-in takes over. A starting instance waits
+	// askFor for an answer, so the stand-in has the rest of that time to connect.
 	standInAfter = 100 * time.Millisecond
 	// standInKeeps is how long the stand-in keeps a connection that it has not needed, and how long it pauses after an error.
 	standInKeeps = 2 * time.Second
 )
 
-// standIn answers starting instances while no worker does: during the start, and while each worker is in a long batch or a slow statement.
-// Without an answer, another source would begin to poll, and take a part of the events. It runs until stop is called, which may be repeated.
+// standIn starts a goroutine, the stand-in, that answers other instances while no worker can. It runs until stop is called.
+// stop may be called more than once.
 //
-// It has a connection only while it is needed, and the bridge goes on if it gets none. It renews no claim, because that is to show that
-// the workers are alive.
+// A starting instance asks through PostgreSQL whether another source polls its tables. Normally a worker answers. But none
+// does during the start, or while all are in a long batch or a slow statement. Without an answer, the other source would
+// begin to poll, and publish some of this source's events.
+//
+// The stand-in has a connection only while it is needed, and the bridge goes on if it gets none. It does not renew this
+// instance's claim to the source, because a renewal should show that the workers are alive.
 func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

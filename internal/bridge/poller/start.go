@@ -23,10 +23,12 @@ type Starter struct {
 	res     *instance.Resources
 	fitness *fitness.Checker
 	streams Streams
-	// presence is that of the present session, and stopStandIn ends the stand-in of its start.
+	// presence answers other instances that ask who polls these tables. Each session gets a new one. stopStandIn ends the
+	// goroutine that gives those answers until the workers run: see standIn.
 	presence    *presence
 	stopStandIn func()
-	// hasPolled is set once a session of this process has opened its outboxes. From then on, a fault of one is no wrong set-up.
+	// hasPolled is set once a session of this process has opened its outboxes. Before that, a faulty outbox suggests a wrong
+	// configuration, and fails the start. After that, it stops only that outbox.
 	hasPolled bool
 }
 
@@ -77,7 +79,8 @@ func adviseOnLostBucket(err error) error {
 	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: hint}
 }
 
-// runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this worker can be taken for another relay's.
+// runPoller prepares the streams and runs a session. Before any batch, it records which marked rows are the work of a
+// previous relay (see recordTakeover). Later, rows that this instance has marked could be mistaken for those.
 func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found survey) error {
 	if _, err := s.res.EnsureStreams(ctx, cp); err != nil {
 		return err
@@ -94,15 +97,17 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 
 	s.stopStandIn() // its connection may be one that a worker needs
 	session := newSession(s.res, &s.streams, s.presence)
-	// Only a source's first start can tell who has marked the rows of an outbox, so it leaves none out.
+	// A strict start fails if an outbox is faulty, instead of going on without it. The first start of a source is always
+	// strict, because only it can tell who has marked the rows of each outbox.
 	strict := !s.hasPolled || found.neverPolled
 	err := session.run(ctx, s.res, found, strict)
 	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
 	return err
 }
 
-// checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not
-// answer whether it has. The next session looks again.
+// checkWipedAfter calls CheckWiped if a session has ended because a stream or its messages are missing. It returns an error
+// if NATS has lost all its data, or if that cannot be checked. The caller must then not record the loss, because that would
+// create the bucket again: see CheckWiped. The next session checks again.
 func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 	if !errors.As(cause, new(*publish.LostError)) && !errors.Is(cause, jetstream.ErrStreamNotFound) {
 		return nil
@@ -112,8 +117,9 @@ func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 	return s.streams.CheckWiped(ctx, s.res)
 }
 
-// checkPolling finds, before anything is written, whether the source or its rows have another owner. It then describes the outboxes, and checks
-// the ids of those that are not locked.
+// checkPolling makes the checks that precede the first write. It makes sure that neither the source's name nor its tables
+// are in use by another source. It then reads the definitions of the outboxes, and checks the id columns of those that are
+// not locked.
 func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
 	if err != nil {
@@ -192,8 +198,9 @@ func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[s
 	}
 }
 
-// checkPoller keeps a new polling instance unready while it lacks something that only its first row would show. It does not keep it from
-// polling. A failed check is repeated until stop is called.
+// checkPoller checks what a new instance would otherwise find out only with its first row, such as a missing permission.
+// While the check fails, the instance is not ready, but it still polls. A failed check is repeated until it passes or stop
+// is called.
 func (s *Starter) checkPoller(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := func() bool {

@@ -15,12 +15,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// streamRecord records what a stream has acknowledged, as the checkpoint does for a slot. Each stream has one in the bucket of parked
-// rows, which all instances write.
+// streamRecord holds the last message that a stream has acknowledged (Mark), and what the last check saw of the stream
+// (Fingerprint). A later check uses them to notice that the stream was purged, restored or recreated. With a slot, the
+// checkpoint does this job. Each stream has one record in the bucket of parked rows, which all instances write.
 type streamRecord struct {
 	Mark        publish.Mark        `json:"mark"`
 	Fingerprint publish.Fingerprint `json:"fingerprint"`
-	// Disputed is set by an instance that has found a loss. Others must check the stream record before they replace it.
+	// Disputed is set by an instance that has found a loss. The record may be the only evidence of it, so another instance must
+	// check the stream against the record before replacing it.
 	Disputed bool `json:"disputed,omitempty"`
 	// AcceptedAt is when an operator last accepted a loss, and LostUpTo was the stream's last sequence then.
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
@@ -31,8 +33,11 @@ func streamKey(sourceName, stream string) kvrecord.Record[streamRecord] {
 	return records.StreamRecord[streamRecord](sourceName, stream)
 }
 
-// isAheadOf reports whether r has a newer acknowledgement or fingerprint than other, or has seen that the stream removed the last
-// acknowledged message. The limit that removed it may be lifted before the next start.
+// isAheadOf reports whether r knows more than other, and so is worth saving. That is so if it has a later acknowledgement or
+// a later fingerprint.
+//
+// It is also so if only r has seen that a limit of the stream removed the last acknowledged message. An operator may lift
+// that limit. With the older record, the next start would then take the missing message for a purge.
 func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.Mark != other.Mark {
 		return r.Mark.Seq > other.Mark.Seq
@@ -101,11 +106,13 @@ type watchedStream struct {
 	version kvrecord.Version
 	// checkedAt is the time of the last full check. It is zero at the start of a session.
 	checkedAt time.Time
-	// used is set if this process has used the stream, and no loss was accepted since.
+	// used is set if this process has checked the stream or loaded an acknowledgement of it, and no loss was accepted since.
+	// CheckWiped expects such a stream to exist.
 	used bool
 	// verifier has made the last check of own. It is nil before the first.
 	verifier *publish.Verifier
-	// lacksRecord is set if the session has begun without any record of the stream. firstEnd is then where its first batch saw the stream end.
+	// lacksRecord is set if the bucket had no record of the stream when the session began. firstEnd is then the stream's last
+	// sequence as the session's first batch saw it.
 	lacksRecord bool
 	firstEnd    *uint64
 }
@@ -124,7 +131,8 @@ func (w *watchedStream) verifyOwn(ctx context.Context, s *publish.Stream, how ve
 // checkEvery is the interval between full checks of a stream.
 const checkEvery = 2 * time.Second
 
-// Load reads the stream records before a session. It returns them as a checkpoint, whose streams must not be created again. No poller may be
+// Load reads the stream records before a session. It returns them in the form of a checkpoint, for EnsureStreams. A stream
+// that has acknowledged messages is then reported as lost if it is missing, instead of being created again. No worker may be
 // running, because Load takes no lock.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
 	if err := records.Of(r.Source, r.Conn).CheckPolledFormat(ctx); err != nil {
@@ -156,8 +164,10 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 	return cp, nil
 }
 
-// Save writes the stream records after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
-// With its stream records, the next start and tidegate accept find the loss too. All pollers must have ended.
+// Save writes the stream records after a session that has ended with the error cause. All workers must have ended.
+//
+// If cause is a loss, the records are written as disputed. After NATS was restored from a backup, the bucket is as old as
+// the streams, so only this process knows of the loss. The saved records let the next start and tidegate accept find it too.
 func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) {
 	if !r.Link.State().Up {
 		return
@@ -219,8 +229,9 @@ func (w *watchedStream) lostUpTo() uint64 {
 	return w.own.LostUpTo
 }
 
-// endWithoutRecord returns 0 if the session has begun with a record of the stream. Otherwise it returns the end that the session's first call has
-// passed, which it remembers. end is the stream's last sequence now.
+// endWithoutRecord returns the stream's last sequence as the session's first batch saw it. It returns 0 if the session began
+// with a record of the stream. end is the last sequence now, and the first call remembers it. unrecordedFrom uses the result
+// to search for messages whose batch records were lost.
 func (w *watchedStream) endWithoutRecord(end uint64) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -260,9 +271,12 @@ func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool)
 	return errorpolicy.FromNATS(err)
 }
 
-// checkFully verifies what this process knows, and then the stored record if that is disputed or further ahead. The stored one replaces w.own if
-// it shows a loss, or a later message. A dispute that proves unfounded is cleared only in memory, which lets save write again. The caller holds
-// w.mu.
+// checkFully checks the stream against what this process knows. If the record in the bucket is disputed or has a later
+// acknowledgement, it checks the stream against that too. Another instance may know of messages that this one has never
+// seen. The caller holds w.mu.
+//
+// The stored record replaces w.own if it shows a loss, or if its later acknowledgement passes the check. If a disputed
+// record passes, Disputed is cleared in memory, which lets save write over it.
 func (w *watchedStream) checkFully(ctx context.Context, s *publish.Stream) error {
 	if err := w.read(ctx); err != nil {
 		return err

@@ -23,7 +23,8 @@ const (
 // table is an outbox with what one worker knows about it.
 type table struct {
 	*source.Outbox
-	// adopted is the opening that the other fields stem from. It is nil, like described and sql, until the outbox is opened.
+	// adopted is the result of the outbox's checks from which the other fields were copied: see adopt. It is nil, like
+	// described and sql, until the outbox has passed those checks.
 	adopted   *opening
 	described *outboxsql.Table
 	sql       *outboxsql.Polling
@@ -35,9 +36,11 @@ type table struct {
 	layout outboxsql.Layout
 	// lockedAt is when this worker last had the table's locks. It is zero if the last attempt has failed.
 	lockedAt time.Time
-	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
+	// as tells which message ids the table's rows may have had when they were published. It is zero until the instances have
+	// agreed on the mapping.
 	as missing.PublishedAs
-	// paused is set while the table waits for a damaged record.
+	// paused is set while the mapping cannot be checked, as when a record of the table in the bucket is damaged. No row is
+	// published meanwhile.
 	paused bool
 	agreement
 	*progress
@@ -56,23 +59,26 @@ type table struct {
 	unkept map[int64]unkeptRow
 }
 
-// opening is what the chores have found out about an outbox that has passed its checks. It does not change: the chores replace it.
+// opening holds what the first worker has found out about an outbox that has passed its checks. All workers read it, so it
+// is never changed. The first worker replaces it with a new one instead.
 type opening struct {
 	polled.Table
 	mild   []*polled.Problem
 	layout outboxsql.Layout
-	// as is that of table. It is zero until the mapping is agreed, and only the chores poll the outbox until then.
+	// as is copied to table.as. It is zero until the mapping is agreed, and only the first worker polls the outbox until then.
 	as missing.PublishedAs
 	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
 	newestRecords *sync.Map
-	// agreedAt is when a worker last found the mapping agreed, and no other asked for.
+	// agreedAt is when a worker last saw that the recorded mapping is this instance's, and that no instance has asked to change
+	// it.
 	agreedAt *atomic.Pointer[time.Time]
 }
 
-// adopt brings a worker's table up to date with the latest opening.
+// adopt copies the latest opening of an outbox into this worker's table.
 //
-// If the table was described again, the worker forgets all that it knew, as with a new session. That includes the batch records: the table
-// may have been restored, and only a partition without a known record is searched for rows that have lost their marks.
+// If the table's definition was read again, the worker forgets all that it knew of the table, including its batch records.
+// The table may have been restored from a backup, so that published rows look unpublished. A worker searches the stream for
+// such rows only if it does not know the partition's record yet.
 func (w *worker) adopt(t *table) {
 	o := t.opened.Load()
 	if o == t.adopted {
@@ -118,10 +124,10 @@ type progress struct {
 	// opened is nil until the outbox has passed its checks.
 	opened atomic.Pointer[opening]
 	floor  floor
-	// behindSince is when a batch first left rows behind, and nil once one has left none.
+	// behindSince is the time since which every batch has left rows unpublished. It is nil if the last batch has left none.
 	behindSince atomic.Pointer[time.Time]
 	// clash is nil unless the outbox is stopped because of a foreign table.
 	clash atomic.Pointer[clash]
-	// markStop is nil unless the outbox is stopped because the column of its mark was replaced.
+	// markStop is nil unless the outbox is stopped because the column that marks its rows as published was replaced.
 	markStop atomic.Pointer[markStop]
 }

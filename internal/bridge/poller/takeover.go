@@ -11,13 +11,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// firstStart is what the first start of a source has found out about its past.
+// firstStart holds what a start has found out about earlier publishing, if NATS has no record that the source was ever
+// polled. Either the source is new, or NATS has lost its records.
 type firstStart struct {
 	uses map[*source.Outbox]earlier.PolledUse
 	gap  *records.OpenGap
 }
 
-// recordTakeovers calls recordTakeover for some outboxes. If the source has polled before, and NATS has lost the records of that, it opens a gap.
+// recordTakeovers calls recordTakeover for some outboxes. If the source has polled before and NATS has lost its records, it
+// first records a gap: a note that marked rows may be missing from the streams.
 func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*source.Outbox) error {
 	first, err := readFirstStart(ctx, r)
 	if err != nil {
@@ -31,7 +33,8 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*sou
 	return nil
 }
 
-// readFirstStart returns nil if the source has been polled.
+// readFirstStart finds out whether the outboxes were published before. It returns nil if NATS has a record that the source
+// was polled, because this is then no first start.
 func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, error) {
 	store := r.Records()
 	if first, err := store.NeverPolled(ctx); err != nil || !first {
@@ -48,8 +51,12 @@ func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, er
 	return &firstStart{uses, gap}, err
 }
 
-// recordTakeover records whether the marked rows of an outbox were published by another relay (a takeover) or by this source. It must
-// precede the outbox's first batch. first is nil unless this is the first start of the source.
+// recordTakeover records who has marked the rows of an outbox that are already marked: another relay (a takeover), or this
+// source. It must run before the outbox's first batch. first is nil unless this is the first start of the source.
+//
+// Commands such as verify expect no message for another relay's rows. A takeover that is wrongly recorded would hide lost
+// events of this source. One that is wrongly left out would make the other relay's rows look missing, and a repair would
+// publish them again.
 func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox, first *firstStart) error {
 	store := r.Records()
 	r.RenewTakeover(ctx, o)

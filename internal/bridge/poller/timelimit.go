@@ -12,15 +12,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
-// timeLimit ends a batch after batchTimeout. It is extended while messages of the stream arrive: other writers may have stored any
-// number since a batch was interrupted, and the next batch would have to read them all again.
+// timeLimit cancels a batch after batchTimeout. The limit is extended while the batch makes progress in searching the stream
+// for the messages of an interrupted batch. Other writers may have stored any number of messages since then. With a fixed
+// limit, every batch could run out of time in the same search.
 type timeLimit struct {
 	timer      *time.Timer
 	cancel     context.CancelCauseFunc
 	extendedAt time.Time
 }
 
-// newTimeLimit starts the limit. When the time is up, cause says why. If it returns nil, it is asked again after a while.
+// newTimeLimit returns a context that is cancelled after batchTimeout, with the error that cause returns then. If cause
+// returns nil, the batch gets another sendTime, after which cause is called again.
 func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *timeLimit) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	l := &timeLimit{cancel: cancel, extendedAt: time.Now()}
@@ -35,7 +37,8 @@ func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *ti
 	return ctx, l
 }
 
-// extend lets the time begin again. It confirms the locks first, which also keeps the server from ending the transaction as idle.
+// extend restarts the time limit, at most once in pingEvery. It first confirms that the batch still has its locks. That
+// statement also keeps PostgreSQL from ending the transaction as idle.
 func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Context, time.Time) error) error {
 	if time.Since(l.extendedAt) < pingEvery {
 		return nil
@@ -48,7 +51,8 @@ func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Contex
 	return nil
 }
 
-// end cancels the batch's context, and returns the batch's error. One that the limit has caused must not look like a stop.
+// end cancels the batch's context, and returns the batch's error err. If the time limit has cancelled the batch, it replaces
+// context.Canceled with an error that says why. The caller would otherwise think that the bridge was told to stop.
 func (l *timeLimit) end(ctx context.Context, err error) error {
 	l.timer.Stop()
 	l.cancel(nil)
@@ -80,10 +84,13 @@ func (w *worker) whyOverdue() error {
 	return errUnknownOutcome
 }
 
-// isOverdue reports whether the limit has ended a batch, without knowing what held it up.
+// isOverdue reports whether the time limit has cancelled ctx for no known cause. A look-up that holds the batch up is a
+// known cause: see whyOverdue.
 func isOverdue(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errUnknownOutcome) }
 
-// inPostgres returns the error of a step that waits only for PostgreSQL, so that NATS is not blamed if the limit has ended it.
+// inPostgres corrects the error of a step that waits only for PostgreSQL. If the time limit has cancelled that step, it
+// returns errorpolicy.ErrHeldUp. Otherwise the timeout would be reported as one of NATS. Other errors are returned
+// unchanged.
 func inPostgres(ctx context.Context, err error) error {
 	if errors.Is(err, context.Canceled) && isOverdue(ctx) {
 		return errorpolicy.ErrHeldUp

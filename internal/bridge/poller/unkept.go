@@ -5,7 +5,9 @@ import (
 	"time"
 )
 
-// unkeptRow is a row that its stream would drop, because it has no consumer for the subject. Batches leave its aggregate out.
+// unkeptRow is a row that waits for a consumer. A stream with interest retention acknowledges a message, but drops it at
+// once if no consumer wants its subject. Publishing the row would lose it. So batches leave out this row and the later rows
+// of its aggregate.
 type unkeptRow struct {
 	orderValue int64
 	subject    string
@@ -13,9 +15,11 @@ type unkeptRow struct {
 }
 
 const (
-	// maxUnkept bounds the aggregates that are left out. Further ones are read again by every batch, and hold up their partitions.
+	// maxUnkept is the most aggregates of a table that are remembered as waiting. Rows of further aggregates wait too. But
+	// every batch reads them again, so they can crowd out the other rows of their partitions.
 	maxUnkept = 10000
-	// rereadUnkept is when such a row is read again: it may have been changed or deleted.
+	// rereadUnkept is the time after which a waiting row is read again, even without a consumer. It may have been changed or
+	// deleted.
 	rereadUnkept = time.Minute
 )
 
@@ -36,7 +40,8 @@ func (b *batch) holdUnkept(r *row, now time.Time) bool {
 	return false
 }
 
-// releaseUnkept lets batches read the rows again that have a consumer now.
+// releaseUnkept lets batches read waiting rows again, if their subject has a consumer now or they have waited for
+// rereadUnkept.
 func (t *table) releaseUnkept() {
 	for aggregate, r := range t.unkept {
 		if t.Stream.Keeps(r.subject) || time.Since(r.since) > rereadUnkept {

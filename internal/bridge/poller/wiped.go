@@ -13,9 +13,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// CheckWiped returns errorpolicy.ErrWiped if NATS shows neither a stream that this process has used nor the source's records. Only this
-// process knows then that the next start is no first one, so it must not end. Nor may it create a stream or the bucket, because
-// nats-server would discard the files of that name that it could not decrypt.
+// CheckWiped returns errorpolicy.ErrWiped if NATS seems to have lost all its data: the source's records are gone, and so is
+// a stream that this process has used. That also happens if nats-server is started with the wrong encryption key.
+//
+// The process must then keep running and wait. Only it knows that the source has published before, and a new process could
+// take the empty server for a first start. It must not create the stream or the bucket either. nats-server would then
+// discard the files of that name that it could not decrypt.
 func (s *Streams) CheckWiped(ctx context.Context, r *instance.Resources) error {
 	if s.byName == nil {
 		return nil
@@ -43,7 +46,9 @@ func (s *Streams) CheckWiped(ctx context.Context, r *instance.Resources) error {
 	return nil
 }
 
-// AcceptWiped lets the instances go on that CheckWiped keeps waiting for a stream. A recovery calls it before it creates that stream.
+// AcceptWiped records that an operator has accepted the loss of a stream after NATS lost all its data. Instances that wait
+// because of CheckWiped then go on. A recovery calls it before it creates the stream again. It does nothing if NATS still
+// has the source's records, or if the source uses a slot.
 func AcceptWiped(ctx context.Context, src *source.Source, conn *publish.Conn, stream string) error {
 	if !src.Polls() {
 		return nil

@@ -23,7 +23,7 @@ type worker struct {
 	tables []*table
 	// polling is set while sql has pollingSettings instead of usualSettings.
 	polling bool
-	// sqlLock is a lock on sql that a goroutine can stop waiting for: see withSQL.
+	// sqlLock is a mutex for sql. It is a channel, so that a goroutine can stop waiting when its context ends: see withSQL.
 	sqlLock chan struct{}
 	// proven is set once the worker has completed a pass over all outboxes.
 	proven bool
@@ -64,7 +64,8 @@ func (s *session) newWorker(r *instance.Resources, sql *pgx.Conn) *worker {
 	}
 }
 
-// openFork prepares a worker without chores. It gets resources of its own.
+// openFork prepares a worker other than the first. It gives the worker its own copy of the resources: see
+// instance.Resources.Fork.
 func (w *worker) openFork(ctx context.Context) (err error) {
 	if w.res, err = w.res.Fork(); err != nil {
 		return err

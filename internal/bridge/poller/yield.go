@@ -18,8 +18,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// retryIfAltered makes the error about a dropped or renamed column transient. The table is then described again, which reports
-// a column that is needed.
+// retryIfAltered turns PostgreSQL's error about an unknown column into errorpolicy.ErrOutboxChanged, which is retried. A
+// migration may have dropped or renamed the column. The retry reads the table's definition again, and reports the column if
+// the outbox needs it.
 func retryIfAltered(err error) error {
 	if pgerr.Is(err, pgerr.UndefinedColumn) {
 		return fmt.Errorf("a table was altered: %s: %w", err.Error(), errorpolicy.ErrOutboxChanged)
@@ -27,16 +28,19 @@ func retryIfAltered(err error) error {
 	return err
 }
 
-// lockTable is takeLocks without partitions, for a transaction that has begun, or for a check outside any.
+// lockTable takes the table locks of takeLocks, but locks no partition. Inside a transaction the locks last until its end.
+// Outside one, the call only checks that the table can be locked and has not changed.
 func (w *worker) lockTable(ctx context.Context, t *table) (locked bool, err error) {
 	_, locked, err = w.takeLocks(ctx, t, "", outboxsql.ClaimNone)
 	return locked, err
 }
 
-// takeLocks takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. In the same
-// round trip it runs the statement before, and claims partitions. It also sets t.layout, which cannot change while the locks are held.
+// takeLocks takes the table locks that marking rows will need, before the batch reads any row. Taking them later could
+// deadlock with REINDEX. In the same round trip, it runs the SQL in the argument before, and locks the partitions that claim
+// selects. It also sets t.layout, the table's columns, which cannot change while the locks are held.
 //
-// If the server refuses, as after a lock timeout, it ends the transaction. If a new mark lacks its privilege, it returns false and no error.
+// If PostgreSQL refuses, as after a lock timeout, it rolls the transaction back. It returns false without an error if it has
+// stopped the outbox instead: see stopIfGrantWasDropped.
 func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
 	t.lockedAt = time.Time{}
 	layout, parts, err := t.described.TakeLocks(ctx, w.sql, before, claim)
@@ -75,11 +79,16 @@ func (t *table) changeTo(now outboxsql.Layout) error {
 	return nil
 }
 
-// prepareFinish are the statements that must precede finishRows. Without SET CONSTRAINTS, a deferred constraint would fail the commit.
+// prepareFinish holds the statements that must precede finishRows. SET CONSTRAINTS makes a deferred constraint refuse the
+// statement that marks the rows, where the error can be explained, and not the commit.
 const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish"
 
-// finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
-// because the application may be waiting for those. It keeps trying until ctx ends, unless it has to give way to other outboxes.
+// finishRows runs the statement that marks or deletes rows. If the application has locked one of them, the statement times
+// out. finishRows then releases the row locks that it has taken, because the application may be waiting for those, and tries
+// again.
+//
+// It keeps trying until ctx ends. The exception is when all workers would be waiting like this, and none would serve the
+// other outboxes. The last one then gives up, if mayGiveWay allows it.
 func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
 	var locked error
 	for err == nil {
@@ -108,8 +117,11 @@ func (w *worker) finishRows(ctx context.Context, t *table, statement string, arg
 	return done, err
 }
 
-// mayGiveWay reports whether the last free worker may leave stored rows unmarked, instead of waiting for their locks while no worker
-// serves the other outboxes. A later batch must find their messages, or it would store them twice. So the stream must not remove any by itself.
+// mayGiveWay reports whether a worker may stop waiting for locked rows, and leave them unmarked although their messages are
+// stored. That helps only if there are other outboxes to serve.
+//
+// A later batch then reads these rows again, and must find their messages in the stream, or it would store them twice. So it
+// is not allowed if the stream removes consumed messages, or has a limit for each subject.
 func (w *worker) mayGiveWay(t *table) bool {
 	return len(w.tables) > 1 && t.Stream.Retention == jetstream.LimitsPolicy && t.Stream.MaxMsgsPerSubject <= 0
 }
