@@ -52,6 +52,14 @@ func (f *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) 
 	return other
 }
 
+// earliestUnchecked returns the earliest time at which a message from sequence First on can have been stored.
+func (f *Fingerprint) earliestUnchecked() time.Time {
+	if f.FirstAt.IsZero() { // the stream was empty
+		return f.Created
+	}
+	return f.FirstAt
+}
+
 // hasLimitsOf reports whether the stream's limits are still the recorded ones.
 func (f *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 	var now Fingerprint

@@ -221,9 +221,10 @@ func (v *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error
 	return lost
 }
 
-// updateFingerprint takes the fingerprint of the bridge's newest message. It returns an error if another message is there. If the message is
-// gone, the fingerprint is empty. A purge is then only detected if the message's age has a bound: it was the stream's last message,
-// or it is newer than the previous fingerprint's.
+// updateFingerprint takes the fingerprint of the bridge's newest message. It returns an error if another message is there.
+// If the message is gone, the fingerprint is empty. A purge is then only detected if the message's age has a bound: it was
+// the stream's last message, it is newer than the previous fingerprint's, or an earlier check has seen where the same stream
+// began.
 func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Mark) error {
 	next := v.fingerprint
 	if m.MsgID != "" && (m.Seq != next.Seq || m.MsgID != next.MsgID) {
@@ -231,6 +232,7 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 		stored, err := v.stream.get(ctx, m.Seq)
 		wasLastInStream := info.state.Last == m.Seq
 		followsFingerprint := v.fingerprint.Seq > 0 && v.fingerprint.Seq < m.Seq
+		isFirstOfKnownStream := v.fingerprint.Seq == 0 && v.fingerprint.Created.Equal(info.created)
 		switch {
 		case err != nil:
 			return err
@@ -238,8 +240,11 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 			return v.lost(m, otherMessageReason(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
-		case wasLastInStream || followsFingerprint:
+		case wasLastInStream || followsFingerprint || isFirstOfKnownStream:
 			gone := v.fingerprint.forMessage(info, m.Seq, v.fingerprint.StoredAt)
+			if isFirstOfKnownStream {
+				gone.StoredAt = v.fingerprint.earliestUnchecked()
+			}
 			if wasLastInStream {
 				gone.StoredAt = info.state.LastAt
 			}

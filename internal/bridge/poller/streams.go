@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -73,18 +72,20 @@ func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verifi
 	return r.verifyWith(ctx, s.NewVerifier(r.Fingerprint), how)
 }
 
-// verifyWith is verify with a given verifier. A passed check also clears Disputed. After a purge, it updates the fingerprint despite the error.
+// verifyWith is verify with a given verifier. A passed check also clears Disputed.
+//
+// It takes the verifier's fingerprint even after an error. If the verifier has seen a purge, that fingerprint names a purged
+// message, and is the only evidence for the next session. The error may not show this: a stop or a timeout can end the check
+// before the purge is confirmed.
 func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how verification) error {
 	check := v.QuickCheck
 	if how == fully {
 		check = v.Check
 	}
 	err := publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, r.Mark) })
+	r.Fingerprint = v.Fingerprint()
 	if err == nil {
-		r.Fingerprint, r.Disputed = v.Fingerprint(), false
-	}
-	if errkind.Purged.Is(err) { // it is the evidence for the next start
-		r.Fingerprint = v.Fingerprint()
+		r.Disputed = false
 	}
 	return err
 }
@@ -117,7 +118,19 @@ type watchedStream struct {
 	firstEnd    *uint64
 }
 
-// verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
+// verifyOwn checks the stream against w.own. It reuses the last verifier if it can, because a verifier knows two things that
+// the record does not. One is the stream's state at the last check, which saves requests while nothing changes. The other is
+// its baseline: the stream's last sequence and the time at its first check. While the fingerprint names no message, a purge
+// is noticed from that baseline.
+//
+// It takes a new verifier in two cases:
+//
+//   - The old one does not fit. A new session has opened the stream again, or w.own was replaced from the bucket. The new
+//     verifier starts from the fingerprint, which holds the evidence of any purge that the old one has seen: see verifyWith.
+//   - The stream has acknowledged a later message than the one that the fingerprint names (hasMoved). If that message is
+//     gone already, the check leaves a fingerprint without a message, so the baseline is needed again, and must be recent.
+//     With one that is older than the stream's max_age, a purge would be taken for expiry. Nothing is lost with the old
+//     baseline, which is not used while the fingerprint names a message.
 func (w *watchedStream) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
 	s.ForgetAcknowledged(w.own.LostUpTo)
 	isCurrent := w.verifier != nil && w.verifier.Stream() == s && w.verifier.Fingerprint() == w.own.Fingerprint
