@@ -18,7 +18,7 @@ func TestANewMappingRewritesOnlyTheEntriesThatItOutdates(t *testing.T) {
 		"its row is marked since": s.changeEntry(c, "5", func(r *parking.Row) { r.Hash = 1 }),
 	}
 	s.changeEntry(c, "1", func(r *parking.Row) { r.RowIdentity = 99 })
-	s.exec("INSERT INTO outbox (id, event_type, key, payload) VALUES ('1', 'reused', '1', '')")
+	s.exec("INSERT INTO outbox (id, event_type, key, payload, created_at) SELECT id, 'reused', key, payload, created_at FROM outbox WHERE id = '1'")
 
 	s.must(c.begin(t.Context()))
 	s.must(c.remapParked(t.Context(), c.tables[0]))
