@@ -27,7 +27,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -1119,29 +1118,6 @@ func (p *orderedpace) timeSingle(took time.Duration, inFlight int, now time.Time
 	}
 }
 
-// prefetchNext prefetches the message that is sent next. It also prefetches the two children of the heap's root, because one of them is
-// sent after that.
-func (h *orderedqueueHeap) prefetchNext() {
-	for i, q := range h.queues[:min(len(h.queues), 3)] {
-		if i == 0 {
-			prefetch.Message(q.row.Outgoing())
-		} else {
-			prefetch.Value(q.row)
-			prefetch.Value(q.orderedaggregateQueue)
-		}
-	}
-}
-
-// prefetchAfter prefetches what the next answers will need, once r is answered. Answers usually come in the order of sending.
-func (p *orderedPublisher) prefetchAfter(r *orderedRow) {
-	if next := r.next; next != nil {
-		prefetch.Value(next.queue)
-		prefetch.Value(next.behind)
-		prefetch.Value(next.next)
-		prefetch.Value(p.tracker.at(next.ord))
-	}
-}
-
 // Covered records that a checkpoint with this Progress.FinishedRows was written. That may make room for waiting rows.
 func (p *orderedPublisher) Covered(upto uint64, now time.Time) {
 	p.tracker.cover(upto)
@@ -1465,7 +1441,6 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
-	p.prefetchAfter(r)
 
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
@@ -1755,11 +1730,10 @@ type orderedqueueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the queue's first row and its rank next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the rank of the queue's first row next to the pointer, so that comparisons need not read the queue.
 type orderedreadyQueue struct {
 	// ord is the row's rank, which differs from Row.ord for a Bulk row.
 	ord uint64
-	row *orderedRow
 	*orderedaggregateQueue
 }
 
@@ -1788,7 +1762,7 @@ func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q.head, q})
+	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q})
 	h.rows += q.rows
 	h.up(q.index)
 }
@@ -2081,7 +2055,6 @@ func (p *orderedPublisher) pump(now time.Time) {
 
 		if q.ready {
 			d.ready.remove(q)
-			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

@@ -10,8 +10,7 @@ file=publish/deprecated_bundle.go
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 cp -R go.mod go.sum decoder event publish "$tree"
-mkdir -p "$tree/internal/process"
-cp -R internal/process/prefetch "$tree/internal/process"
+mkdir "$tree/internal"
 cp -R internal/retry "$tree/internal"
 rm -f "$tree/$file" "$tree/publish/deprecated_lanes.go"
 bundle=$(go -C test/tools tool -n bundle)

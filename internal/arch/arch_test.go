@@ -151,7 +151,7 @@ var private = map[string][]string{
 		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio",
 	},
 	"publish": {
-		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
+		"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
 		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser", "internal/process/natstier",
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
@@ -162,7 +162,7 @@ var private = map[string][]string{
 
 	"internal/pg/pgrole":    {},
 	"internal/pg/privilege": {"internal/pg/pgquote"},
-	"publish/ordered":       {"internal/process/prefetch", "internal/retry"},
+	"publish/ordered":       {"internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},

@@ -227,7 +227,6 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
-	p.prefetchAfter(r)
 
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)

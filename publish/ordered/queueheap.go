@@ -11,11 +11,10 @@ type queueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the queue's first row and its rank next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the rank of the queue's first row next to the pointer, so that comparisons need not read the queue.
 type readyQueue struct {
 	// ord is the row's rank, which differs from Row.ord for a Bulk row.
 	ord uint64
-	row *Row
 	*aggregateQueue
 }
 
@@ -44,7 +43,7 @@ func (h *queueHeap) push(q *aggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, readyQueue{q.head.rank(), q.head, q})
+	h.queues = append(h.queues, readyQueue{q.head.rank(), q})
 	h.rows += q.rows
 	h.up(q.index)
 }

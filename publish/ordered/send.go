@@ -28,7 +28,6 @@ func (p *Publisher) pump(now time.Time) {
 
 		if q.ready {
 			d.ready.remove(q)
-			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

@@ -88,8 +88,7 @@ func (b *Builder) lookUp(ctx context.Context, rows []*Row) (int, error) {
 
 // fill makes the messages of rows whose look-ups are done.
 func (b *Builder) fill(ctx context.Context, rows []*Row) error {
-	for i, r := range rows {
-		prefetchBuffers(rows[i:])
+	for _, r := range rows {
 		if r.Unpublishable == nil && r.needsGeo() {
 			r.Unpublishable = r.geo.lookup.Unreadable
 		}

@@ -159,7 +159,6 @@ func (p *Pool) Get() *Row {
 		p.free[n] = nil
 		p.free = p.free[:n]
 		p.held -= r.kept
-		p.prefetchFree()
 		return r
 	}
 	r := &Row{}

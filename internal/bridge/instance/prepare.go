@@ -126,8 +126,7 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) (int, err
 // that is passed to Prepare a second time is not searched for again.
 func (p *Preparer) screen(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
-	for i, it := range items {
-		inflight.PrefetchEvents(items[i:])
+	for _, it := range items {
 		r := it.Row
 		if r == nil || r.Outbox == nil {
 			continue

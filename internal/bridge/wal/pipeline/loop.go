@@ -116,8 +116,7 @@ func (e evidence) confirmable() decoder.LSN {
 func (s *Session) dispatchRows(now time.Time) {
 	items := s.routed.Take(s.spare)
 	s.spare = items
-	for i, it := range items {
-		inflight.PrefetchMessages(items[i:])
+	for _, it := range items {
 		switch {
 		case it.Row != nil && it.Row.Pub.OutOfOrder:
 			s.parker.TakeOutOfOrder(it.Row, now)
