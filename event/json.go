@@ -3,7 +3,6 @@ package event
 import (
 	"bytes"
 	"encoding/json"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/jsonpath"
 )
@@ -65,10 +64,10 @@ func (t *pathTree) child(name []byte, index int) *pathTree {
 // jsonb. If doc is not JSON, at is the offset of the error. found is then partly filled, and must not be used. Its entries alias doc, and
 // are nil for a path that doc lacks. A nil t only validates.
 func (t *pathTree) find(doc []byte, found [][]byte) (at int, ok bool) {
-	s := jsonScanner{doc: doc, found: found}
+	s := pathSearch{Scanner: jsonpath.Scan(doc), doc: doc, found: found}
 	ok = s.value(t)
-	s.space()
-	return s.at, ok && s.at == len(doc)
+	atEnd := s.End()
+	return s.Offset(), ok && atEnd
 }
 
 // unquote returns the text of a valid JSON string.
@@ -81,75 +80,38 @@ func unquote(quoted []byte) []byte {
 	return []byte(text)
 }
 
-// jsonScanner reads JSON. Its methods read what they are named after, and report whether it was there.
-type jsonScanner struct {
+// pathSearch is the work of find on one document. Its methods read what they are named after, and report whether it was there.
+type pathSearch struct {
+	jsonpath.Scanner
 	doc   []byte
-	at    int
 	found [][]byte
 }
 
-func (s *jsonScanner) peek() byte {
-	if s.at < len(s.doc) {
-		return s.doc[s.at]
-	}
-	return 0
-}
-
-func (s *jsonScanner) char(c byte) bool {
-	if s.peek() != c {
-		return false
-	}
-	s.at++
-	return true
-}
-
-func (s *jsonScanner) oneOf(chars string) bool {
-	return strings.IndexByte(chars, s.peek()) >= 0 && s.char(s.peek())
-}
-
-func (s *jsonScanner) space() {
-	for c := s.peek(); c == ' ' || c == '\n' || c == '\t' || c == '\r'; c = s.peek() {
-		s.at++
-	}
-}
-
 // value reads any value. t is nil if no path leads to it. It recurses only as deep as the paths go.
-func (s *jsonScanner) value(t *pathTree) (ok bool) {
+func (s *pathSearch) value(t *pathTree) (ok bool) {
 	if t == nil {
-		return s.skip()
+		return s.Skip()
 	}
 	// An earlier member of the same name may have set these.
 	for _, n := range t.passes {
 		s.found[n] = nil
 	}
-	s.space()
-	start := s.at
-	if end := s.begin(); end != 0 {
+	s.Space()
+	start := s.Offset()
+	if end := s.Begin(); end != 0 {
 		ok = s.items(end, t)
 	} else {
-		ok = s.scalar()
+		ok = s.Skip()
 	}
 	for _, n := range t.ends {
-		s.found[n] = s.doc[start:s.at:s.at]
+		s.found[n] = s.doc[start:s.Offset():s.Offset()]
 	}
 	return ok
 }
 
-// begin reads the opening bracket of an object or array, and returns the closing one; 0 if there is none.
-func (s *jsonScanner) begin() (end byte) {
-	switch {
-	case s.char('{'):
-		return '}'
-	case s.char('['):
-		return ']'
-	}
-	return 0
-}
-
 // items reads the rest of an object or an array.
-func (s *jsonScanner) items(end byte, t *pathTree) bool {
-	s.space()
-	if s.char(end) {
+func (s *pathSearch) items(end byte, t *pathTree) bool {
+	if s.Token(end) {
 		return true
 	}
 	for i := 0; ; i++ {
@@ -157,127 +119,22 @@ func (s *jsonScanner) items(end byte, t *pathTree) bool {
 		if !ok || !s.value(t.child(name, i)) {
 			return false
 		}
-		s.space()
-		if !s.char(',') {
-			return s.char(end)
+		if !s.Token(',') {
+			return s.Token(end)
 		}
 	}
 }
 
 // name reads what precedes the value of an item: in an object the quoted name and a colon, in an array nothing.
-func (s *jsonScanner) name(end byte) (quoted []byte, ok bool) {
+func (s *pathSearch) name(end byte) (quoted []byte, ok bool) {
 	if end != '}' {
 		return nil, true
 	}
-	s.space()
-	start := s.at
-	if !s.text() {
+	s.Space()
+	start := s.Offset()
+	if !s.Text() {
 		return nil, false
 	}
-	quoted = s.doc[start:s.at]
-	s.space()
-	return quoted, s.char(':')
-}
-
-// skip reads a value of any depth, without recursion.
-func (s *jsonScanner) skip() bool {
-	// ends holds the closing brackets of the objects and arrays that are open.
-	ends := make([]byte, 0, 32)
-	for {
-		s.space()
-		end := s.begin()
-		complete := true
-		if end != 0 {
-			s.space()
-			if !s.char(end) {
-				ends = append(ends, end)
-				complete = false
-			}
-		} else if !s.scalar() {
-			return false
-		}
-
-		// After a complete value, brackets close until a comma announces the next item.
-		for complete {
-			if len(ends) == 0 {
-				return true
-			}
-			s.space()
-			if s.char(',') {
-				break
-			}
-			if !s.char(ends[len(ends)-1]) {
-				return false
-			}
-			ends = ends[:len(ends)-1]
-		}
-
-		if _, ok := s.name(ends[len(ends)-1]); !ok {
-			return false
-		}
-	}
-}
-
-func (s *jsonScanner) scalar() bool {
-	switch s.peek() {
-	case '"':
-		return s.text()
-	case 't', 'f', 'n':
-		return s.word("true") || s.word("false") || s.word("null")
-	}
-	return s.number()
-}
-
-func (s *jsonScanner) text() bool {
-	const hex = "0123456789abcdefABCDEF"
-	for ok := s.char('"'); ok; {
-		doc, i := s.doc, s.at
-		for i < len(doc) && doc[i] >= ' ' && doc[i] != '"' && doc[i] != '\\' {
-			i++
-		}
-		s.at = i
-		if !s.char('\\') {
-			return s.char('"')
-		}
-		if !s.char('u') {
-			ok = s.oneOf(`"\/bfnrt`)
-			continue
-		}
-		for range 4 {
-			ok = ok && s.oneOf(hex)
-		}
-	}
-	return false
-}
-
-func (s *jsonScanner) word(w string) bool {
-	if !bytes.HasPrefix(s.doc[s.at:], []byte(w)) {
-		return false
-	}
-	s.at += len(w)
-	return true
-}
-
-func (s *jsonScanner) number() bool {
-	s.char('-')
-	hasInteger := s.char('0') || s.digits()
-	if !hasInteger {
-		return false
-	}
-	if s.char('.') && !s.digits() {
-		return false
-	}
-	if s.char('e') || s.char('E') {
-		s.oneOf("+-")
-		return s.digits()
-	}
-	return true
-}
-
-func (s *jsonScanner) digits() bool {
-	start := s.at
-	for s.peek()-'0' <= 9 {
-		s.at++
-	}
-	return s.at > start
+	quoted = s.doc[start:s.Offset()]
+	return quoted, s.Token(':')
 }

@@ -1,4 +1,4 @@
-// Package jsonpath parses the paths of the configuration, and cuts a JSON document that is too large for the memory down to them.
+// Package jsonpath parses the paths of the configuration, scans JSON, and cuts a document that is too large for the memory down to those paths.
 package jsonpath
 
 import (

@@ -23,10 +23,9 @@ type Pruner struct {
 // If the values exceed Limit, complete is false, and the ones that did not fit have only what longer paths select in them. doc is
 // nil if the input is not JSON.
 func (p Pruner) Prune(r io.Reader) (doc []byte, complete bool) {
-	s := pruning{Pruner: p, scanner: scanner{r: r, buf: make([]byte, 0, 32<<10)}, room: p.Limit}
+	s := pruning{Pruner: p, Scanner: scanStream(r), room: p.Limit}
 	doc, ok := s.value(p.Paths)
-	s.space()
-	if !ok || s.more() {
+	if !ok || !s.End() {
 		return nil, false
 	}
 	return doc, !s.cut
@@ -35,7 +34,7 @@ func (p Pruner) Prune(r io.Reader) (doc []byte, complete bool) {
 // pruning is the work on one document.
 type pruning struct {
 	Pruner
-	scanner
+	Scanner
 	// room is what is left of Limit.
 	room int
 	// cut is set if a selected value did not fit.
@@ -46,7 +45,7 @@ type pruning struct {
 // An empty path selects the whole value, which then uses up room in place of its parts. If it does not fit, only what the longer paths select is
 // left. Here and below, ok is false if the input is not JSON.
 func (p *pruning) value(paths [][]Step) (kept []byte, ok bool) {
-	p.space()
+	p.Space()
 	longer := slices.DeleteFunc(slices.Clone(paths), func(path []Step) bool { return len(path) == 0 })
 	if len(longer) == len(paths) {
 		return p.members(longer)
@@ -69,13 +68,13 @@ func (p *pruning) members(paths [][]Step) (kept []byte, ok bool) {
 	first := p.peek()
 	end := closing(first)
 	if end == 0 || len(paths) == 0 {
-		return []byte("{}"), p.skip()
+		return []byte("{}"), p.Skip()
 	}
 	p.at++
 	kept = []byte{first}
 	lastIndex := slices.MaxFunc(paths, func(a, b []Step) int { return a[0].Index - b[0].Index })[0].Index
-	for index := 0; !p.token(end); index++ {
-		if index > 0 && !p.token(',') {
+	for index := 0; !p.Token(end); index++ {
+		if index > 0 && !p.Token(',') {
 			return nil, false
 		}
 		var item []byte
@@ -109,20 +108,20 @@ func (p *pruning) appendItem(kept, item []byte) []byte {
 
 // member reads a name and its value. It returns nil if no path leads there.
 func (p *pruning) member(paths [][]Step) (kept []byte, ok bool) {
-	p.space()
+	p.Space()
 	p.record(maxName)
-	ok = p.text()
+	ok = p.Text()
 	quoted, fits := p.recorded()
-	if !ok || !p.token(':') {
+	if !ok || !p.Token(':') {
 		return nil, false
 	}
 	if !fits {
-		return nil, p.skip()
+		return nil, p.Skip()
 	}
 	name := p.unquote(quoted)
 	inside := follow(paths, func(step Step) bool { return step.Name == name })
 	if inside == nil {
-		return nil, p.skip()
+		return nil, p.Skip()
 	}
 	value, ok := p.value(inside)
 	return slices.Concat(quoted, []byte{':'}, value), ok
@@ -131,7 +130,7 @@ func (p *pruning) member(paths [][]Step) (kept []byte, ok bool) {
 // element reads an element of an array. One that no path leads to is replaced, so that those up to lastIndex keep their places.
 func (p *pruning) element(paths [][]Step, index, lastIndex int) (kept []byte, ok bool) {
 	if index > lastIndex {
-		return nil, p.skip()
+		return nil, p.Skip()
 	}
 	return p.value(follow(paths, func(step Step) bool { return step.Index == index }))
 }

@@ -1,81 +1,44 @@
 package jsonpath
 
 import (
-	"bytes"
 	"io"
 	"strings"
 )
 
-// maxDepth is the deepest nesting that counts as JSON. PostgreSQL's own limit is far lower.
-const maxDepth = 1 << 20
-
-// scanner reads JSON from a stream, without keeping a token whole. Its methods read what they are named after, and report whether it was
-// there. An error of the stream looks like its end.
-type scanner struct {
-	r   io.Reader
+// Scanner reads JSON from memory or from a stream. Its methods read what they are named after, and report whether it was there.
+type Scanner struct {
+	// buf is the whole document, or the latest part of stream.
 	buf []byte
 	at  int
+	// stream is nil for a document in memory.
+	stream io.Reader
 	// recordings is a stack.
 	recordings []recording
 }
 
-// recording is a copy of the input since a call of record.
-type recording struct {
-	// pieces are joined at the end, because a growing slice would leave several times its size as garbage.
-	pieces [][]byte
-	// from is the first byte of scanner.buf that they lack.
-	from int
-	// room is how many more bytes fit. It is negative if the recording was abandoned.
-	room int
-}
+// Scan returns a scanner for a document in memory, which may have any depth.
+func Scan(doc []byte) Scanner { return Scanner{buf: doc} }
 
-func (r *recording) add(data []byte) {
-	r.room -= len(data)
-	if r.room < 0 {
-		r.pieces = nil
-		return
-	}
-	r.pieces = append(r.pieces, bytes.Clone(data))
-}
-
-// record begins to copy up to limit bytes of the input.
-func (s *scanner) record(limit int) {
-	s.recordings = append(s.recordings, recording{from: s.at, room: limit})
-}
-
-// recorded ends the latest recording.
-func (s *scanner) recorded() (data []byte, fits bool) {
-	last := len(s.recordings) - 1
-	r := s.recordings[last]
-	s.recordings = s.recordings[:last]
-	r.add(s.buf[r.from:s.at])
-	return bytes.Join(r.pieces, nil), r.room >= 0
-}
-
-// more reports whether there is another byte, and makes it available.
-func (s *scanner) more() bool { return s.at < len(s.buf) || s.refill() }
-
-// refill replaces the buffer, which must be used up, and reports whether it has a byte. It first copies the old bytes to every open recording.
-func (s *scanner) refill() bool {
-	for i := range s.recordings {
-		r := &s.recordings[i]
-		r.add(s.buf[r.from:])
-		r.from = 0
-	}
-	n, _ := io.ReadAtLeast(s.r, s.buf[:cap(s.buf)], 1)
-	s.buf, s.at = s.buf[:n], 0
-	return n > 0
-}
+// Offset returns how many bytes of a document in memory were read. After a method has failed, that is where the error is.
+func (s *Scanner) Offset() int { return s.at }
 
 // peek returns the next byte, or 0 at the end.
-func (s *scanner) peek() byte {
-	if !s.more() {
-		return 0
+func (s *Scanner) peek() byte {
+	if s.at < len(s.buf) {
+		return s.buf[s.at]
 	}
-	return s.buf[s.at]
+	return s.refill()
 }
 
-func (s *scanner) oneOf(chars string) bool {
+func (s *Scanner) char(c byte) bool {
+	if s.peek() != c {
+		return false
+	}
+	s.at++
+	return true
+}
+
+func (s *Scanner) oneOf(chars string) bool {
 	if strings.IndexByte(chars, s.peek()) < 0 {
 		return false
 	}
@@ -83,24 +46,36 @@ func (s *scanner) oneOf(chars string) bool {
 	return true
 }
 
-// several reads any number of the characters, and reports whether there was one.
-func (s *scanner) several(chars string) (found bool) {
-	for s.oneOf(chars) {
-		found = true
+// Space reads any white space.
+func (s *Scanner) Space() {
+	for c := s.peek(); c == ' ' || c == '\n' || c == '\t' || c == '\r'; c = s.peek() {
+		s.at++
 	}
-	return found
 }
 
-func (s *scanner) space() { s.several(" \n\t\r") }
-
-// token reads a character after optional space.
-func (s *scanner) token(c byte) bool {
-	s.space()
+// Token reads a character after optional space.
+func (s *Scanner) Token(c byte) bool {
 	if s.peek() != c {
-		return false
+		s.Space()
+		return s.char(c)
 	}
 	s.at++
 	return true
+}
+
+// End reads optional space, and reports whether nothing follows.
+func (s *Scanner) End() bool {
+	s.Space()
+	return s.at == len(s.buf) // Space has refilled the buffer if it could
+}
+
+// Begin reads the opening bracket of an object or array, and returns the closing one; 0 if there is none.
+func (s *Scanner) Begin() (end byte) {
+	end = closing(s.peek())
+	if end != 0 {
+		s.at++
+	}
+	return end
 }
 
 // closing returns the bracket that closes c, or 0 if c opens nothing.
@@ -114,18 +89,18 @@ func closing(c byte) byte {
 	return 0
 }
 
-// skip reads any value, without recursion.
-func (s *scanner) skip() bool {
-	var ends []byte // the closing bracket of each open object or array, the innermost last
-	for len(ends) <= maxDepth {
-		if len(ends) > 0 && ends[len(ends)-1] == '}' && !s.name() {
+// Skip reads any value, without recursion.
+func (s *Scanner) Skip() bool {
+	ends := make([]byte, 0, 32) // the closing bracket of each open object or array, the innermost last
+	for s.stream == nil || len(ends) <= maxDepth {
+		inObject := len(ends) > 0 && ends[len(ends)-1] == '}'
+		if inObject && !s.name() {
 			return false
 		}
 
-		s.space()
-		if end := closing(s.peek()); end != 0 {
-			s.at++
-			if !s.token(end) {
+		s.Space()
+		if end := s.Begin(); end != 0 {
+			if !s.Token(end) {
 				ends = append(ends, end)
 				continue
 			}
@@ -133,29 +108,30 @@ func (s *scanner) skip() bool {
 			return false
 		}
 
-		for len(ends) > 0 && s.token(ends[len(ends)-1]) {
+		// After a complete value, brackets close until a comma announces the next item.
+		for len(ends) > 0 && !s.Token(',') {
+			if !s.char(ends[len(ends)-1]) {
+				return false
+			}
 			ends = ends[:len(ends)-1]
 		}
 		if len(ends) == 0 {
 			return true
-		}
-		if !s.token(',') {
-			return false
 		}
 	}
 	return false
 }
 
 // name reads the name of a member, and its colon.
-func (s *scanner) name() bool {
-	s.space()
-	return s.text() && s.token(':')
+func (s *Scanner) name() bool {
+	s.Space()
+	return s.Text() && s.Token(':')
 }
 
-func (s *scanner) scalar() bool {
+func (s *Scanner) scalar() bool {
 	switch s.peek() {
 	case '"':
-		return s.text()
+		return s.Text()
 	case 't':
 		return s.word("true")
 	case 'f':
@@ -166,52 +142,71 @@ func (s *scanner) scalar() bool {
 	return s.number()
 }
 
-func (s *scanner) word(word string) bool {
+func (s *Scanner) word(word string) bool {
 	for i := range len(word) {
-		if !s.oneOf(word[i : i+1]) {
-			return false
+		if s.char(word[i]) {
+			continue
 		}
+		if s.stream == nil {
+			s.at -= i // Offset points at the beginning of a wrong word
+		}
+		return false
 	}
 	return true
 }
 
-func (s *scanner) number() bool {
-	const digits = "0123456789"
-	s.oneOf("-")
-	if !s.oneOf("0") && !s.several(digits) {
+func (s *Scanner) number() bool {
+	s.char('-')
+	hasInteger := s.char('0') || s.digits()
+	if !hasInteger {
 		return false
 	}
-	if s.oneOf(".") && !s.several(digits) {
+	if s.char('.') && !s.digits() {
 		return false
 	}
-	if !s.oneOf("eE") {
-		return true
+	if s.char('e') || s.char('E') {
+		s.oneOf("+-")
+		return s.digits()
 	}
-	s.oneOf("+-")
-	return s.several(digits)
+	return true
 }
 
-// text reads a string.
-func (s *scanner) text() bool {
-	if !s.oneOf(`"`) {
+func (s *Scanner) digits() (found bool) {
+	for s.peek()-'0' <= 9 {
+		s.at++
+		found = true
+	}
+	return found
+}
+
+// Text reads a string.
+func (s *Scanner) Text() bool {
+	if !s.char('"') {
 		return false
 	}
-	for s.more() {
-		c := s.buf[s.at]
-		s.at++
-		switch {
+	for {
+		buf, i := s.buf, s.at
+		for i < len(buf) && buf[i] >= ' ' && buf[i] != '"' && buf[i] != '\\' {
+			i++
+		}
+		s.at = i
+
+		switch c := s.peek(); { // any other character is the first of a refilled buffer
 		case c == '"':
+			s.at++
 			return true
-		case c < ' ', c == '\\' && !s.escape():
+		case c < ' ':
+			return false
+		case c == '\\' && !s.escape():
 			return false
 		}
 	}
-	return false
 }
 
-// escape reads what follows a backslash.
-func (s *scanner) escape() bool {
-	if !s.oneOf("u") {
+// escape reads a backslash, and what belongs to it.
+func (s *Scanner) escape() bool {
+	s.at++
+	if !s.char('u') {
 		return s.oneOf(`"\/bfnrt`)
 	}
 	for range 4 {
