@@ -125,11 +125,6 @@ func (w *writer) line(line []float64, stride int, how style) {
 
 	w.buf = append(w.buf, '[')
 	for ; i >= 0 && i < len(line) && !w.full(); i += step {
-		if stride == 2 && !how.unrounded {
-			if w.buf, i = appendUsual(w.buf, line, i, step); i < 0 || i >= len(line) {
-				break
-			}
-		}
 		write(line[i : i+stride])
 		w.buf = append(w.buf, ',')
 	}

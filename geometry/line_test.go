@@ -59,14 +59,6 @@ func TestLinesAreWrittenAsStrconvWritesTheirNumbers(t *testing.T) {
 	}
 }
 
-func TestNumbersThatAreHugeOrNotFiniteAreUnusual(t *testing.T) {
-	for _, v := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.MaxFloat64} {
-		if written, next := appendUsual(make([]byte, 0, 100), []float64{13.405, v}, 0, 2); len(written) > 0 || next != 0 {
-			t.Errorf("%v is written as %s", v, written)
-		}
-	}
-}
-
 func TestGeoJSONIsTheSameInABufferOfAnySize(t *testing.T) {
 	ewkb := marshal(t, circle(20), binary.LittleEndian)
 	var want Feature
