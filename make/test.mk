@@ -40,12 +40,15 @@ test-all: programs $(PROMTOOL) ## run the short tests of all packages, some with
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
 
+# These equal testkit.LinkFlags. The variable makes a program overwrite the buffers that it returns for reuse.
+LINK_FLAGS := -ldflags='-s -X github.com/tidegate-cdc/tidegate/internal/process/buffers.underTest=1'
+
 # Without these, each package's tests would link their own.
 programs: servers
-	go build -ldflags=-s -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd ./internal/testkit/gotest
+	go build $(LINK_FLAGS) -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd ./internal/testkit/gotest
 
 test-nocgo: programs ## build the program without cgo, and test it from end to end, and the package bridge in another module
-	CGO_ENABLED=0 go build -ldflags=-s -o bin/nocgo/ ./cmd/tidegate
+	CGO_ENABLED=0 go build $(LINK_FLAGS) -o bin/nocgo/ ./cmd/tidegate
 	ln -sf ../test/natsd bin/nocgo/
 	$(subst =$(CURDIR)/bin/test,=$(CURDIR)/bin/nocgo,$(GOTEST)) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance
 	$(subst =$(CURDIR)/bin/test,=$(CURDIR)/bin/nocgo,$(GOTEST)) -tags nocgo $(FLAGS) ./test/nocgo

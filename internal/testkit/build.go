@@ -100,8 +100,12 @@ func buildKept(name, pkg string) (string, error) {
 	return compile(path, pkg)
 }
 
+// LinkFlags is the argument of `go build` for a program that tests run. Without debug information it links faster. The variable makes
+// it overwrite the buffers that it returns for reuse. make/test.mk has the same flags.
+const LinkFlags = "-ldflags=-s -X " + module + "/internal/process/buffers.underTest=1"
+
 func compile(path, pkg string, flags ...string) (string, error) {
-	args := append([]string{"build", "-ldflags=-s", "-o", path}, flags...) // without debug information it links faster
+	args := append([]string{"build", LinkFlags, "-o", path}, flags...)
 	if out, err := exec.Command("go", append(args, module+pkg)...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w: %s", filepath.Base(path), err, strings.TrimSpace(string(out)))
 	}

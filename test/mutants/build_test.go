@@ -54,7 +54,7 @@ func newBuild(t *testing.T) *build {
 	overlay, err := json.Marshal(map[string]any{"Replace": copies})
 	must(t, err)
 	must(t, os.WriteFile(b.pathOf("overlay.json"), overlay, 0o600))
-	b.goCommand(t, "build", "-ldflags=-s", "-o", b.dir+"/", "./cmd/tidegate", "./internal/testkit/natsd")
+	b.goCommand(t, "build", testkit.LinkFlags, "-o", b.dir+"/", "./cmd/tidegate", "./internal/testkit/natsd")
 	return b
 }
 

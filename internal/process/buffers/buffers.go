@@ -6,6 +6,8 @@ package buffers
 
 import (
 	"math/bits"
+	"os"
+	"strings"
 	"sync"
 	"unsafe"
 )
@@ -15,6 +17,13 @@ const smallest, largest = 6, 20
 
 // free holds a pool for each capacity. It has the address of each buffer, because a slice in a pool takes an allocation.
 var free [4*(largest-smallest) + 1]sync.Pool
+
+// underTest is set by the linker in the programs that tests build.
+var underTest string
+
+// overwrites makes Put fill each buffer with zeros, in those programs and in test binaries. Code that uses a buffer after Put then
+// publishes wrong bytes every time, and not only when another row happens to take the buffer.
+var overwrites = underTest != "" || len(os.Args) > 0 && strings.HasSuffix(os.Args[0], ".test")
 
 // Get returns an empty buffer with room for size bytes. Its capacity is at most a quarter larger, or 64 bytes.
 func Get(size int) []byte {
@@ -31,6 +40,9 @@ func Get(size int) []byte {
 // Put takes a buffer back, which may be nil. Nobody may use its memory afterwards. A buffer with a capacity that Get does not
 // reuse is left to the garbage collector.
 func Put(b []byte) {
+	if overwrites {
+		clear(b[:cap(b)])
+	}
 	if cap(b) > 1<<largest {
 		return
 	}

@@ -1,6 +1,7 @@
 package buffers
 
 import (
+	"bytes"
 	"sync"
 	"testing"
 )
@@ -26,6 +27,16 @@ func TestBuffersOfOtherCapacitiesAreNotReused(t *testing.T) {
 		Put(other)
 		if b := Get(size); len(b) != 0 || cap(b) < size || &b[:1][0] == &other[0] {
 			t.Errorf("%d bytes: length %d, capacity %d, reused %t", size, len(b), cap(b), &b[:1][0] == &other[0])
+		}
+	}
+}
+
+func TestAReturnedBufferIsOverwrittenInTests(t *testing.T) {
+	for _, size := range []int{1, 1000, 1<<largest + 1} {
+		b := append(Get(size), bytes.Repeat([]byte{'x'}, size)...)
+		Put(b[:0])
+		if bytes.Contains(b, []byte{'x'}) {
+			t.Errorf("a buffer of %d bytes keeps its content", size)
 		}
 	}
 }
