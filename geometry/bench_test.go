@@ -3,6 +3,8 @@ package geometry
 import (
 	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"testing"
 
 	"github.com/twpayne/go-geom"
@@ -52,4 +54,25 @@ func BenchmarkWriteGeoJSON(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkAppendNumber writes longitudes. Its rival, strconv, rounds alike, and does not even remove trailing zeros.
+func BenchmarkAppendNumber(b *testing.B) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var numbers [4096]float64
+	for i := range numbers {
+		numbers[i] = 360*random.Float64() - 180
+	}
+	buf := make([]byte, 0, 32)
+
+	b.Run("words", func(b *testing.B) {
+		for i := 0; b.Loop(); i++ {
+			AppendNumber(buf, numbers[i%len(numbers)])
+		}
+	})
+	b.Run("strconv", func(b *testing.B) {
+		for i := 0; b.Loop(); i++ {
+			strconv.AppendFloat(buf, numbers[i%len(numbers)], 'f', Decimals, 64)
+		}
+	})
 }
