@@ -1510,11 +1510,17 @@ func (p *orderedPublisher) Again(r *orderedRow, now time.Time) {
 // event. Rename returns false, and sends nothing, if the row has no position or was renamed before. Such a row has to
 // wait until the id has left the stream's duplicate window.
 func (p *orderedPublisher) Rename(r *orderedRow, now time.Time) bool {
+	return !r.Position.IsZero() && p.RenameAt(r, r.Position, now)
+}
+
+// RenameAt is Rename for a row without a position. The new id contains at, which may be zero. It must be the same whenever
+// the row is sent, or the stream could store the row twice.
+func (p *orderedPublisher) RenameAt(r *orderedRow, at event.Position, now time.Time) bool {
 	own := event.OwnMsgID(r.Msg.ID)
-	if r.Position.IsZero() || own != r.Msg.ID {
+	if own != r.Msg.ID {
 		return false
 	}
-	r.Msg.SetID(event.MsgIDAt(own, r.Position))
+	r.Msg.SetID(event.MsgIDAt(own, at))
 	if r.First != nil {
 		r.First.SetID(r.Msg.ID + event.LeftMark)
 	}

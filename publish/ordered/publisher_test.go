@@ -810,3 +810,23 @@ func TestAReusedRowKeepsNothingOfItsLastMessage(t *testing.T) {
 		t.Errorf("the row is %s", got)
 	}
 }
+
+func TestBothMessagesOfARowWithoutAPositionAreRenamedOnce(t *testing.T) {
+	for _, at := range []event.Position{{}, {Commit: 7}} {
+		s := &recorder{}
+		pub := New(s, "in", Options{})
+		r := movedRow("a", 1)
+		r.Position, r.Begun = event.Position{}, true
+		pub.Add(r, start)
+
+		for _, want := range []bool{true, false} {
+			if _, err := pub.Ack(answer(s.takeSent()[0], `{"stream":"S","seq":9,"duplicate":true}`), start); err == nil {
+				t.Fatal("the row is done")
+			}
+			renamed := pub.RenameAt(r, at, start)
+			if id := "src/t/1;at=" + at.String(); renamed != want || r.Msg.ID != id || r.First.ID != id+event.LeftMark {
+				t.Fatalf("renamed: %t, to %s and %s; want %t, to %s", renamed, r.First.ID, r.Msg.ID, want, id)
+			}
+		}
+	}
+}

@@ -36,20 +36,6 @@ func TestAnotherMappingExplainsNoOtherIdentity(t *testing.T) {
 	}
 }
 
-func TestBothMessagesOfARowAreRenamedOnce(t *testing.T) {
-	for _, requested := range []bool{false, true} {
-		in := new(inflight.Pool).Get()
-		in.Owner = &row{Row: in, rowIdentity: 7, requested: requested}
-		in.Pub.Msg = event.Message{ID: "app/t/1", Headers: []event.Header{{Name: event.HeaderMsgID}}}
-		in.Pub.First = &event.Message{ID: "app/t/1" + event.LeftMark, Headers: []event.Header{{Name: event.HeaderMsgID}}}
-
-		first, second := rename(&in.Pub), rename(&in.Pub)
-		if first == requested || second || in.Pub.First.ID != in.Pub.Msg.ID+event.LeftMark {
-			t.Errorf("requested: %t; renamed: %t, and again: %t, to %s and %s", requested, first, second, in.Pub.First.ID, in.Pub.Msg.ID)
-		}
-	}
-}
-
 func TestEachRecordOfADepartureKeepsItFromBeingRepeated(t *testing.T) {
 	for name, r := range map[string]*row{
 		"this batch":           {begun: true},

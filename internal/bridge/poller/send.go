@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
@@ -239,6 +241,9 @@ func (w *worker) showsLatency(r *inflight.Row) bool {
 func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
 	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
 	now := time.Now()
+	// A polled row has no WAL position, so a new id contains its row identity, which is the same for every instance.
+	owner, ok := inflight.Of(d.Row).Owner.(*row)
+	inBatch := ok && !owner.requested
 	switch {
 	case err != nil && !errors.Is(err, publish.ErrForgotten):
 		return errorpolicy.FromNATS(err)
@@ -246,9 +251,8 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 		if w.publisher.Confirm(d.Row, d.Seq, now) {
 			w.stored(d.Row, now)
 		}
-	case err == nil && rename(d.Row):
+	case err == nil && inBatch && w.publisher.RenameAt(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
 		w.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
-		w.publisher.Again(d.Row, now)
 	default:
 		// A command shows this wait as its progress, and not once for each row.
 		w.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
