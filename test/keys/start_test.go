@@ -41,6 +41,13 @@ func (s *scene) start(text string) *inprocess.Bridge {
 	return inprocess.Start(s.T, s.config(text, nil))
 }
 
+func (s *scene) records(text string) records.Store {
+	s.Helper()
+	src, err := source.New(s.config(text, nil), slog.New(slog.DiscardHandler))
+	s.must(err)
+	return records.Of(src, s.connect())
+}
+
 // plan returns the plan of tidegate recover. The caller closes it.
 func (s *scene) plan(text string) *recovery.Recovery {
 	s.Helper()
@@ -131,6 +138,20 @@ func TestRecoverLeavesOutTheRowsThatSnapshotSkipHasLeftOut(t *testing.T) {
 	s.wantSubjects("EVENTS", "event.new event.missed")
 }
 
+// The default interval is longer than the timeout.
+func TestTheBridgeVerifiesAtTheConfiguredInterval(t *testing.T) {
+	t.Parallel()
+	const verifies = "slot: {name: {{.Slot}}, verify_interval: 1s}" + events + outbox
+	s := plainScene(t, "")
+	bridge, recorded := s.stream(s.config(verifies, nil)), s.records(verifies)
+	s.exec("INSERT INTO outbox (id, aggregate_id) VALUES (77, 'new')")
+	bridge.Eventually(t, timeout, func() bool {
+		verified, err := recorded.ReadVerified(t.Context(), "public.outbox")
+		return err == nil && verified.After == "77"
+	}, "the row is verified")
+	s.stop(bridge)
+}
+
 // limitWAL sets max_slot_wal_keep_size.
 func (s *scene) limitWAL(size string) {
 	s.Helper()
@@ -157,9 +178,7 @@ func TestALostSlotIsReplayedIfThatIsConfigured(t *testing.T) {
 
 	bridge = s.start(replays)
 	s.await(bridge, "EVENTS", "Tidegate-Late: replay")
-	src, err := source.New(s.config(replays, nil), slog.New(slog.DiscardHandler))
-	s.must(err)
-	recorded := records.Of(src, s.connect())
+	recorded := s.records(replays)
 	bridge.Eventually(t, timeout, func() bool {
 		gap, err := recorded.ReadGap(t.Context())
 		return err == nil && gap == nil
