@@ -5,8 +5,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// answers holds what one call of CheckIDs has learned about other sources. Each outbox is compared with every name in its stream, so without
-// it, the requests would grow with the square of the outboxes.
+// answers caches what one call of CheckIDs has read about other sources. Each outbox is compared with every name in its stream. Without the
+// cache, the number of requests would grow with the square of the number of outboxes.
 type answers struct {
 	here memo[struct{}, owner.Server]
 	// entries is keyed by a pattern of keys.

@@ -9,13 +9,14 @@ type Traces struct {
 	Progress bool
 	// OtherName means that its rows were published under the name of another source or table.
 	OtherName bool
-	// Released means that an operator has given up that other name.
+	// Released means that an operator has removed the source or the record with that other name, and so allows new message ids.
 	Released bool
 	// Events means that the stream holds an event of it.
 	Events bool
-	// BucketKept means that the bucket of its records is older than its last event, so NATS has not lost it since.
+	// BucketKept means that the bucket with its records was created before its last event was stored. So if its progress is gone, NATS has not
+	// lost the bucket: someone has deleted the record.
 	BucketKept bool
-	// Records means that a slot or a lesser record of it is left, such as a boundary, or an id record that names the stream.
+	// Records means that something other than its progress is left: a slot, a boundary, or an id record that names the stream.
 	Records bool
 	// OwnMarks means that rows have a mark that only tidegate sets.
 	OwnMarks bool

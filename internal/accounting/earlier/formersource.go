@@ -64,8 +64,13 @@ func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) 
 	return cp != nil && !history.IsIntention(cp), errorpolicy.FromNATS(err)
 }
 
-// checkFormerSource refuses the first start of a source if another one has published the rows of the outbox.
-// Another source does not count if an operator has released it, or if this one has stored an event after its last.
+// checkFormerSource refuses the first start of a source if its outbox was already published under another source name. That name is part of
+// every message id, so JetStream would not recognize the duplicates.
+//
+// For example, the database shop is renamed to store, and source.name follows it by default. Row 1 has the message shop/public.outbox/1,
+// and would get a second one, store/public.outbox/1.
+//
+// The other source does not count if an operator has released it, or if this source has stored a newer event than the other's last.
 func (c nameCheck) checkFormerSource(ctx context.Context) error {
 	own := c.search.nameOf(c.outbox)
 	candidates, err := c.candidates(ctx)
@@ -103,7 +108,8 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 	return nil
 }
 
-// candidates returns the names in the stream with their events, and the names that the table would have in each recorded source.
+// candidates returns the names under which the table may have been published. These are all names in the stream's message ids, with their
+// events. It adds the table's name under each source that is recorded as polled, or has an id record for it.
 func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, error) {
 	names := map[publishedName][]trace{}
 	for _, pattern := range []string{parking.PolledKey("*"), parking.IDsKey("*", c.table.Name)} {
@@ -120,9 +126,10 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 	return names, err
 }
 
-// readOther adds the records of another source. They also name its last event, which the stream may have removed.
-// It fills all of other but the name. If the stream has shown no event, that last one becomes other.events. A source that still has its record of
-// polling is never released.
+// readOther completes other from the records of that source: whether it polls, its checkpoint, and whether an operator has released it. A
+// source that still has its record of polling is never released.
+//
+// The records also name the source's last event. If the stream has none of its events any more, that one is put into other.events.
 func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	s := c.search
 	name := other.name.source
@@ -168,9 +175,11 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 	return err
 }
 
-// wasPublishedBy reports whether this source would succeed another one, and not work beside it.
-// True refuses the start, unless the other source is released. For one with a slot, its events must be of this table's rows, its slot must be
-// gone from this database, and it must not be running on another server. The last check may wait some seconds.
+// wasPublishedBy reports whether the other source is this one under a former name, and not a neighbour that shares the stream. A wrong true
+// refuses a rightful start. A wrong false stores the rows twice.
+//
+// For another source with a slot, three things must hold. Its events were made from rows of this table. Its slot is gone from this
+// database. It is not running on another server, which can take some seconds to find out. Without a checkpoint, the first alone decides.
 func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool, error) {
 	here, err := c.others.here.ask(struct{}{}, func() (owner.Server, error) { return owner.Read(ctx, c.sql) })
 	if err != nil {
@@ -191,7 +200,9 @@ func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool
 	return runsElsewhere == nil, errorpolicy.FromNATS(err)
 }
 
-// hasSlotHere reports whether the slot of a checkpoint exists in this database. If it is this source's slot too, CheckName refuses.
+// hasSlotHere reports whether the slot of another source's checkpoint exists in this database, so that the source can still work beside
+// this one. A slot with our own slot's name does not count if the checkpoint is from another server: it only has the same name. If both
+// sources really use one slot, CheckName refuses the start.
 func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here *owner.Server) (exists bool, err error) {
 	src := c.search.source
 	mayBeNamesake := !src.Polls() && cp.Identity.Slot == src.Slot.Slot && here.Differs(cp)
@@ -203,8 +214,8 @@ func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here
 	return exists, err
 }
 
-// wasPolledBy reports whether this source would succeed another one that polls. If that has read this very table in the same way, no
-// event is needed as proof.
+// wasPolledBy is wasPublishedBy for another source that polls. Usually one of its events must match a row of this table. No event is needed
+// if its records show that it has polled this table, on this server, with the same settings.
 func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *owner.Server) (bool, error) {
 	s := c.search
 	name := other.name.source
@@ -233,7 +244,8 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 	return c.hasRowOf(ctx, other.events)
 }
 
-// isUsed reports whether the stream has had a message, or a row is marked. Neither is so after a developer's reset.
+// isUsed reports whether the stream has ever had a message, or a row is marked as published. If neither is so, as after a developer has
+// reset both, nothing can be stored twice.
 func (c nameCheck) isUsed(ctx context.Context) (bool, error) {
 	info, err := c.search.streamInfo(ctx, c.outbox.StreamName)
 	if err != nil {

@@ -16,7 +16,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// checkFormerTable refuses an outbox that this source has published under another name, or with another id.
+// checkFormerTable refuses an outbox whose table was renamed, or whose id was replaced, since this source published it. The table's name
+// and the id are part of every message id. With other ids, tidegate would not find the messages of published rows, and would store them
+// again.
 func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	name := c.table.Name
 	if _, err := c.ids.Of(name); err != nil {
@@ -53,8 +55,8 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	return nil
 }
 
-// formerTables returns the other tables that the source has published, and that no operator has released. If the bucket is lost, only
-// the stream names them.
+// formerTables returns the names that the outbox may have had: the other tables for which this source has an id record. If NATS has lost
+// the bucket of these records, it takes the names from the message ids in the stream.
 func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 	own := c.search.nameOf(c.outbox)
 	tables := slices.Collect(maps.Keys(c.ids.ByTable))
@@ -72,8 +74,12 @@ func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 	return slices.DeleteFunc(tables, func(table string) bool { return table == own.table }), err
 }
 
-// wasTable reports whether the outbox had a former name. A restore from a dump gives it another OID, which may be the former one of
-// another outbox, so the events count too. True refuses the start. now is the outbox's present key form, which has the OID of its table.
+// wasTable reports whether the outbox is the table that was published under the name former. True refuses the start. now holds the table's
+// present OID.
+//
+// A rename keeps the OID, so the OID in the former name's id record usually decides. But a restore from a dump gives every table a new OID,
+// which may be the one that another outbox had. In such unclear cases, wasTable checks under which name the stream has events of this
+// table's rows.
 func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.KeyForm) (bool, error) {
 	own := c.search.nameOf(c.outbox)
 	_, hasIDRecord := c.ids.ByTable[own.table]
@@ -105,7 +111,8 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	return c.hasRowOf(ctx, formerEvents)
 }
 
-// refuse returns the error for other message ids. Deleting the id records of some tables allows them.
+// refuse returns the error for an outbox whose rows would get other message ids. Its hint is fix, followed by the commands that delete the
+// id records of tables. An operator runs these to accept the new ids.
 func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	joint := ". To go on with other ids, follow " + idsPage + ", with: "
 	for _, table := range tables {

@@ -17,7 +17,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// checkPolledMark refuses a configuration under which rows are pending that were done when the table was last polled.
+// checkPolledMark refuses a change of outboxes[].published that would make published rows pending again. For example, polling has marked
+// rows in sent_at, and the configuration now names a new column done_at. That is NULL in every row, so all of them would be published
+// again.
 func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) error {
 	was, err := s.records.PolledWith(ctx, t.Name)
 	if err != nil {
@@ -42,8 +44,9 @@ func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql
 	}
 }
 
-// wouldRepublish reports whether a row that is pending in t is done by mark, the former setting. True refuses the start. It returns false and no
-// error if either mark does not fit the table, if the role may not read it, or after a timeout.
+// wouldRepublish reports whether a row is pending under the present settings, but done under mark, the former outboxes[].published. True
+// refuses the start. If it cannot tell, it returns false and no error: when either setting does not fit the table, when the role may not
+// read the table, or after a timeout.
 func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark outboxsql.PublishedColumn) (republishes bool, err error) {
 	if t.MarkColumn() != "" && !t.Has(t.MarkColumn()) { // the poller reports that
 		return false, nil

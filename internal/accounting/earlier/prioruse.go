@@ -15,8 +15,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// GapOfEarlierSlot is for a source that has neither a slot nor a checkpoint. It returns the rows that an earlier slot may have left
-// unpublished, or nil if there is no trace of one.
+// GapOfEarlierSlot is for a source that has neither a slot nor a checkpoint. That looks like a first start, but both may have been lost. If
+// a stream has an event of the source, the gap covers the rows since the newest one. If only boundaries are left, it covers all rows of
+// their streams. Without either trace, the result is nil.
 func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 	since, err := s.LastPublished(ctx)
 	if err != nil {
@@ -71,7 +72,8 @@ func (s Search) PriorUseInNATS(ctx context.Context) (PriorUse, error) {
 // PolledUse says whether an outbox was published before, and who has marked its rows. It is for a polling source without a record in NATS.
 type PolledUse struct {
 	PriorUse PriorUse
-	// TakesOver is set if another relay may have marked rows. Began then says where the source's own marks begin, if it has any.
+	// TakesOver is set if some marks in the table may be another relay's. If the stream also has events of this source, Began describes the
+	// oldest of them. Rows that were marked from there on are this source's.
 	TakesOver bool
 	Began     outboxsql.Beginning
 
@@ -79,9 +81,11 @@ type PolledUse struct {
 	loss missing.Loss
 }
 
-// PolledUses is for a polling source that NATS has no record of. It returns the PolledUse of each outbox that keeps its rows.
-// gap covers the streams that may lack marked rows, and is nil if there are none. Both are nil if an instance has begun to poll
-// meanwhile: the traces may then be its own, and it has recorded what it found before.
+// PolledUses is for a polling source that NATS has no record of: it is new, or NATS has lost its data. It returns the PolledUse of each
+// outbox that keeps its rows. gap covers the streams that may lack messages of marked rows, and is nil if there are none.
+//
+// Both results are nil if another instance has begun to poll meanwhile. Its fresh events and marks would look like the remains of a loss,
+// and it has already recorded what it found.
 func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledUse, gap *missing.Gap, err error) {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
@@ -111,8 +115,8 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 	return uses, gap, nil
 }
 
-// mostFirstIDs is how many of an outbox's oldest events show where its own marks begin. One is not enough: only the events of one aggregate
-// are in order, so the first event need not be that of the first row.
+// mostFirstIDs is how many of an outbox's oldest events are used to find the first row that this source has published. One is not enough:
+// events of different aggregates can overtake each other, so the first event need not be that of the first row.
 const mostFirstIDs = 1000
 
 // readPolledUse compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.

@@ -29,8 +29,11 @@ func (c nameCheck) hasRowOf(ctx context.Context, events []trace) (bool, error) {
 	return false, nil
 }
 
-// samples returns the events whose rows are looked for in a table. These are a few, because a backup lacks the newest rows. It leaves out
-// the oldest, which tenants may have from a common template.
+// samples picks up to four events whose rows are looked for in the table: the newest, and those at three quarters, a half and a quarter of
+// the list. The newest alone would not do, because a restored backup lacks its row. The oldest events are avoided, because the databases of
+// different tenants may have got the same first rows from a template.
+//
+// An event is of use only if its key has a uuid or a time. A plain number, such as 17, is the id of a row in every tenant's table.
 func samples(t *outboxsql.Table, events []trace) (some []trace) {
 	n := len(events)
 	if n == 0 {
@@ -44,8 +47,9 @@ func samples(t *outboxsql.Table, events []trace) (some []trace) {
 	return some
 }
 
-// absentKeys looks for the samples of many names in one statement, and returns the keys that hasRow need not try. A key that is wrongly
-// absent would let a renamed source store its events again, so a key is left out in any doubt.
+// absentKeys returns the keys of sampled events for which the table certainly has no row. It asks for all names in one statement, which
+// saves hasRowOf one statement for each key. A key that is wrongly called absent would let a renamed source store its events again. So in
+// any doubt, a key is not in the result.
 func absentKeys(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, byName map[publishedName][]trace) (map[string]bool, error) {
 	absent := map[string]bool{}
 	var ids []string
@@ -74,8 +78,9 @@ func absentKeys(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, byName m
 	return absent, err
 }
 
-// hasRow reports whether the table has a row within outboxes[].only with the key of an event, and with its aggregate if that is known. An id that
-// does not fit the column's type is of another table, and no error.
+// hasRow reports whether the table has the row from which an event was made. The row must have the event's key, must be selected by
+// outboxes[].only, and must have the event's aggregate id if that is known. An id that does not fit the column's type is from another
+// table, and is no error.
 func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, of trace) (bool, error) {
 	row, err := outboxsql.One(ctx, sql, t.Spec, []byte(event.KeyID(of.key)), of.key)
 	if outboxsql.NotOfType(err) {

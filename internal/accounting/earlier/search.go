@@ -26,10 +26,13 @@ func In(src *source.Source, conn *publish.Conn) Search {
 
 func (s Search) sourceName() string { return s.source.Config.Source.Name }
 
-// CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
-// renamed, its id was replaced, or the source has another name. So it does if polling would take marked rows for pending ones, or
-// read a row under two names. It changes nothing. If a record is damaged that only one outbox depends on, the others are checked before
-// that error is returned.
+// CheckIDs returns an *exitcode.Error if a start could store published rows a second time. It changes nothing. It refuses when:
+//
+//   - a table or the source was renamed, or the id was replaced, so that rows would get other message ids;
+//   - polling would take rows that it has marked for pending ones;
+//   - polling would read one row through two outboxes.
+//
+// A damaged record that concerns only one outbox does not end the check. Its error is returned last, if no other outbox is refused.
 func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	described, err := s.source.Describe(ctx, sql)
 	if err != nil {

@@ -56,9 +56,8 @@ func (t tracer) info(ctx context.Context, stream string) (*jetstream.StreamInfo,
 	return t.infos.ask(stream, func() (*jetstream.StreamInfo, error) { return t.search.streamInfo(ctx, stream) })
 }
 
-// read returns the traces in a stream, which need not exist.
-// It reads the last tracedMessages sequences, of all sources, without deliberate redeliveries. Later calls share the result, so it must not be
-// changed.
+// read returns the events among the last tracedMessages sequences of a stream, from all sources. It leaves out deliberate redeliveries. A
+// stream that does not exist has no events. The result is cached, so callers must not change it.
 func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	if found, ok := t.streams[stream]; ok {
 		return found, nil
@@ -135,8 +134,8 @@ func (s Search) LastSent(ctx context.Context, o *source.Outbox) (time.Time, erro
 	return newest(found.byName[s.nameOf(o)]).committed, err
 }
 
-// HasEvents reports whether a start would find an event of the source in a stream.
-// So it searches as the start does: like LastPublished with a slot, and like readPolledUse with polling.
+// HasEvents reports whether a start would find an event of the source in a stream. To predict that, it searches as the start does: by the
+// source's subjects with a slot, and among the last tracedMessages sequences with polling.
 func (s Search) HasEvents(ctx context.Context, stream string) (bool, error) {
 	name := s.sourceName()
 	if !s.source.Polls() {

@@ -11,8 +11,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// unknownBoundary applies to no table, so every pending row is unproven until it is found in the stream. A missing boundary would not do:
-// it is derived as for a release that stored none, and may then vouch for rows that were never sent.
+// unknownBoundary is the value with which an operator replaces a damaged boundary. It matches no table, so every pending row is unproven:
+// it is kept until its message is found in the stream.
+//
+// Deleting the key would be unsafe. A start would take that for an upgrade from a release without boundaries, and could conclude that the
+// slot has sent rows which it never sent.
 const unknownBoundary = `{"of":{"id":"unknown"}}`
 
 func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
@@ -25,13 +28,15 @@ func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 	}
 }
 
-// ReadBoundary returns the stored boundary of an outbox, with the rows that verification has found missing. It is zero if there is none, as
-// with polling. Without a boundary, nothing counts as proven.
+// ReadBoundary returns the stored boundary of an outbox, and adds the rows that verification has found missing. The result is zero if none
+// is stored, and always with polling. A zero boundary matches no table, so it proves of no row that it was sent.
 func (s Store) ReadBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
 	if s.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	verified, err := s.ReadVerified(ctx, o.Table.Name) // first, because RestartVerified changes the boundary before it forgets the missing rows
+	// The order of the two reads matters. RestartVerified first makes all rows unproven in the boundary, and then forgets the missing rows. In
+	// the other order, we could read the old boundary and the emptied list, and a missing row would be in neither.
+	verified, err := s.ReadVerified(ctx, o.Table.Name)
 	if err != nil {
 		return outboxsql.Boundary{}, err
 	}
@@ -50,9 +55,11 @@ func (s Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 	return b, err
 }
 
-// ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
-// boundary in the meantime. change must not modify the maps of its argument. A result with Unproven.All is not stored. A damaged record stays as
-// it is, and its error is returned.
+// ChangeBoundary reads the boundary of an outbox, passes it to change, and stores the result. If another process has written the boundary
+// in the meantime, it calls change again. change must not modify the maps of its argument.
+//
+// A result with Unproven.All ("nothing is known about any row") is not stored. That flag is not part of the JSON, so the stored value would
+// claim that all rows were sent. A damaged record stays as it is, and its error is returned.
 func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
 	err := s.boundary(o.Table.Name).Change(ctx, s.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
@@ -64,7 +71,8 @@ func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func
 	return errorpolicy.FromNATS(err)
 }
 
-// RecordLeft notes in the boundary of a table, if it has one, that the slot no longer publishes it.
+// RecordLeft notes how far the slot had come when a table was taken out of the configuration. If the table is added again, only its rows
+// after that moment count as unsent. A table without a boundary gets none.
 func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
 	err := s.boundary(table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {
@@ -75,8 +83,14 @@ func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 	return errorpolicy.FromNATS(err)
 }
 
-// DropRetiredFields rewrites the boundaries that still have a retired field. A start does that too. A repair calls it before it publishes,
-// because the running bridge may be of a release that believes the field.
+// DropRetiredFields removes the field never_sent_below from the stored boundaries. It writes each boundary back unchanged, which drops the
+// field. A start does that too.
+//
+// Release 0.11.0 takes the field for proof that the rows which the first start skipped have never had a message. A repair makes that false,
+// so it must call DropRetiredFields before it publishes: the running bridge may be of that release.
+//
+// For example, the first start skips row 1, and a repair publishes it later. Then the stream loses the message. With the field still there,
+// a bridge of 0.11.0 would not restore row 1, and its event would stay lost.
 func (s Store) DropRetiredFields(ctx context.Context) error {
 	if s.source.Polls() {
 		return nil
@@ -89,8 +103,8 @@ func (s Store) DropRetiredFields(ctx context.Context) error {
 	return nil
 }
 
-// Settle removes the rows that are accounted for from the records of an outbox.
-// These are up to three writes, which are not atomic.
+// Settle removes rows from the boundary of an outbox and from its lists of watched and missing rows, once they are published or dismissed.
+// tidegate maintain may delete them afterwards. It makes up to three writes, which are not atomic.
 func (s Store) Settle(ctx context.Context, o *source.Outbox, settlement outboxsql.Settlement) error {
 	if err := s.ChangeBoundary(ctx, o, settlement.Apply); err != nil {
 		return err
@@ -103,5 +117,5 @@ func (s Store) Settle(ctx context.Context, o *source.Outbox, settlement outboxsq
 	return s.DropMissing(ctx, o, settlement.NoLongerMissing())
 }
 
-// MostIDs returns how many ids each set of a boundary may list, so that the boundary fits into a message.
+// MostIDs returns how many ids one list in a record may have, so that the record fits into a NATS message.
 func MostIDs(conn *publish.Conn) int { return min(2000, conn.MaxPayload()/512) }

@@ -14,8 +14,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// TablesAndStreams opens the streams of some outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-// failed gets the error of an outbox's stream or records. If it returns nil, that outbox is left out.
+// TablesAndStreams calls TableAndStream for several outboxes, and opens each stream once. cp may be nil. The streams in absent are not
+// opened, and count as empty.
+//
+// If the stream or a record of an outbox cannot be read, failed gets the error. It returns nil to go on without that outbox, or an error to
+// stop.
 func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, cp *publish.Checkpoint, absent []string, failed func(*source.Outbox, error) error) (sides []missing.TableAndStream, _ error) {
 	ids, err := s.ReadIDs(ctx)
 	if err != nil {
@@ -46,7 +49,8 @@ func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, 
 	return sides, nil
 }
 
-// TableAndStream returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
+// TableAndStream collects what package missing needs to compare an outbox with its stream: the table, the stream, and the outbox's records.
+// cp may be nil. st may be nil only if cp is.
 func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
@@ -71,8 +75,12 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 	return side, errorpolicy.FromNATS(err)
 }
 
-// cutOf returns how far verification had come in the history of a checkpoint. It is zero if no record shows that for all rows.
-// A damaged record gives a zero cut too, and no error: without a cut, all rows are compared.
+// cutOf returns the point up to which verification has compared an outbox, so that a comparison can leave out the older rows. A wrong point
+// would hide missing rows. So the result is zero, which means "compare all rows", in these cases:
+//
+//   - The record is about another stream, or from before the last accepted restore or loss.
+//   - Verification cannot run, or reads only the rows of a partial index.
+//   - The record is damaged. That is no error.
 func (s Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoint) (missing.Cut, error) {
 	v, err := s.ReadVerified(ctx, o.Table.Name)
 	sameHistory := v.Scope.Stream == o.StreamName && v.Scope.Accepted == max(0, cp.AcceptedAt.UnixMicro())
@@ -108,8 +116,12 @@ func (s Store) DiscardedRows(ctx context.Context) (func(table, key string) bool,
 	return s.rowsIn(ctx, parking.Discarded)
 }
 
-// rowsIn returns a function that reports whether a row was in one of some states when the bucket was read. It does no I/O itself. A row also
-// matches under a key that it may have had before. If the table's id record is damaged, the id alone decides.
+// rowsIn reads the bucket of parked rows once, and returns a function that reports whether a row was in one of the states. That function
+// does no I/O.
+//
+// A key is a row's id, often followed by @ and its created_at. The time can change, as when its column gets another type. So a row also
+// matches an entry under a key that it may have had before. If the table's id record is damaged, those keys are not known, and the id alone
+// decides.
 func (s Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
 	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	if err != nil {

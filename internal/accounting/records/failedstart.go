@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkNoSlotLeft returns an *exitcode.Error if a failed first start may have created the configured slot, which would retain WAL while
-// the source is polled. Its checkpoint names no slot, so only an operator knows for certain.
+// checkNoSlotLeft keeps a source from polling while a slot of its failed first start may still exist. Nothing would read that slot, so it
+// would retain WAL until the disk is full. The checkpoint of such a start names no slot. So the configured slot counts as this source's
+// unless it is in another database or another source's checkpoint names it. The refusal is an *exitcode.Error.
 func (s Store) checkNoSlotLeft(ctx context.Context) error {
 	sql, err := s.source.ConnectSQL(ctx, "setup")
 	if err != nil {
@@ -40,8 +41,8 @@ func (s Store) checkNoSlotLeft(ctx context.Context) error {
 	}
 }
 
-// hasStoredNothingSince reports whether each outbox has a stream that is older than a time of NATS, and has never had a message. It is false
-// in doubt.
+// hasStoredNothingSince reports whether it is certain that no outbox has stored a message since at, a time by the clock of NATS. Each
+// stream must have existed by then, and must never have had a message. A stream that was created later may have replaced one with messages.
 func (s Store) hasStoredNothingSince(ctx context.Context, at time.Time) bool {
 	for _, o := range s.source.Outboxes {
 		stream, err := s.conn.JetStream().Stream(ctx, o.StreamName)
@@ -55,7 +56,8 @@ func (s Store) hasStoredNothingSince(ctx context.Context, at time.Time) bool {
 	return len(s.source.Outboxes) > 0
 }
 
-// idlePollingError refuses a slot although polling has published nothing. A poller may still be running, so only an operator deletes its record.
+// idlePollingError refuses a start with a slot for a source that is recorded as polled, but has published nothing yet. A poller may still
+// be running, so tidegate does not delete that record itself. The hint tells the operator how to.
 func (s Store) idlePollingError(record *publish.Message) error {
 	return &exitcode.Error{
 		Code: exitcode.Usage,

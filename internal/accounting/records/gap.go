@@ -17,19 +17,25 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// GapHint says how an open gap is closed. A bridge serves it, and the status of another release cuts it off, so it must not be reworded.
+// GapHint tells an operator how to close an open gap. Do not reword it: a bridge serves this text, and tidegate status of another release
+// finds it by its wording in order to remove it.
 const GapHint = incident.Command + " counts them, and with --yes publishes them and closes the gap"
 
-// OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.
+// OpenGap is the stored record of a gap: the rows that an incident may have left without a message. It is in the bucket of parked rows. It
+// is not part of the checkpoint, because an older release would drop the unknown field when it writes the checkpoint.
 type OpenGap struct {
 	missing.Gap
-	// Dismissed is when an operator last left rows out. It stays when the gap is closed.
+	// Dismissed is when an operator last decided not to publish the rows in doubt. It stays when the gap is closed.
 	Dismissed time.Time `json:"dismissed,omitzero"`
 	version   kvrecord.Version
 }
 
-// IsReplayed reports whether a replay has published the gap's rows, so that only the comparison of the older ones is left. The gap must then
-// select no row: if its message had expired since, it would be published again. g and cp may be nil.
+// IsReplayed reports whether the rows of a gap are already published. g and cp may be nil.
+//
+// After a lost slot, a bridge can replay the rows since its checkpoint. It opens a gap with the cause NotCompared, because it has yet to
+// compare the older rows with the stream. Once the replay is complete, only that comparison is left to do.
+//
+// A wrong true would leave rows unpublished. A wrong false would publish a replayed row again if its message has expired since.
 func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
 	switch {
 	case g == nil || g.Why != missing.NotCompared:
@@ -40,21 +46,25 @@ func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
 	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until) // an accept can end the phase of an unfinished replay
 }
 
-// OnlyOwesComparison reports whether NarrowGap has taken the rows out of a gap, which may be nil.
+// OnlyOwesComparison reports whether a gap selects no rows to publish, and stays open only until the older rows are compared with the
+// stream. NarrowGap makes such a gap. g may be nil.
 func (g *OpenGap) OnlyOwesComparison() bool {
 	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
 }
 
-// isNarrowedFrom reports whether g is what NarrowGap has made of an earlier value of the record.
+// isNarrowedFrom reports whether NarrowGap is the only change between an earlier value of the record and g.
 func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
 	wasWide := earlier.Why == missing.NotCompared && !earlier.OnlyOwesComparison()
 	isNarrow := g.OnlyOwesComparison() && g.Until.Equal(earlier.Since)
 	return wasWide && isNarrow && g.Dismissed.Equal(earlier.Dismissed)
 }
 
-// NarrowGap is ReadGap, but first takes the rows out of a gap that IsReplayed, and stores that. Otherwise the next incident would widen that gap
-// to all rows since. In the narrowed gap, Since is zero, and the field Until holds the former Since. If another process has written the record
-// meanwhile, its value is returned.
+// NarrowGap returns the open gap, like ReadGap. If a replay has published the gap's rows (see IsReplayed), it first stores a gap without
+// them. That gap has no Since, and its Until is the former Since. If another process has written the record meanwhile, its value is
+// returned.
+//
+// For example, a gap begins on Monday, and its rows are replayed. On Friday another incident is added to it. Without narrowing, the gap
+// would cover all rows since Monday, and those whose messages have expired would be published twice.
 func (s Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
 	gap, err := s.ReadGap(ctx)
 	if gap == nil || gap.Why != missing.NotCompared || gap.OnlyOwesComparison() {
@@ -107,7 +117,7 @@ func (s Store) readGap(ctx context.Context) (*OpenGap, error) {
 	return &gap, nil
 }
 
-// WithOpenGap returns a gap that also covers the source's open one, and the cause of that, which is "" if there is none.
+// WithOpenGap merges gap with the source's open gap, and stores nothing. open is the cause of the open gap, or "" if there is none.
 func (s Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
 	stored, err := s.ReadGap(ctx)
 	if stored == nil {
@@ -126,7 +136,8 @@ func (s Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	return s.widenGap(ctx, stored, gap)
 }
 
-// widenGap adds a gap to the record as it was read. The error wraps publish.ErrChanged if that was written since.
+// widenGap merges gap into stored, the record that the caller has read, and writes the result. The error wraps publish.ErrChanged if
+// another process has written the record since that read.
 func (s Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
@@ -134,7 +145,8 @@ func (s Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) 
 	return s.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.version})
 }
 
-// putGap replaces the record at its version. That of a closed gap is empty unless rows were dismissed.
+// putGap writes the record, provided that it still has the version at which it was read. A closed gap is stored as an empty value, or with
+// only the time of a dismissal.
 func (s Store) putGap(ctx context.Context, gap *OpenGap) error {
 	if _, err := s.gap().Write(ctx, s.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
@@ -153,8 +165,10 @@ func (s Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 	return err
 }
 
-// closeExamined replaces the gap that was examined with a closed one. A bridge may have narrowed the gap meanwhile. That adds no row, so the
-// narrowed gap is closed too. After any other write, the error wraps publish.ErrChanged.
+// closeExamined closes the gap that the caller has read and dealt with. If the record has changed since, a new incident may have added
+// rows, and closing would forget them. The error then wraps publish.ErrChanged.
+//
+// The exception is a change by NarrowGap. It adds no row, so the narrowed gap is closed too.
 func (s Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
 	err := s.putGap(ctx, &OpenGap{Dismissed: dismissed, version: examined.version})
 	if !errors.Is(err, publish.ErrChanged) {
@@ -168,9 +182,11 @@ func (s Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed t
 	return s.putGap(ctx, &OpenGap{Dismissed: dismissed, version: now.version})
 }
 
-// RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
-// From then on, verify and recover expect no older row before the stream's first message, until a stream loses messages.
-// If examined is nil, a gap that is open by now stays open. The error wraps publish.ErrChanged if the record was written since it was read.
+// RecordDismissal records an operator's decision not to publish the rows in doubt up to the time at. Afterwards, verify and recover do not
+// report such a row if it is older than the stream's first message, unless a stream loses messages again.
+//
+// It also closes examined, the gap that the operator was shown. If examined is nil, it closes nothing: a gap that has opened since stays
+// open. The error wraps publish.ErrChanged if another process has written the record since it was read.
 func (s Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
 		return s.closeExamined(ctx, examined, at)
@@ -197,7 +213,8 @@ func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
 	return GapAfter(cp, h, missing.SlotLost)
 }
 
-// GapAfter returns a gap that begins at a checkpoint. h is its horizon, or the unknown one.
+// GapAfter returns a gap with the rows that were committed after a checkpoint. h is the checkpoint's horizon: every transaction below h.XID
+// was published or parked. If that is 0, the rows are estimated from their time.
 func GapAfter(cp *publish.Checkpoint, h history.Horizon, why missing.Cause) missing.Gap {
 	// A checkpoint that accept has begun anew has no time of a commit until the next row.
 	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}

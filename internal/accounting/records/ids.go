@@ -40,7 +40,7 @@ func IDsRecord(key, table string) kvrecord.Record[missing.PublishedAs] {
 	}
 }
 
-// IDs holds the id records of a source.
+// IDs holds the id records of a source. An id record says from which table and columns the message ids of an outbox are made.
 type IDs struct {
 	// ByTable holds those that can be read.
 	ByTable map[string]missing.PublishedAs
@@ -82,8 +82,10 @@ func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 // Exist reports whether the source has an id record, which may be damaged.
 func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
 
-// Of returns the record of a table, which has no Table if none is stored. The error is that of a damaged record which is the table's own, or
-// may be that of its former name.
+// Of returns the id record of a table. If none is stored, the result has no Table.
+//
+// It returns an error if the table's record is damaged. It also does if the table has no record, and that of a table which is not
+// configured is damaged: this table may be that one under a new name.
 func (all IDs) Of(table string) (missing.PublishedAs, error) {
 	if p, stored := all.ByTable[table]; stored {
 		return p, nil
@@ -113,9 +115,12 @@ func (s Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) 
 	return stored.Next(ctx, sql, t, o.StreamName)
 }
 
-// RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs. all is the result of ReadIDs,
-// which serves for every outbox. t is the outbox's table, or nil if that is missing or does not fit: the record then stays as it is.
-// A nil error does not mean that the record was stored: a write that JetStream refuses, or that another instance has preceded, is no error.
+// RecordIDs brings the id record of an outbox up to date, and returns it. A bridge calls it after CheckIDs, and before it publishes the
+// outbox. all is the result of ReadIDs. t is the outbox's table, or nil if that is missing or does not fit the configuration. The record
+// then stays as it is.
+//
+// A nil error does not prove that the record was stored. It is no error if JetStream refuses the write, or if another instance has written
+// first.
 func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.Outbox, t *outboxsql.Table) (missing.PublishedAs, error) {
 	stored, err := all.Of(o.Table.Name)
 	if err != nil || t == nil {

@@ -18,8 +18,10 @@ import (
 const switchPage = "docs/polling.md#switch"
 
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
-// progress, so rows would be stored twice. A slot leaves a checkpoint in NATS, and polling leaves a record. An operator who switches
-// deletes them. The checkpoint of a first start that has got no slot is no obstacle.
+// progress. For example, a slot marks no rows, so a poller would publish them all again.
+//
+// A slot leaves a checkpoint in NATS, and polling leaves a record. An operator who switches on purpose deletes that. The checkpoint of a
+// first start that failed before it had a slot does not count.
 func (s Store) CheckKind(ctx context.Context) error {
 	name := s.sourceName()
 	refuse := func(was string, at time.Time, former string) error {
@@ -39,8 +41,10 @@ func (s Store) CheckKind(ctx context.Context) error {
 			return s.idlePollingError(record)
 		}
 		return refuse("it is polled since", record.At, "poll")
+	// Either the source has a slot and was never polled, or it polls and has done so before. Its first start has looked for a checkpoint then.
+	// Looking again would delay each start, because a server takes 0.7 s to answer that there is none.
 	case kvrecord.Exists(record) || !s.source.Polls():
-		return nil // the checkpoint was looked for before the record was written. A server takes 0.7 s to answer that there is none.
+		return nil
 	}
 	cp, err := s.conn.ReadCheckpoint(ctx, name)
 	if err != nil || cp == nil {

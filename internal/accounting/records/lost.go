@@ -31,7 +31,8 @@ func (l Lost) With(ids []string, more bool) Lost {
 	return Lost{Rows: l.Rows + len(ids), More: l.More || more, IDs: all[:min(len(all), mostLostIDs)]}
 }
 
-// Watched lists the rows that the bridge has last reported as not published, so that their deletion is noticed.
+// Watched lists the rows that the bridge found unpublished at its last count. The next count checks whether they still exist. Without the
+// list, deleting an unpublished row would simply end the report, and the loss would be silent.
 type Watched struct {
 	IDs []string `json:"ids,omitempty"`
 	// More means that not all of them are listed.
@@ -44,10 +45,11 @@ func (s Store) Watch(ctx context.Context, table string, rows Watched) error {
 		v.Watched = rows
 		return v
 	})
-	return kvrecord.UnlessDamaged(err) // RestartVerified forgets all that it held
+	return kvrecord.UnlessDamaged(err) // a damaged record needs no change: RestartVerified replaces it
 }
 
-// WithDeleted returns v, in which those of some rows are lost that it lists as missing or watched.
+// WithDeleted returns v after the rows with these ids were deleted. Each id that v lists as missing or watched moves to Lost. Other ids are
+// ignored, so a row is not counted twice if two processes notice its deletion.
 func (v Verified) WithDeleted(ids []string) Verified {
 	listed := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
 		return !slices.Contains(v.Missing.IDs, id) && !slices.Contains(v.Watched.IDs, id)
@@ -59,7 +61,8 @@ func (v Verified) WithDeleted(ids []string) Verified {
 	return v
 }
 
-// DismissLost ends the report of so many lost rows of a table. Rows that were lost since they were counted stay.
+// DismissLost subtracts rows, the number that an operator was shown, from the lost rows of a table. If the operator saw 3, and 2 more were
+// lost since, these 2 are still reported.
 func (s Store) DismissLost(ctx context.Context, table string, rows int) error {
 	return s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		if v.Lost.Rows <= rows {
@@ -72,12 +75,14 @@ func (s Store) DismissLost(ctx context.Context, table string, rows int) error {
 	})
 }
 
-// BeginVerifiedAnew lets verification skip the present rows of a table. What it has found stays.
+// BeginVerifiedAnew erases how far verification has come in a table, so that it starts again after the rows that exist by then. Its
+// Findings stay.
 func (s Store) BeginVerifiedAnew(ctx context.Context, table string) error {
 	return kvrecord.UnlessDamaged(s.ChangeVerified(ctx, table, Verified.Findings))
 }
 
-// Findings returns a record with only what outlives a new beginning: the rows that v reports, and the sum of those not compared.
+// Findings returns v without its progress. It keeps the missing, watched and lost rows, and the count of rows that were not compared. These
+// must still be reported when verification starts again.
 func (v Verified) Findings() Verified {
 	return Verified{Missing: v.Missing, Watched: v.Watched, Lost: v.Lost, Uncompared: v.Uncompared}
 }

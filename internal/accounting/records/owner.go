@@ -14,7 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
-// FindRival is Guard.Check, with a line in the log if it has to wait.
+// FindRival returns the rival if a bridge is publishing this source from another PostgreSQL server, such as the original of a copied
+// database. Finding that out can take some seconds, which it logs.
 func (s Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
 	rival, err := g.Check(ctx, s.conn, here, func(former *owner.Server) {
 		s.source.Log.InfoContext(notice.Wait.Mark(ctx),
@@ -36,8 +37,8 @@ func (s Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 	return err
 }
 
-// AsPoller describes a polling source to others that poll its tables.
-// The text of Only is hashed into an advisory lock, so all releases must write it alike.
+// AsPoller returns the name, tables and filters by which other sources that poll the same tables recognize this one. The text of Only is
+// hashed into the key of an advisory lock, so all releases must format it alike.
 func (s Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
 	p := &owner.Poller{Source: s.sourceName()}
 	record, err := s.readPolled(ctx)

@@ -9,14 +9,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// PolledWith returns the mark with which a table was last polled. It has no Column if there was none, or if nothing is recorded.
+// PolledWith returns the setting outboxes[].published with which a table was last polled. Its Column is "" if rows were not marked, or if
+// nothing is recorded.
 func (s Store) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
 	mapping, err := s.MappingOf(ctx, s.sourceName(), table)
 	return outboxsql.MarkOf(mapping), err
 }
 
-// MappingRecord describes the record of the mapping with which a source polls a table. Package poller declares its type.
-// After its step, a change of outboxes[].published at the same time is not noticed.
+// MappingRecord describes the record of the settings with which a source polls a table. Package poller declares its type T. If an operator
+// deletes a damaged record and changes outboxes[].published at the same time, nothing notices that change. The Step warns of that.
 func MappingRecord[T any](name, table string) kvrecord.Record[T] {
 	key := parking.MappingKey(name, table)
 	return kvrecord.Record[T]{
@@ -25,8 +26,9 @@ func MappingRecord[T any](name, table string) kvrecord.Record[T] {
 	}
 }
 
-// StreamRecord describes the record of what a stream has acknowledged to a polling source. Package poller declares its type.
-// After its step, the bridge may not notice an earlier loss in the stream.
+// StreamRecord describes the record of what a stream has acknowledged to a polling source. Package poller declares its type T. Once an
+// operator has deleted a damaged record, the bridge may not notice that the stream lost messages before. So the Step asks for tidegate
+// verify.
 func StreamRecord[T any](name, stream string) kvrecord.Record[T] {
 	key := parking.StreamRecordKey(name, stream)
 	return kvrecord.Record[T]{

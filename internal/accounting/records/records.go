@@ -1,5 +1,13 @@
-// Package records reads and writes what NATS records about a source and its outboxes. Each kind is a kvrecord.Record, whose Step is
-// chosen so that it proves nothing about a row that the damaged value may have covered.
+// Package records reads and writes the records that NATS holds about a source and its outboxes. The main ones are:
+//
+//   - The boundary of an outbox describes the rows that the slot has not sent, or may not have sent. tidegate maintain keeps these rows.
+//   - The takeover of an outbox describes the rows that another relay had finished before tidegate's first start. They need no message.
+//   - The gap describes the rows that an incident, such as a lost slot, may have left without a message. It is open until it is repaired.
+//   - The id record of an outbox says from which table and columns its message ids are made.
+//   - The record of verification says how far package selfcheck has compared an outbox with its stream, and which rows it found missing.
+//
+// Each is a kvrecord.Record. Its Step tells an operator what to do if the stored value is damaged. The damaged value may have listed any
+// row as unsent, so a Step must never make a row count as sent.
 package records
 
 import (

@@ -17,8 +17,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// takeover describes the record of a takeover. If the key is deleted instead, recover does not publish the marked rows from before the
-// stream's first message by itself.
+// takeover describes the record of the rows that another relay had finished before the first start. A damaged one is not to be deleted:
+// without it, recover does not by itself publish marked rows that are older than the stream's first message.
 func (s Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 	return kvrecord.Record[outboxsql.Takeover]{
 		Key: parking.TakeoverKey(s.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
@@ -41,7 +41,7 @@ func (s Store) connect(ctx context.Context) (sql *pgx.Conn, done func(), err err
 	return sql, func() { source.CloseSQL(ctx, sql) }, err
 }
 
-// RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
+// RecordNoTakeover stores an empty takeover, which says that no other relay has finished any row of the outbox. An existing record stays.
 func (s Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
 	if stored, err := s.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
@@ -57,10 +57,16 @@ func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Ta
 	return errorpolicy.FromNATS(err)
 }
 
-// RenewTakeover replaces a damaged record. Nothing shows any more who has marked a row, so all rows that are done now count as another
-// relay's, and no repair sends them again. Rows that a stream has lost must stay within reach of the recovery, where an operator decides.
-// So an empty takeover is stored if the open gap has a loss of the stream, and also if polling marks a table of tidegate migrate. It does nothing
-// if the record is sound or absent, or if the table cannot be read. It hardly waits for a lock, because a later start can renew the record too.
+// RenewTakeover replaces a damaged takeover. Nothing shows any more who has marked a row. So all rows that are done by now count as another
+// relay's, and no repair publishes them.
+//
+// In two cases it stores an empty takeover instead, which leaves out no row:
+//
+//   - The open gap says that the outbox's stream has lost messages. A recovery must still be able to publish these rows.
+//   - The source polls a table that tidegate migrate has made. All its marks are tidegate's.
+//
+// It does nothing if the record is sound or absent, or if the table cannot be read. It waits only a second for a lock, because a later
+// start can renew the record too.
 func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	_, err := s.Takeover(ctx, o)
 	damaged := kvrecord.Damage(err)
@@ -92,10 +98,14 @@ func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	return s.putTakeover(ctx, o, *k, kvrecord.Version{Revision: damaged.Revision})
 }
 
-// RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
-// returns true: the other relay may have continued after a start that failed. first reports whether the source has yet to publish, and may be
-// called both before and after the table is read. Nothing is stored, and that is no error, if the table cannot be read as configured, or if
-// another instance has written first.
+// RecordTakeover stores which rows of an outbox are already done before tidegate publishes any. Comparisons do not expect messages for
+// them.
+//
+// first reports whether the source has yet to publish its first row. An existing record is replaced only while that is true, because the
+// other relay may have gone on after a failed start. Replacing it later would count tidegate's own rows as the other relay's, and hide
+// their loss. So first is asked both before and after the table is read.
+//
+// Nothing is stored if the table cannot be read as configured, or if another instance has written first. That is no error.
 func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
 	_, version, err := s.takeover(o).Read(ctx, s.conn)
 	if kvrecord.UnlessDamaged(err) != nil {
@@ -121,8 +131,11 @@ func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 	return s.putTakeover(ctx, o, *k, version)
 }
 
-// RecordReturn adds the rows to the takeover of an outbox that another relay has dealt with since it left the source. Without that
-// moment, or without a takeover, it records nothing. After an earlier absence, the moment of that one stays, so that one Absence spans both.
+// RecordReturn is for an outbox that was taken out of the configuration at the moment left, and is now added again. Another relay may have
+// finished rows in between. RecordReturn adds them to the takeover, so that they are not called missing.
+//
+// It records nothing if left is zero, or if the outbox has no takeover. A takeover holds only one Absence. After a second one, it reaches
+// from the first departure to the last return.
 func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
 	if !o.TakesOver() || left == (outboxsql.Moment{}) {
 		return nil
@@ -179,8 +192,8 @@ func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxs
 	return &k, nil
 }
 
-// Takeover returns what RecordTakeover has stored. Without a record no row is left out.
-// Recorded tells an empty takeover from none.
+// Takeover returns the stored takeover of an outbox. Without a record the result is zero, and excuses no row. k.Recorded tells that from a
+// stored takeover that has no rows.
 func (s Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
 	if !o.TakesOver() && !s.source.Polls() {
 		return k, nil

@@ -23,7 +23,7 @@ type Verified struct {
 	After string `json:"after,omitempty"`
 	// ReadFrom is the stream sequence after which their messages are looked for first.
 	ReadFrom uint64 `json:"read_from,omitempty"`
-	// Last and Earlier are the cuts of the last two complete rounds.
+	// Last is the cut at which the last complete round of verification ended, and Earlier that of the round before.
 	Last    Cut `json:"last,omitzero"`
 	Earlier Cut `json:"earlier,omitzero"`
 	// Columns describes the table at the cut Last.
@@ -36,7 +36,8 @@ type Verified struct {
 	Since time.Time `json:"since,omitzero"`
 	// UpTo is the time of the last cut that had new rows, all of which were found.
 	UpTo time.Time `json:"up_to,omitzero"`
-	// Lapse is the reason why the newest rows were not verified, and Obstacle why none can be. See Verification.
+	// Lapse is the reason why some of the newest rows could not be verified. Obstacle is the reason why the outbox cannot be verified at all.
+	// Each is "" or one of the Verify constants.
 	Lapse    string `json:"lapse,omitempty"`
 	Obstacle string `json:"obstacle,omitempty"`
 
@@ -46,7 +47,8 @@ type Verified struct {
 	// Watched and Lost are written by package unsent.
 	Watched Watched `json:"watched,omitzero"`
 	Lost    Lost    `json:"lost,omitzero"`
-	// Forgotten is when the youngest row was committed that an operator has discarded and forgotten.
+	// Forgotten is the newest commit time among the rows that an operator has discarded and then removed from the bucket of parked rows. Such
+	// a row has no message on purpose: see RecordForgotten.
 	Forgotten time.Time `json:"forgotten,omitzero"`
 }
 
@@ -58,7 +60,8 @@ type Uncompared struct {
 	At time.Time `json:"at"`
 }
 
-// VerifiedScope holds what the positions in a record refer to. When it changes, verification begins anew.
+// VerifiedScope names the table, column and stream to which the positions in a record refer. "Verified up to 500" means nothing for another
+// column or stream. So when the scope changes, verification starts again, or carries its position over to the new column.
 type VerifiedScope struct {
 	Keys   outboxsql.KeyForm `json:"keys"`
 	Column string            `json:"column"`
@@ -66,11 +69,13 @@ type VerifiedScope struct {
 	Stream string            `json:"stream"`
 	// Where is the condition of the partial index by which rows are found, or "". Other rows are not compared.
 	Where string `json:"where,omitempty"`
-	// Accepted names the history of both servers: it is when a restore or a loss was last accepted, in Unix microseconds.
+	// Accepted is when an operator last accepted a restore or a loss, in Unix microseconds. Transaction ids and stream sequences from before
+	// that cannot be compared with later ones.
 	Accepted int64 `json:"accepted"`
 }
 
-// VerifiedColumns says in which columns an update can make an old row look new.
+// VerifiedColumns helps to tell new rows from old ones that an UPDATE has given a high value. For example, a migration adds a column seq
+// and numbers the old rows later. They then sort like new rows, and would be called missing because their messages have expired.
 type VerifiedColumns struct {
 	// Filled names the columns that were known to have no NULL.
 	Filled []string `json:"filled,omitempty"`
@@ -80,7 +85,8 @@ type VerifiedColumns struct {
 	NumberedSince time.Time `json:"numbered_since,omitzero"`
 }
 
-// Cut is a moment in a stream and in the database. A row of the transaction XID, or of a later one, is stored after the stream sequence Seq.
+// Cut is one moment, given as a stream's last sequence, the database's next transaction id, and the time. Seq is read before XID. So the
+// message of a row from transaction XID or later has a sequence above Seq.
 type Cut struct {
 	Seq uint64    `json:"seq"`
 	XID uint64    `json:"xid"`
@@ -99,8 +105,10 @@ func (s Store) ReadVerified(ctx context.Context, table string) (Verified, error)
 	return read(ctx, s.conn, s.verified(table))
 }
 
-// RestartVerified begins the record of an outbox anew if it is damaged. It may have been all that kept missing rows from being deleted. So
-// doubt is called first, and must add all present rows to the unproven ones of the boundary.
+// RestartVerified replaces the record of an outbox with an empty one if it is damaged, and otherwise does nothing.
+//
+// The damaged record may have listed missing rows, and that list alone kept tidegate maintain from deleting them. So RestartVerified first
+// calls doubt, which must mark all present rows as unproven in the boundary. If doubt fails, or there is no boundary, the record stays.
 func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
 	_, err := s.ReadVerified(ctx, o.Table.Name)
 	damaged := kvrecord.Damage(err)
@@ -123,7 +131,8 @@ func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func
 	return errorpolicy.FromNATS(err)
 }
 
-// ChangeVerified is ChangeBoundary for that record.
+// ChangeVerified reads the record of verification of a table, passes it to change, and stores the result. If another process has written
+// the record in the meantime, it calls change again.
 func (s Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
 	return errorpolicy.FromNATS(s.verified(table).Change(ctx, s.conn, change))
 }
@@ -137,11 +146,13 @@ func (s Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql
 		v.Missing = v.Missing.Without(rows)
 		return v
 	})
-	return kvrecord.UnlessDamaged(err) // RestartVerified forgets all that it held
+	return kvrecord.UnlessDamaged(err) // a damaged record needs no change: RestartVerified replaces it
 }
 
-// RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
-// It records nothing before verification has begun, or for a row from before the cut Earlier, which no round calls missing any more.
+// RecordForgotten notes the commit time of a discarded row whose entry an operator removes from the bucket of parked rows. The row then has
+// neither a message nor an entry, so verification would call it missing. With the note, it counts rows up to that time as in doubt instead.
+//
+// Nothing is recorded if verification has not begun, or if the row is older than the cut Earlier: no round can call it missing then.
 func (s Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
 	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
@@ -150,5 +161,5 @@ func (s Store) RecordForgotten(ctx context.Context, table string, committed time
 		}
 		return v
 	})
-	return kvrecord.UnlessDamaged(err) // RestartVerified forgets all that it held
+	return kvrecord.UnlessDamaged(err) // a damaged record needs no change: RestartVerified replaces it
 }

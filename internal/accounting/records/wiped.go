@@ -9,9 +9,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// OpenPolledGap opens a gap of earlier.Search.PolledUses, and sets its end in gap. It writes nothing if the open gap has a loss of each of these
-// streams, Whole where this one is. A recovery may have opened that, and could not close a gap that was written again.
-// Nor does it write once an instance has begun to poll: that one has opened the gap, which may be closed by now.
+// OpenPolledGap stores the gap that the first start of a polling source has found: see earlier.Search.PolledUses. It sets the end of gap.
+// It writes nothing in two cases:
+//
+//   - The open gap already covers these losses. A running recovery may have opened it, and could not close it after another write.
+//   - Another instance has begun to poll. That instance has stored the gap, and an operator may have repaired and closed it since.
 func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := s.readGap(ctx)
 	if err != nil {
@@ -28,7 +30,8 @@ func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if covered {
 		return nil
 	}
-	// If an instance begins after this, and finds the same gap, it changes the revision of open.
+	// Another instance may begin just after this check, and store the same gap. Our write then fails with ErrChanged, because open was read
+	// before.
 	if first, err := s.NeverPolled(ctx); err != nil || !first {
 		return err
 	}

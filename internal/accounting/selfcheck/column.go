@@ -14,9 +14,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// chooseColumn sets the column by which new rows are found, or the obstacle. An update cannot be told from an insert, so a column with
-// NULLs is not used: filling them would make old rows look new. It fills o.usable, o.columns.Filled and the column of o.scope, and must be called
-// only once for an outbox. full holds the indexes without a condition, and bytes is the size of the table.
+// chooseColumn picks the column by which new rows are found, or sets o.obstacle if none will do. In a large table, the column needs an
+// index. It must have no NULLs: an UPDATE that fills them would make old rows look new, although their messages may have expired.
+//
+// It fills o.usable, o.columns.Filled and the column of o.scope. Call it only once for an outbox. full holds the indexes that are not
+// partial, and bytes is the size of the table.
 func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes, bytes int64) error {
 	t := o.table
 	finders, err := t.FindersWith(ctx, tx, full)
@@ -88,7 +90,8 @@ func inScope(scope records.VerifiedScope, where string) string {
 	return outboxsql.And(where, cmp.Or(scope.Where, "true"))
 }
 
-// handover describes how a record goes on by another column, or after it had none.
+// handover carries the position of verification over to another column. For example, rows were found by created_at until a migration added
+// seq. The position was a time, and must become a value of seq, or the rows since the last round would never be compared.
 type handover struct {
 	// from is the last cut of that record.
 	from records.Cut
@@ -98,13 +101,17 @@ type handover struct {
 	rest string
 }
 
-// sameHistory reports whether the cuts of two scopes mean the same, whichever column finds the rows.
+// sameHistory reports whether two scopes have the same table, id and stream, with no accepted restore or loss between them. A cut of one is
+// then valid in the other, even if their columns differ.
 func sameHistory(a, b records.VerifiedScope) bool {
 	return a.Keys == b.Keys && a.Stream == b.Stream && a.Accepted == b.Accepted
 }
 
-// readHandover sets o.handover for a record v that has the history of the cut, but another column, type or partial index. If the new column
-// cannot tell old rows from new ones, it goes on above o.highest. Only handover.rest can then cover the rows since v.
+// readHandover works out where the record v goes on when the column, its type or its partial index has changed, and sets o.handover.
+//
+// If the new column shows which rows are old, the position is the value of the newest old row. It does not show that if an UPDATE may have
+// filled it since the last round. The position is then o.highest, and the rows since v can be found only by the former column: see
+// handover.rest.
 func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified) (err error) {
 	t := o.table
 	h := handover{from: v.Last, after: o.highest}
@@ -132,11 +139,11 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 // mostWalked limits the rows that readNewestOld reads.
 const mostWalked = 100_000
 
-// readNewestOld returns the highest value of the column in a row that is older than a cut. Rows up to the result are not compared by this column.
-// So a result that is too high leaves new rows out, and one that is too low may call old rows missing.
+// readNewestOld returns the highest value of the column among the rows that are older than a cut. Verification goes on above that value. A
+// result that is too high leaves new rows uncompared. One that is too low may call old rows missing.
 //
-// It walks down from o.highest, and takes row number mostWalked for an old one. If no row is old, it returns "", which stands for all rows. But
-// without a created_at that has a zone, it then returns o.highest.
+// It reads down from o.highest, and stops after mostWalked rows at the latest. If it finds no old row, it returns "", and all rows are
+// compared. That needs a created_at with a time zone. Without one, the rows may be old ones that were all updated, so it returns o.highest.
 func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) (value string, err error) {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)
@@ -161,7 +168,8 @@ func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) 
 	return value, err
 }
 
-// mayBeRenumbered returns the condition for rows that may be old ones whose 0 an update has replaced.
+// mayBeRenumbered returns the SQL condition for rows that look new, but may be old. A migration can add a sequence column in which old rows
+// have 0, and number them later by UPDATE. Their messages may have expired, so they must not be called missing.
 func (o *outbox) mayBeRenumbered() string {
 	switch {
 	case o.record.Columns.Zeros && !o.columns.Zeros: // the last ones were replaced or deleted
@@ -177,7 +185,9 @@ func (o *outbox) byClock() bool {
 	return o.table != nil && o.table.GrowthOf(o.scope.Column).Filler == outboxsql.ByClock
 }
 
-// notAhead returns v.After, but no time after the last cut. Such a time is from before the clock filled the column, and would hide new rows.
+// notAhead returns the position v.After for a column that the server's clock fills, but no later than the time of the last cut. A later
+// position comes from a row that was dated by a faster clock, and would hide the new rows below it. Between two passes of a round, the
+// position is rightly past the last cut, and stays.
 func notAhead(v records.Verified) string {
 	const layout = "2006-01-02 15:04:05.999999-07"
 	after, err := time.Parse(layout, v.After)

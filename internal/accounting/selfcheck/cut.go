@@ -28,10 +28,10 @@ type outbox struct {
 	scope  records.VerifiedScope
 	// obstacle is the reason why it cannot be verified, or "".
 	obstacle string
-	// usable holds the columns that can find new rows, the best first, and columns what the next round needs to know about them.
+	// usable holds the columns by which new rows can be found, the best first. columns is saved in the record for the next round.
 	usable  []outboxsql.Finder
 	columns records.VerifiedColumns
-	// handover is set if the record had another column, or none.
+	// handover is set if the stored record has found new rows by another column than this round, or by none.
 	handover *handover
 
 	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
@@ -53,9 +53,9 @@ type outbox struct {
 	done bool
 }
 
-// cut takes a cut of each outbox, and returns those that can be verified.
-// It begins r.Failed anew. It saves the record of each outbox, also of one with an obstacle. A stream's end is read once, before any of its
-// tables.
+// cut fixes the point up to which this round compares each outbox (see records.Cut), and returns the outboxes that can be verified. It
+// resets r.Failed. It saves the record of each outbox, also of one that cannot be verified. The last sequence of a stream is read once,
+// before any of its tables.
 func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*outbox) {
 	r.Failed = map[string]error{}
 	r.patience = outboxsql.Patience{First: time.Second}
@@ -79,8 +79,8 @@ func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*ou
 	return outboxes
 }
 
-// cutOne takes the cut of an outbox, and makes its record fit.
-// An obstacle is no error: it is set in o, and saved. A damaged record is begun anew.
+// cutOne takes the cut of one outbox, and brings its stored record in line with it. If the outbox cannot be verified, that is no error: the
+// reason is set in o.obstacle, and saved. A damaged record is replaced.
 func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end streamEnd, cp *publish.Checkpoint) error {
 	if err := cmp.Or(end.err, known.err); err != nil {
 		return err
@@ -113,14 +113,16 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end strea
 		return err
 	}
 
-	// This comes after the cut, so that each row is either unproven or yet to be compared.
+	// The record is damaged. The restart marks all present rows as unproven, and the new record compares the rows after the cut. The cut was
+	// taken first, so no row falls between the two.
 	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, o.source); err != nil {
 		return err
 	}
 	return r.fitRecord(ctx, o, cp)
 }
 
-// prepareHandover reads where the record v goes on if it has another column than the cut.
+// prepareHandover sets o.handover if the stored record v has found new rows by another column than this round will. It does nothing if v is
+// about another table or stream, or from before an accepted restore: such a record cannot be continued.
 func (r *Round) prepareHandover(ctx context.Context, o *outbox, v records.Verified) error {
 	if o.obstacle != "" || v.Scope == o.scope || !sameHistory(v.Scope, o.scope) {
 		return nil
@@ -151,9 +153,11 @@ func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint
 	return err
 }
 
-// resume returns the record from which the round goes on. If the stored one does not fit, verification begins at the cut. Rows that are known
-// to be missing stay so. It also sets o.columns.NumberedSince, and may drop o.handover. It runs again if another process has written the record
-// meanwhile.
+// resume returns the record from which this round goes on. That is usually v, the stored one. Verification starts again at this round's cut
+// if v cannot be continued: its scope differs, outboxes[].only selects more rows, or a server was restored to a point before v's last cut.
+// Rows that are known to be missing stay listed.
+//
+// It also sets o.columns.NumberedSince, and may drop o.handover. It runs again if another process has written the record meanwhile.
 func (o *outbox) resume(v records.Verified) records.Verified {
 	v.Obstacle = o.obstacle
 	if o.obstacle != "" {
@@ -170,7 +174,8 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 		v.Missing.IDs = nil
 	}
 
-	// The handover holds only for the record from which it was read. It makes the scopes equal, so it precedes their comparison.
+	// Apply the handover, unless the record has advanced since the handover was read from it. This must come before the comparison of the
+	// scopes, which would otherwise start verification again.
 	if h := o.handover; h != nil && v.Last.At.Equal(h.from.At) {
 		v.Scope, v.After = o.scope, h.after
 		v.ReadFrom = v.Last.Seq
@@ -183,8 +188,8 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 		v.After = notAhead(v)
 	}
 
-	// The earlier cuts may be those of another stream, and then prove nothing. The rows are still looked for, because the servers of a
-	// cluster can report different times for one stream.
+	// The stream may have been deleted and created again. The stored cuts would then prove nothing, so replace them. Keep the position, so
+	// that the rows are still compared: the servers of a cluster can report different creation times for the same stream.
 	if !v.StreamCreated.IsZero() && !v.StreamCreated.Equal(o.streamCreated) {
 		v.Earlier, v.Last = o.cut, o.cut
 	}
@@ -203,8 +208,11 @@ func (o *outbox) beginAtCut(v records.Verified) records.Verified {
 	return next
 }
 
-// awaitColumn returns the record of an outbox with an obstacle. While no column finds new rows, it has the last cut, so that the rows
-// after that are compared once one does. A column that only lacks its index stays in the record.
+// awaitColumn returns the record of an outbox that cannot be verified at present. If no column can find its new rows, the record moves to
+// this round's cut. Once a migration adds such a column, the rows since that cut can then be compared.
+//
+// A record that already has a column keeps its position, so that verification goes on from there, for example when a missing index is
+// created. The exception is a column that has got NULLs.
 func (o *outbox) awaitColumn(v records.Verified) records.Verified {
 	hasCut := o.cut.XID != 0
 	keepsColumn := v.Scope.Column != "" && o.obstacle != records.VerifyNulls
@@ -217,8 +225,8 @@ func (o *outbox) awaitColumn(v records.Verified) records.Verified {
 	return next
 }
 
-// cutTable reads the database's part of the cut, and may set the obstacle. full holds the table's indexes without a condition.
-// With an obstacle the cut is still taken, for awaitColumn.
+// cutTable reads the database's part of the cut: the time, the highest value of the chosen column, and the next transaction id. If no
+// column is usable, it sets o.obstacle, and still reads the rest for awaitColumn. full holds the table's indexes that are not partial.
 func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes) error {
 	size, err := o.table.Activity(ctx, tx)
 	if err != nil {
@@ -241,8 +249,9 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes
 			zeros = "(" + o.rowQuery(best, " = '0'") + ") IS NOT NULL"
 		}
 	}
-	// An open transaction may have an id above the snapshot's xmax. age counts from the next id, and does not use it up. It reads that id after the
-	// snapshot that shows the highest value: see the package comment.
+	// The cut needs the next unused transaction id. The snapshot's xmax is not enough, because an open transaction may have a higher id. age()
+	// counts from the next id without using it up, so xmax + age(xmax) is that id. It is read after the snapshot of the highest value, so
+	// every transaction that may still commit a lower value has a lower id.
 	query := "SELECT " + highest + ", " + zeros + ", next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
 	return outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) (err error) {
 		o.highest, o.columns.Zeros = string(row[0].Data), outboxsql.IsTrue(row[1])
@@ -251,7 +260,8 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes
 	})
 }
 
-// highestQuery selects the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
+// highestQuery returns the query for the highest value of the column. If the column is a time, it ignores rows that are dated in the
+// future. One row dated next year would otherwise move the position there, and no new row would be compared until then.
 func (o *outbox) highestQuery() string {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)

@@ -22,11 +22,16 @@ type passResult struct {
 // NoProof is the result of ProvenFrom if the lack of a message proves nothing about any row.
 const NoProof uint64 = math.MaxUint64
 
-// ProvenFrom returns the transaction id from which a row without a message is missing. Such a row was written after a cut since which
-// the stream's limits have removed no message, and since which nothing excuses a row. removed is the highest stream sequence that they may
-// have removed, and excusedUpTo the time up to which rows may lack one for a known reason.
+// ProvenFrom returns the lowest transaction id for which "no message was found" proves that a row is missing. For an older row, the message
+// may simply have expired, and reporting it would be a false alarm.
 //
-// With cuts at sequence 100 (transaction 7) and 200 (transaction 9), the result is 7 if removed is 50, 9 if it is 150, and NoProof if it is 250.
+// The message of a row that was written after a cut comes after the cut's stream sequence. So a cut gives proof if two things hold:
+//
+//   - The stream's limits have removed no message after it. removed is the highest sequence that they may have removed.
+//   - It is later than excusedUpTo. Up to that time, rows may lack a message on purpose, for example because an operator dismissed them.
+//
+// With cuts at sequence 100 (transaction 7) and 200 (transaction 9), the result is 7 if removed is 50, 9 if it is 150, and NoProof if it is
+// 250.
 func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint64 {
 	xid := NoProof
 	for _, cut := range cuts {
@@ -37,7 +42,8 @@ func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint
 	return xid
 }
 
-// classifyUnmatched decides about the rows that a pass has not found. It calls one missing only with proof. The oldest cut comes first.
+// classifyUnmatched sorts the rows for which a pass has found no message. A row is missing only if ProvenFrom gives proof. For the others,
+// the result's lapse says why they could not be verified. cuts must begin with the oldest.
 func classifyUnmatched(r *rows, cuts ...records.Cut) (v passResult) {
 	provenFrom := ProvenFrom(r.removed, r.excusedUpTo, cuts...)
 	if r.tooMany {
@@ -63,9 +69,11 @@ const MissingRowsWarning = "new rows were not found in the stream"
 // mostLogged is how many ids the log names.
 const mostLogged = 20
 
-// save classifies the unmatched rows of a pass, and records the result.
-// It sets o.done after the last pass, and empties o.rows. The result is dropped if the record has moved on, or a row was forgotten, since the
-// pass began. That is no error.
+// save decides which rows of a pass are missing, and writes the result to the outbox's record. It sets o.done after the last pass, and
+// empties o.rows.
+//
+// The result is dropped, without an error, in two cases. Another process may have advanced the record since the pass began. Or an operator
+// may have forgotten a discarded row, which this pass would wrongly call missing.
 func (r *Round) save(ctx context.Context, o *outbox) error {
 	began := o.record
 	v := classifyUnmatched(&o.rows, began.Earlier, began.Last)
@@ -107,14 +115,16 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	return err
 }
 
-// advance returns the record after a pass. mostIDs limits the list of missing rows.
-// o.done must say whether the pass was the last: only then do the cuts move. o.found, o.flawed and o.lapse must include the pass.
-// It does not change o, because it is called again if another writer has changed the record.
+// advance returns the record with the result of a pass. mostIDs limits the list of missing rows. After a pass that is not the last, only
+// the position moves. After the last one (o.done), the round's cut becomes Last, and the found rows are added to the count.
+//
+// The caller must have added the pass to o.found, o.flawed and o.lapse. advance does not change o, because it runs again if another process
+// has written the record meanwhile.
 func (o *outbox) advance(record records.Verified, v passResult, mostIDs int) records.Verified {
 	if len(v.missing) > 0 {
 		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)
 	}
-	if o.flawed { // the evidence begins anew
+	if o.flawed { // Found counts only the rows since the last one that was missing or in doubt
 		record.Found = 0
 		record.Since = o.cut.At
 		record.Lapse = o.lapse

@@ -19,8 +19,8 @@ const (
 	readsAtOnce = 16
 )
 
-// Resume is Begin for a restart. A cut takes several statements and waits for the table's lock, so it takes none of an outbox whose record still
-// applies: the first round compares the rows from where that record ends.
+// Resume is Begin for a restart of the bridge. It skips each outbox whose stored record is still valid, because the first round can go on
+// from that record. That keeps a restart fast: a cut takes several statements, and waits for the table's lock.
 func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described source.Described) {
 	kept := r.Source.Kept()
 	stored := r.readRecords(ctx, kept)
@@ -83,8 +83,9 @@ func describesTable(v records.Verified, t *outboxsql.Table) bool {
 	return err == nil && v.Scope.Keys == keys && v.Scope.Type == t.TypeOf(v.Scope.Column) && sameFilter
 }
 
-// stillFinds reports whether the first round can go on by a column. If a migration has made it choose another one instead, it begins at that
-// column's highest value, and the rows since the restart would never be compared.
+// stillFinds reports whether the first round after a restart can still find new rows by column. If a migration makes that round choose
+// another column, it may begin at that column's highest value, and the rows since the restart would never be compared. So false makes
+// Resume take a cut at once.
 func stillFinds(column string, finders []outboxsql.Finder) bool {
 	if slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed }) {
 		return slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed && f.Column == column })
@@ -92,7 +93,8 @@ func stillFinds(column string, finders []outboxsql.Finder) bool {
 	return len(finders) > 0 && finders[0].Column == column
 }
 
-// precedes reports whether the last cut of a record is in the past of both servers, which it is not after a restore. xid is the next transaction id.
+// precedes reports whether the stream and the database have both reached the last cut of a record, with no restore or new stream since.
+// Only then can verification go on from that record. xid is the database's next transaction id.
 func precedes(v records.Verified, end streamEnd, xid uint64, cp *publish.Checkpoint) bool {
 	if end.err != nil {
 		return false

@@ -1,5 +1,5 @@
-// Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It knows no causes of a loss, finds
-// one without anything that the path of a row remembers, and repairs nothing. It writes a records.Verified for each outbox, from which package unsent
+// Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It reads the tables and the streams
+// themselves, so it finds a lost row whatever the cause. It repairs nothing. It writes a records.Verified for each outbox, from which package unsent
 // reports missing rows.
 //
 // A round has these steps:
@@ -54,8 +54,8 @@ type Round struct {
 	confirmed *publish.Checkpoint
 }
 
-// Begin lets verification begin at the present for each outbox that has no usable record. A start calls it, so that the first rows are
-// covered. cp is nil at a first start.
+// Begin makes verification start after the present rows, for each outbox that has no usable record. A start of the bridge calls it. If that
+// were left to the first round, the rows written until then would never be compared. cp is nil at a first start.
 func (r *Round) Begin(ctx context.Context, cp *publish.Checkpoint) {
 	r.follow(r.cut(ctx, cp)) // the first round tries again, and reports what fails
 }
@@ -86,8 +86,9 @@ func (r *Round) Run(ctx context.Context) error {
 	return nil
 }
 
-// pass compares as many rows of the outboxes as fit into memory.
-// An error of one outbox or stream goes to fail, and nothing of this pass is saved for it. An error that is returned ends the round.
+// pass compares the next rows of the outboxes with their streams, as many as fit into memory. An error of one outbox or stream is put into
+// r.Failed, and nothing of this pass is saved for the outboxes concerned. The others go on. An error that pass returns ends the whole
+// round.
 func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 	share := max(1, cmp.Or(r.mostRows, missing.MostKeys)/len(outboxes))
 	byStream := map[*publish.Stream][]*outbox{}
@@ -103,7 +104,8 @@ func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 		if err := r.awaitConfirmed(ctx); err != nil {
 			return err
 		}
-		// A parked row may be released at any moment. It is stored first, so this order finds it in one of the two places.
+		// Read the parked rows before the stream. A release first stores a row's message, and then removes its entry. So in this order, a row
+		// that is being released is found in at least one of the two.
 		if err := r.excuse(ctx, outboxes); err != nil {
 			return err
 		}
@@ -150,8 +152,9 @@ func (r *Round) awaitTransactions(ctx context.Context, xid uint64) error {
 	})
 }
 
-// awaitConfirmed returns when the bridge claims that every row that is visible now is stored or parked. So a round yields to a backlog.
-// It sets r.confirmed, against which search checks the stream.
+// awaitConfirmed waits until the slot and the checkpoint have passed the present end of the WAL. The bridge then claims that every visible
+// row is stored or parked. Without the wait, rows in a backlog would be called missing. It keeps that checkpoint in r.confirmed, for
+// search.
 func (r *Round) awaitConfirmed(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -197,9 +200,8 @@ func (r *Round) await(ctx context.Context, reason string, holds func(context.Con
 // ErrReconnected means that a round was abandoned, because its cuts may be those of another server.
 var ErrReconnected = errors.New("the connection to PostgreSQL was lost during the round")
 
-// sleep waits, and meanwhile leaves a shared connection to others.
-// It then replaces r.SQL, which may be nil after an error. It returns ErrReconnected if the connection now leads to another or a restarted
-// server.
+// sleep waits for pause. If r.SQL is borrowed from a shared pool, it gives the connection back meanwhile, and borrows one again. r.SQL may
+// be nil after an error. It returns ErrReconnected if the new connection leads to another or a restarted server.
 func (r *Round) sleep(ctx context.Context, pause time.Duration) (err error) {
 	if r.Source.Shared == nil {
 		return retry.Sleep(ctx, pause)

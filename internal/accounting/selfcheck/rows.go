@@ -27,9 +27,11 @@ type rows struct {
 	seenAt time.Time
 	// tooMany is set if some did not fit into memory, because they have the same order value.
 	tooMany bool
-	// unmatched holds the transaction id of each row that is not found yet, by its encoded id. That is 0 if another record accounts for the row.
+	// unmatched maps the encoded id of each row whose message is not found yet to the row's transaction id. The value is 0 for a row that must
+	// not be called missing, for example because it is already reported as unsent.
 	unmatched map[string]uint64
-	// excusedUpTo is a time up to which rows may lack a message for a known reason that names no ids.
+	// excusedUpTo is a time up to which some rows may lack a message on purpose, as after a dismissal. Their ids are not known, so no row up
+	// to that time is called missing.
 	excusedUpTo time.Time
 
 	// foundAt holds a stream sequence for each row whose message was read.
@@ -46,9 +48,11 @@ func idOf(key string) string {
 	return id
 }
 
-// readRows fills o.rows with the next rows below the cut. It takes the first most of them, and those that share the order value of the last,
-// because the next pass begins above that value. If it reaches that limit, it lowers o.rows.within.UpTo from o.highest to that value, by which
-// save knows that another pass is due. It uses up o.handover.
+// readRows reads the rows of the next pass into o.rows: those above the record's position, up to the cut. It takes at most most rows, and
+// any more that have the same order value as the last. The next pass begins above that value, and would skip them.
+//
+// If it reaches the limit, it lowers o.rows.within.UpTo to that value. That tells save that another pass is needed. The first pass also
+// reads the extra rows of o.handover, and clears it.
 func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	o.rows = rows{
 		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest, Pending: o.scope.Where != ""},
@@ -129,7 +133,8 @@ func (r *Round) accountedFor(ctx context.Context, o *outbox) (string, error) {
 	return outboxsql.Or(terms...), err
 }
 
-// excuse drops the rows that are parked or discarded, and notes the reasons for a missing message that name no ids.
+// excuse takes the parked and discarded rows out of the search, because they rightly have no message. For a dismissal, or a parked row
+// without a key, only a time is known. It raises excusedUpTo to that time.
 func (r *Round) excuse(ctx context.Context, outboxes []*outbox) error {
 	parked, err := parking.List(ctx, r.NATS, r.Source.Config.Source.Name)
 	if err != nil {

@@ -16,12 +16,12 @@ type search struct {
 	byTable map[string]*rows
 	// left counts the rows that are not found yet.
 	left int
-	// removed becomes rows.removed.
+	// removed is the highest stream sequence at which the search has met no message. It is copied to each outbox's rows.removed.
 	removed uint64
 }
 
-// Up to messagesPerRow for each row, and fewMessages more, a stream is read without a filter at once. That needs only one consumer for all
-// of its outboxes.
+// If the part of a stream to search has at most messagesPerRow messages for each wanted row, plus fewMessages, it is read without a filter.
+// That needs only one consumer for all outboxes. A longer part is first read by the subjects of each outbox.
 const (
 	messagesPerRow = 4
 	fewMessages    = 200
@@ -68,8 +68,11 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	return outboxes[0].checkSameStream(ctx, r.confirmed)
 }
 
-// discountDeleted lowers removed to what the limits of the stream explain.
-// A row whose message was deleted by hand can then be called missing.
+// discountDeleted tells expired messages from those that were deleted by hand. The search has met a sequence without a message, which puts
+// rows in doubt. If the stream's limits cannot explain that hole, discountDeleted lowers s.removed, so that its row can be called missing.
+//
+// For example, a stream with only max_age holds sequences 10 to 50, except 30. Expiry explains 1 to 9, but not 30. So s.removed goes from
+// 30 to 9.
 func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error {
 	if s.left == 0 || s.removed == 0 {
 		return nil
@@ -82,9 +85,11 @@ func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error 
 	return err
 }
 
-// readOwnSubjects looks for the rows of each outbox under its subjects, which spares the messages of others. It concludes nothing from what
-// it does not get: the subjects may have changed or be mapped, and nats-server 2.9 refuses a filter that is wider than the stream's subjects.
-// Outboxes with the same subjects do not read them again.
+// readOwnSubjects is a shortcut: it reads only the subjects of each outbox, and so skips the messages of others. Outboxes with the same
+// subjects share one read.
+//
+// A row that it does not find is not missing yet, and the caller must read the stream without a filter. The subjects may have changed or be
+// mapped, and nats-server 2.9 refuses a filter that is wider than the stream's subjects.
 func (s *search) readOwnSubjects(ctx context.Context, outboxes []*outbox, earliest, likely, last uint64) error {
 	filtered, err := s.stream.Reopen(ctx)
 	if err != nil {

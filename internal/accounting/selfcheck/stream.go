@@ -46,9 +46,11 @@ func (o *outbox) lastSinceCut(ctx context.Context) (uint64, error) {
 	return now.last, nil
 }
 
-// checkSameStream fails unless the stream that was just searched is the one that has acknowledged the rows. In any other, the lack of
-// a message says nothing about the slot. A restored stream may keep its time of creation, and grow past the cut again. It then lacks
-// the messages that the checkpoint names. A purge needs no check: it keeps the sequences, so the search sees what was removed.
+// checkSameStream returns an error unless the searched stream is still the one that has acknowledged the rows. In a recreated or restored
+// stream, a lacking message does not show that the bridge has passed over its row.
+//
+// A restored stream may keep its creation time, and grow past the cut again. So the messages that the checkpoint names are checked too. A
+// purge needs no check: it keeps the sequences, so the search sees that messages were removed.
 func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) error {
 	if _, err := o.lastSinceCut(ctx); err != nil {
 		return err
@@ -60,9 +62,12 @@ func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) er
 	return o.stream.VerifyMark(ctx, publish.Mark{Seq: newest.Seq, MsgID: newest.MsgID})
 }
 
-// RemovedByLimits returns the highest stream sequence whose message a limit of the stream may have removed. deleted reports whether
-// messages are gone between the first and the last. Most limits remove only the oldest, and do not explain that. They may have been
-// lower for a while, so they explain everything before the first message.
+// RemovedByLimits returns the highest stream sequence whose message the stream's own limits may have removed. deleted reports whether the
+// stream has holes between its first and its last message.
+//
+// Most limits remove only the oldest messages, so the result is the sequence before the first message. That holds whatever the limits are
+// now, because they may have been lower for a while. A limit per subject, a message's TTL, or removal after consumption can make a hole
+// anywhere. If such a stream has holes, the result is its last sequence.
 func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string) (removed uint64, deleted bool, err error) {
 	stream, err := conn.JetStream().Stream(ctx, name)
 	if err != nil {

@@ -33,7 +33,8 @@ func (r *Round) countUncompared(o *outbox) int64 {
 	return r.Tally.Shortfall(o.name, defersAhead)
 }
 
-// logUncompared reports when rounds begin to leave out rows. before is the record without that shortfall.
+// logUncompared logs that a round has missed stored rows, unless an earlier round has missed some within logAgainAfter. before is the
+// record from before this shortfall was added.
 func (r *Round) logUncompared(o *outbox, before records.Verified, shortfall int64) {
 	if shortfall > 0 && o.cut.At.Sub(before.Uncompared.At) > logAgainAfter {
 		r.Source.Log.Info("some stored rows were not compared", "table", o.name, "rows", shortfall, "column", o.scope.Column,

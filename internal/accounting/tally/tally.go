@@ -1,8 +1,13 @@
-// Package tally counts the rows that this process has stored, and that verification has not compared.
+// Package tally counts the rows that this process has stored, but that verification (package selfcheck) has never compared.
 //
-// The start of a round closes a batch of stored rows. They are all committed, but with a synchronous standby some may not be visible yet.
-// That round waits for their transactions, so the next one must have found them all. A found row is assigned to a batch by the stream
-// sequence of its message, so the rows of a later batch cannot hide a shortfall. Every doubt lowers the count.
+// Verification finds new rows by a column that should grow. It misses a row that sorts below those already compared, or that is deleted
+// before the next round. The tally notices that from the numbers: if 100 rows were stored and the rounds found 97, at least 3 were not
+// compared.
+//
+// Rows are counted in batches, and the start of each round closes a batch. With a synchronous standby, some of its rows may be committed
+// but not yet visible. That round waits for their transactions, so the round after it must have found them all. A found row counts for the
+// batch that contains the stream sequence of its message, so newer rows cannot make up for missed ones. In doubt, a row is not counted as
+// missed.
 package tally
 
 import (
@@ -30,9 +35,11 @@ type Position struct {
 type outbox struct {
 	// position is where this process has last seen or left the record.
 	position Position
-	// firstXID is the lowest transaction id whose rows count. Earlier rows may precede the beginning of verification.
+	// firstXID is the lowest transaction id whose rows are counted. Older rows may be from before verification began, so no round would find
+	// them.
 	firstXID uint64
-	// open takes new rows. The present round waits for the transactions of closed, and is the last that can find the rows of due.
+	// A batch moves through these three. open counts the rows that are being stored. closed was ended by the start of the present round. due
+	// was ended a round earlier: its rows that the present round does not find were missed.
 	open, closed, due batch
 }
 
@@ -43,10 +50,11 @@ type batch struct {
 	stored, ahead, found int64
 }
 
-// Ahead is by how much the time of a row must follow its commit for the row to be dated ahead.
+// Ahead is the tolerance for created_at. A row is "dated ahead" if its created_at is more than this after its commit.
 const Ahead = time.Minute
 
-// xidReach keeps firstXID so near to the present that the 32 bits of an event's transaction id can be compared with it.
+// xidReach is how far firstXID may lag behind. An event has only the low 32 bits of its transaction id, and these can be compared only with
+// a nearby id.
 const xidReach = 1 << 30
 
 // Stored counts a row that came from the slot, and that was stored in order and for the first time. It does nothing before Follow.
@@ -67,8 +75,9 @@ func (t *Tally) Stored(table string, e *event.Event, seq uint64) {
 	})
 }
 
-// Follow takes the position from which a round or a session goes on. If this process has not left the record there, the unsettled rows are
-// forgotten: another instance may have compared them, or verification has begun anew.
+// Follow tells the tally the position in the stored record of verification, at the start of a round or a session. If that is not where this
+// process last left it, the counts start again from zero. Another instance may have compared the counted rows, or verification may have
+// started again.
 func (t *Tally) Follow(table string, p Position) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +90,8 @@ func (t *Tally) Follow(table string, p Position) {
 	t.byTable[table] = &outbox{position: p, firstXID: p.XID}
 }
 
-// CloseBatches must be called before a round takes its cuts. A batch that a failed round has closed stays the closed one.
+// CloseBatches ends the open batch of each outbox. A round must call it before it takes its cuts, so that all rows of the batch precede
+// them. If a failed round has left a closed batch, that one stays closed, and the open one goes on growing.
 func (t *Tally) CloseBatches() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,7 +102,7 @@ func (t *Tally) CloseBatches() {
 	}
 }
 
-// Found takes the stream sequences at which a pass has found rows.
+// Found counts the rows that verification has found in the stream. seqs holds the stream sequences of their messages.
 func (t *Tally) Found(table string, seqs []uint64) {
 	t.with(table, func(o *outbox) {
 		for _, b := range []*batch{&o.due, &o.closed, &o.open} {
@@ -105,8 +115,8 @@ func (t *Tally) Found(table string, seqs []uint64) {
 	})
 }
 
-// Shortfall returns how many rows at least were not compared, after the last pass of a round. defersAhead means that a row that is
-// dated ahead is compared when its time has come.
+// Shortfall returns how many rows of the due batch verification has missed, at least. Call it after the last pass of a round. With
+// defersAhead, rows that are dated ahead do not count as missed: a later round compares them when their created_at has come.
 func (t *Tally) Shortfall(table string, defersAhead bool) (rows int64) {
 	t.with(table, func(o *outbox) {
 		rows = o.due.stored - o.due.found
@@ -117,7 +127,8 @@ func (t *Tally) Shortfall(table string, defersAhead bool) (rows int64) {
 	return max(0, rows)
 }
 
-// Saved takes the position that a pass has saved. complete means that it was the last of its round, and has saved the Shortfall.
+// Saved tells the tally the position that a pass has written to the record. complete means that this was the round's last pass, and that
+// the Shortfall is recorded. The closed batch then becomes due.
 func (t *Tally) Saved(table string, p Position, complete bool) {
 	t.with(table, func(o *outbox) {
 		o.position = p

@@ -53,12 +53,15 @@ func (c *Counter) withAttached(ctx context.Context, sql *pgx.Conn, conn *publish
 	return c.updateParts(ctx, sql, conn, o, t, b, attached)
 }
 
-// countBypassed counts the rows that the slot has not sent, and that the stream lacks. The boundary describes these rows,
-// and also the unproven ones, of which no record shows whether they were sent. The result goes to last.found.
+// countBypassed counts the rows that the slot has not sent and that have no message, into last.found. The outbox's boundary says which rows
+// to look at. The first case that applies decides:
 //
-// It leaves last.found as it is if no boundary applies, or if the last count can be reused. It clears it if the boundary has no unsent rows. It
-// takes it from the boundary alone if the role may not read the table, or if a command would have to scan. Otherwise recount reads the rows, and
-// the result is complete only at the end of the round.
+//   - No boundary applies to the table: last.found stays as it is.
+//   - The boundary has no unsent rows, and no unproven rows are to be searched for: last.found is cleared.
+//   - The role may not read the table: the report comes from the boundary alone.
+//   - The last count is recent enough: it stays.
+//   - The count needs a scan, and this is a command and not the bridge: the report comes from the boundary alone.
+//   - Otherwise recount reads the rows. Its result is complete only at the end of the round.
 func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsql.Table, verified records.Verified, last *counted) error {
 	c, sql, conn := r.Counter, r.sql, r.conn
 	b, err := r.readBoundary(ctx, o, t, verified)
@@ -122,9 +125,11 @@ func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsq
 	return nil
 }
 
-// recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
-// With searchUnproven, it looks for the unproven rows too. It writes the result to e.last, and to NATS only with MayRecord. If the stream cannot be
-// read, last.found has every row that was not found by then. A failed attempt is timed too, so it is throttled like any other.
+// recount looks for the messages of the boundary's unsent rows, and puts the result into e.last. With MayRecord, it also updates the
+// records. If every row has a message, it clears them from the boundary: see settle, which also gets searchUnproven.
+//
+// If the stream cannot be read, last.found has every row that was not found by then. A failed attempt is timed too, so it is throttled like
+// any other.
 func (e *examination) recount(ctx context.Context, activity outboxsql.Activity, verified records.Verified, searchUnproven bool) {
 	t, b, last := e.table, e.boundary, e.last
 	last.boundary = b
@@ -161,14 +166,17 @@ func hasUnsentPart(b outboxsql.Boundary) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.Parts)), func(part outboxsql.Attached) bool { return part.Unsent && part.StaleUntil == 0 })
 }
 
-// isReusable reports whether a count is not to be repeated yet. Only an update can requeue a row, so a large table is not read without one.
+// isReusable reports whether the last count can stand for a new one. The boundary must be unchanged. Then it can while counting is
+// throttled. It also can for recountAfter if it found nothing in a large table that has had no UPDATE since: only an UPDATE can make an old
+// row pending again.
 func (c *counted) isReusable(b outboxsql.Boundary, now outboxsql.Activity) bool {
 	largeAndUnchanged := now.Bytes > outboxsql.SmallTable && now.Updates == c.updates
 	quiet := len(c.found) == 0 && largeAndUnchanged && time.Since(c.at) < recountAfter
 	return reflect.DeepEqual(b, c.boundary) && (quiet || c.isThrottled())
 }
 
-// listsAllAsSent reports whether a boundary lists exactly these attachments, and none of them has anything that a new look could change.
+// listsAllAsSent reports whether the attached partitions need no examination: the boundary lists exactly these attachments, none has unsent
+// rows, and none waits for a new walsender.
 func listsAllAsSent(b outboxsql.Boundary, attached []outboxsql.Attachment) bool {
 	needsLook := func(a outboxsql.Attachment) bool {
 		part := b.Parts[a.OID]

@@ -73,8 +73,9 @@ const (
 	unknownUpdates = -1
 )
 
-// isThrottled reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time:
-// a count of 2 s is repeated after 200 s, and one of 0.1 s after 0.5 s. A scan also waits for scanPause, and as long as scanRate demands.
+// isThrottled reports whether it is too early to count again, so that counting does not burden the database. A count that took more than
+// half a second waits 100 times as long, and a faster one 5 times. So a count of 2 s is repeated after 200 s, and one of 0.1 s after 0.5 s.
+// A scan of a large table also waits for scanPause, or longer if scanRate demands it.
 func (c *counted) isThrottled() bool {
 	pause := max(scanPause, time.Duration(c.bytes/scanRate)*time.Second)
 	if c.access.scans() && time.Since(c.at) < pause {

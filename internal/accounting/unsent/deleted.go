@@ -30,7 +30,8 @@ func dropPublished(ctx context.Context, src *source.Source, conn *publish.Conn, 
 		return nil
 	}
 
-	// A parked row is stored before it is released, so this order finds it in one of the two places.
+	// Read the parked rows before the streams. A release first stores a row's message, and then removes its entry. So in this order, a row
+	// that is being released is found in at least one of the two.
 	parked, err := parking.List(ctx, conn, src.Config.Source.Name)
 	if err != nil {
 		return err

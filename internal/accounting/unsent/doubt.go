@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
-// Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
-// which rows the slot has sent.
+// Doubt marks all unfinished rows of some outboxes as unproven, so that tidegate maintain keeps them until their messages are found. It is
+// for incidents such as a restore, after which transaction ids do not show which rows the slot has sent.
 func (r *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 	described, err := r.Source.Describe(ctx, r.SQL)
 	if err != nil {
@@ -42,7 +42,7 @@ func (r *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) er
 	})
 }
 
-// doubtTable replaces the unproven rows of a stored boundary with the rows that are Unfinished now. It does not create a boundary.
+// doubtTable replaces the unproven rows of a stored boundary with all rows that are not known to be done. It does not create a boundary.
 func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	now, err := outboxsql.OldRows(ctx, r.SQL)
 	if err != nil {
@@ -72,7 +72,8 @@ func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 	})
 }
 
-// reattached returns what was known of each partition, under the token that it has now.
+// reattached returns the entries for the partitions after an upgrade or a restore from a dump. That attaches every partition anew, so each
+// has a new Token. Only whether it had unsent rows is carried over, by its OID.
 func reattached(known map[uint32]outboxsql.Attached, attached []outboxsql.Attachment) map[uint32]outboxsql.Attached {
 	parts := map[uint32]outboxsql.Attached{}
 	for _, a := range attached {

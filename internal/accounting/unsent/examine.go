@@ -29,11 +29,11 @@ type examination struct {
 // the keys are nil. If NATS cannot, they hold the rows that were not found so far, and come with the error.
 type compared func(read int, lacking *missing.Keys, err error) error
 
-// compare reads the rows that the slot has not sent, and has them looked for in the stream. It calls then by the end of the round, and adds its
-// error to those of the outbox.
+// compare reads the rows that the boundary calls unsent, and queues a search for their messages. then gets the result, at the latest when
+// the round ends. An error that it returns is added to the outbox's errors.
 //
-// It replaces e.boundary with what applies in its snapshot. also, which may be nil, reads more in that snapshot, and takes the place of
-// RequireCurrent.
+// compare also updates e.boundary to what applies in the snapshot of that read. also may be nil. Otherwise it runs in the same snapshot, in
+// place of the final check by RequireCurrent.
 func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Keys) error, then compared) {
 	keys := &missing.Keys{}
 	stop := e.last.timed()
@@ -90,7 +90,8 @@ func (e *examination) readKeys(ctx context.Context, tx pgx.Tx, rule rowstate.Rul
 	return nil
 }
 
-// recordRequeued lists the requeued rows in the boundary, unless another process has settled it since.
+// recordRequeued adds to the boundary the ids of the rows that were made pending again and have no message. It does nothing if another
+// process has changed Boundary.Withheld since the comparison, because the result may be out of date then.
 func (e *examination) recordRequeued(ctx context.Context, lacking *missing.Keys) error {
 	return records.Of(e.Source, e.conn).ChangeBoundary(ctx, e.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if !reflect.DeepEqual(b.Withheld, e.boundary.Withheld) {
@@ -100,9 +101,9 @@ func (e *examination) recordRequeued(ctx context.Context, lacking *missing.Keys)
 	})
 }
 
-// dropFound removes the ids from the list of missing rows that the stream no longer lacks.
-// It does nothing if lacking is incomplete, because a row that was not read would seem to be found. A deleted row seems to be found too, so
-// noteLost must come first.
+// dropFound takes rows off the list of missing rows once they have a message. It concludes that from their absence in lacking. So it does
+// nothing if lacking is incomplete: a row that was not read would seem to be found. A deleted row would seem so too, so noteLost must run
+// first.
 func (e *examination) dropFound(ctx context.Context, lacking *missing.Keys) error {
 	if len(lacking.Incomplete) > 0 {
 		return nil
@@ -115,9 +116,11 @@ func (e *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 	return records.Of(e.Source, e.conn).DropMissing(ctx, e.outbox, outboxsql.MissingRows{IDs: found})
 }
 
-// settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With searchUnproven, it also removes each
-// unproven row that the stream has. It compares again, because the settlement must be prepared in the snapshot of its comparison. It changes
-// nothing if an unsent row is lacking by then. The unproven rows all stay if they are too many to be read.
+// settle clears the boundary's unsent rows once all of them have a message, as after a recovery. tidegate maintain may then delete them. It
+// compares once more, because the change must be prepared in the same snapshot as the comparison. If an unsent row lacks a message then,
+// nothing changes.
+//
+// With searchUnproven, it also clears each unproven row that has a message. If these rows are too many to read, they all stay unproven.
 func (e *examination) settle(ctx context.Context, searchUnproven bool) {
 	s := outboxsql.Settlement{Unsent: true}
 	t := e.table

@@ -40,7 +40,8 @@ type Recorder struct {
 	metLock bool
 }
 
-// Added returns the outboxes of which a checkpoint shows that the slot has not published them before. Without a checkpoint there are none.
+// Added reports for each outbox whether it was added to the configuration since a checkpoint, so that the slot has not published it. The
+// result is nil if there is no checkpoint, or if its list of tables cannot be read.
 func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
 	var known slot.Catalog
 	if cp == nil || json.Unmarshal(cp.Catalog, &known) != nil {
@@ -55,9 +56,11 @@ func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
 	return added
 }
 
-// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. A caller that resumes a slot must
-// hold it: until then, an instance with other settings may pass over rows. An outbox whose table does not fit, or whose record is damaged, is
-// passed over without an error. described must have been read since the slot was created or won.
+// RecordBoundaries stores a boundary for each outbox that has none, or whose boundary does not match its table and settings. It skips an
+// outbox whose table does not fit the configuration, or whose record is damaged. That is no error.
+//
+// A caller that resumes a slot must already hold it. Until then, an instance with other settings may pass over rows that the new boundary
+// would count as sent. described must have been read after the slot was created or acquired.
 func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Described) (err error) {
 	r.recordLeaving(ctx)
 	r.recorded = map[*source.Outbox]outboxsql.Selection{}
@@ -91,7 +94,9 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 // That is each outbox at a first start, and later one that was added or has returned. It overwrites a stored boundary.
 func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
-	if r.Checkpoint == nil { // slot.snapshot decides only at the first start: later, a bridge that does not know the outbox confirms past its rows
+	// At a first start, slot.snapshot decides whether the pending rows are copied or skipped, so none is unsent. For an outbox that is added
+	// later, they all are: a bridge that did not know it has confirmed the slot past them.
+	if r.Checkpoint == nil {
 		unsent = "false"
 	}
 	b, joined, err := r.read(ctx, t, unsent, false)
@@ -151,7 +156,9 @@ func (r *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none o
 	return outboxsql.Skipped{Rows: min(rows, most), More: rows > most, At: time.Now().UTC()}, nil
 }
 
-// addOpenTransactions widens b.AddedOutbox if a transaction is still open that may have inserted a row before the table was in the publication.
+// addOpenTransactions widens b.AddedOutbox to all rows written so far, if a transaction from before the table joined the publication is
+// still open. That transaction may have inserted a row that the slot will not send. The row is not visible yet, so it cannot be listed by
+// its id.
 func (r *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
 	const query = `SELECT ` + outboxsql.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
@@ -195,8 +202,9 @@ func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	return nil
 }
 
-// Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
-// It stores nothing. r.Checkpoint must be set if stored is zero, except for a replay.
+// Derive builds a boundary for an outbox that the slot has published before, but whose stored boundary is zero or does not apply. Pending
+// rows become unproven, unless older records show that they were sent. It stores nothing. If stored is zero, r.Checkpoint or r.Replay must
+// be set.
 func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
 	unproven := t.Unpublished()
 	var takeover outboxsql.Takeover
@@ -225,8 +233,12 @@ func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	return b, err
 }
 
-// unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
-// These rows become unproven, and tidegate maintain keeps them. So each doubt returns all pending rows. k is the stored takeover.
+// unprovenByOldRecords is for an upgrade from a release that stored no boundaries. It returns the SQL condition for the pending rows that
+// the slot may not have sent, and the stored takeover.
+//
+// The other rows will count as sent, and tidegate maintain may delete them. So in any doubt, the condition covers all pending rows. For
+// example, if the publication has a second table, this outbox may have been added after the first start, and its older rows were never
+// sent.
 func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
 	k, err = records.Of(r.Source, r.NATS).Takeover(ctx, o)
@@ -267,8 +279,9 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	return t.PendingSince(k), k, nil
 }
 
-// read returns a new boundary, and the rows that meet a condition. It stores nothing. The boundary lists the partitions that are attached now,
-// none of them as unsent. early marks them as not examined. If the table Withholds rows, Withheld has those that are not pending now.
+// read returns a new boundary for a table, and the set of rows that meet the condition where. It stores nothing. The boundary lists the
+// partitions that are attached now, none of them as unsent. With early, they are marked as not examined. If the settings leave out any
+// rows, Withheld holds those that are not pending now.
 func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
 	if b, err = t.NewBoundary(ctx, r.SQL); err != nil {
 		return b, rows, err
@@ -307,9 +320,11 @@ func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outbo
 // describeFor is how long a start may read a table.
 const describeFor = 10 * time.Second
 
-// describe returns the rows that meet each of some conditions, in one snapshot. A slot needs no privilege on the table, and must not wait for
-// it. So if the rows cannot be read, a set has all that exist. The result has one set for each condition, also with an error. That of "false" is
-// empty.
+// describe returns one set of rows for each SQL condition, all read in one snapshot. The result has that length even with an error. The set
+// for "false" is empty.
+//
+// A start must neither need the right to read the table nor wait long for it. So if the role may not read it, or the read times out, the
+// set covers all existing rows. That errs on the side of keeping rows.
 func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions ...string) ([]outboxsql.RowSet, error) {
 	sets := make([]outboxsql.RowSet, len(conditions))
 	if outboxsql.Or(conditions...) == "false" {

@@ -32,8 +32,8 @@ type Losses struct {
 	limits []string
 }
 
-// ReadLosses returns the recorded losses of some outboxes by table, with those of the missing and watched rows that are deleted by now. With save, it
-// records them.
+// ReadLosses returns, by table, the rows that were deleted before they were published. It starts from the recorded losses, and adds each
+// row that is listed as missing or watched but has been deleted since. With save, it records these too.
 func ReadLosses(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, outboxes []*source.Outbox, save bool) (map[string]records.Lost, error) {
 	recorded := map[*source.Outbox]records.Verified{}
 	gone := deletedRows{}
@@ -62,8 +62,8 @@ func ReadLosses(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 	return all, nil
 }
 
-// update returns the losses in v, with its missing and watched rows that are deleted by now. With save, it records them.
-// present holds ids of rows that are known to exist.
+// update returns the losses in v, plus the rows that v lists as missing or watched and that have been deleted since. With save, it records
+// them. present holds ids of rows that are known to exist, which need no check.
 func (l Losses) update(ctx context.Context, v records.Verified, present map[string]bool, save bool) (records.Lost, error) {
 	ids := slices.DeleteFunc(reportedIDs(v), func(id string) bool { return present[id] })
 	gone, err := l.findGone(ctx, ids, v.Scope.Keys)
@@ -84,7 +84,8 @@ func (l Losses) withGone(ctx context.Context, v records.Verified, gone []string,
 	return l.record(ctx, gone, func(stored records.Verified) records.Verified { return stored.WithDeleted(gone) })
 }
 
-// Add records those of some unpublished rows that are deleted by now. more means that they stand for others too.
+// Add takes the ids of unpublished rows, and records as lost those that are deleted and have no message. more means that ids is only a part
+// of the unpublished rows.
 func (l Losses) Add(ctx context.Context, ids []string, more bool) error {
 	gone, err := l.findGone(ctx, ids, outboxsql.KeyForm{})
 	if err != nil || len(gone) == 0 {
@@ -109,9 +110,11 @@ func (l Losses) record(ctx context.Context, gone []string, change func(records.V
 	return all, err
 }
 
-// findGone returns those of some ids that have no row, no message and no parked row. listedAs is the form in which they were listed, or zero.
-// A deleted row is not noticed if a new row has taken its id. The result is reported as lost, so it is empty in doubt: if the table does not fit,
-// if the role may not read it, or if its ids have changed.
+// findGone returns the ids that have no row in the table, no message in the stream, and no entry among the parked rows. These events are
+// reported as lost, so the result is empty in doubt: if the table does not fit the configuration, or if the role may not read it.
+//
+// listedAs says which column the ids came from, and may be zero. If the table's id is another column or type now, every listed id would
+// seem deleted, so the result is empty too. A deleted row is not noticed if a new row has taken its id.
 func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) ([]string, error) {
 	gone, err := l.findDeleted(ctx, ids, listedAs)
 	if err == nil {
@@ -144,8 +147,10 @@ func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsq
 	return t.AbsentIDs(ctx, l.SQL, ids, l.limits...)
 }
 
-// noteLost finds out which of the rows that were reported before are deleted, and then watches the lacking ones. It must precede
-// each change that removes rows from the record. It sets last.lost, and writes to NATS only with MayRecord.
+// noteLost checks whether any row that was reported as unpublished has been deleted, and sets last.lost. It then stores lacking, the rows
+// that are unpublished now, as the watched rows for the next count. It writes to NATS only with MayRecord.
+//
+// Call it before any change that removes rows from the record. Otherwise a deleted row would leave the record unnoticed.
 func (c *Counter) noteLost(ctx context.Context, l Losses, v records.Verified, lacking *missing.Keys, last *counted) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()

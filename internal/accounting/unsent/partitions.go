@@ -12,9 +12,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// ExaminePartition returns what is known of an attached partition. If the boundary does not list it, ExaminePartition reads its rows.
-// An entry with another Token is of an earlier attachment, and does not count. ignoresAttach is the result of outboxsql.IgnoresAttach. With it,
-// an operator's release counts only once the partition is listed.
+// ExaminePartition returns whether an attached partition has rows that the slot has not sent. A slot does not send the rows that a table
+// already has at ATTACH PARTITION. A wrong "all sent" would let tidegate maintain drop them.
+//
+// It uses the boundary's entry if that is of the same attachment (Token), and otherwise reads the rows. If an operator has released the
+// partition, its rows count as sent.
+//
+// ignoresAttach is the result of outboxsql.IgnoresAttach: the walsender may also pass over rows that are inserted after the ATTACH. A
+// release then counts only once the boundary lists the partition.
 func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
 	part, listed := b.Parts[a.OID]
 	listed = listed && part.Token == a.Token
@@ -31,9 +36,14 @@ func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Ta
 	return part, err
 }
 
-// examineParts returns the attached partitions of a table, as the boundary is to list them. began is the LSN at which the present walsender
-// has begun. If the role may not read the table, every partition that may concern the walsender counts as passed over.
-// Any other new partition that is not empty is then left out of the result.
+// examineParts returns the entries that the boundary should have for the attached partitions. began is the LSN at which the present
+// walsender started.
+//
+// Before PostgreSQL 15, a running walsender may go on ignoring a table after it is attached. The entry then gets a StaleUntil, which makes
+// the bridge start a new walsender. Once that has started, the partition is examined again.
+//
+// If the role may not read the table, a new partition with rows cannot be examined. It counts as unsent if the walsender may ignore it.
+// Otherwise it gets no entry, and tidegate maintain examines it.
 func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment, began decoder.LSN) (map[uint32]outboxsql.Attached, error) {
 	if len(attached) == 0 {
 		return nil, nil

@@ -20,9 +20,11 @@ import (
 // mostPolled is how many rows countPolled counts at most.
 const mostPolled = 1000
 
-// countPolled counts the new rows that are neither pending nor done. Of a large table it reads the newest rows, and those that it has
-// found before. New means after the takeover. The result goes to last.found, which stays as it is while the count is throttled, and without a
-// recorded takeover.
+// countPolled counts the rows that polling will never publish because their status is neither pending nor done, such as a misspelt 'NWE'.
+// Rows from before the first start do not count. In a large table it reads only the newest rows, and those that the last count found.
+//
+// The result goes to last.found. That keeps its value while counting is throttled, and while no takeover says which rows are from before
+// the first start.
 func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
 	if len(t.Published.Pending) == 0 || last.isThrottled() { // without such values, every row is one or the other
 		return nil

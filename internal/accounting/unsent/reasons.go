@@ -28,8 +28,8 @@ func notPublished(t *outboxsql.Table, rows int, more bool) string {
 	return text
 }
 
-// bypassed describes the rows that the slot has not sent. The label of each is its reason.
-// Rules that share a reason, as those of partitions do, give one entry.
+// bypassed returns a report of the rows that the slot has not sent, with one entry for each reason. rows holds their keys, each labelled
+// with its reason. All attached partitions have the same reason, so they share an entry.
 func bypassed(t *outboxsql.Table, b outboxsql.Boundary, rows *missing.Keys) (all []slotmonitor.Unsent) {
 	for _, r := range notSent(t, b) {
 		n, more := rows.Count(r.Reason), rows.Incomplete[r.Reason]
@@ -68,7 +68,8 @@ func skipped(t *outboxsql.Table, s outboxsql.Skipped) []slotmonitor.Unsent {
 	}}
 }
 
-// uncounted describes the partitions and the missing rows of a table that the role may not read.
+// uncounted returns the report for a table that the role may not read. It has no numbers, and names only what the records prove by
+// themselves: attached partitions with unsent rows, and rows that verification has found missing.
 func uncounted(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	more := map[string]bool{}
 	for _, r := range notSent(t, b) {
@@ -77,7 +78,8 @@ func uncounted(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	return bypassed(t, b, &missing.Keys{Incomplete: more})
 }
 
-// unscanned describes what the boundary of a large table shows by itself. Only the rows show a requeue.
+// unscanned returns the report for a large table that is not read, from its boundary alone and without numbers. It leaves out requeued
+// rows, because only the table shows whether a row was made pending again.
 func unscanned(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	more := map[string]bool{}
 	for _, r := range notSent(t, b) {
@@ -86,7 +88,8 @@ func unscanned(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	return bypassed(t, b, &missing.Keys{Incomplete: more})
 }
 
-// unknownStatus describes the rows that polling passes over. values are some of those that their status has.
+// unknownStatus returns the report of rows that polling passes over because their status is neither pending nor done. values holds examples
+// of that status.
 func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slotmonitor.Unsent {
 	return slotmonitor.Unsent{
 		Table: t.Name, Reason: rowstate.UnknownStatus, Rows: rows, More: more, What: notPublished(t, rows, more),

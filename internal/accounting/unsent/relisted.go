@@ -31,11 +31,14 @@ func (r *Recorder) recordLeaving(ctx context.Context) {
 	}
 }
 
-// rejoin corrects b, the new boundary of an added outbox, if the slot has published that outbox before. Only the rows since it left are unsent
-// then, and the older ones are unproven. That moment comes from the stored boundary, or else from the outbox's last event. Without one, b stays
-// as it is.
+// rejoin corrects b, the new boundary of an added outbox, if the slot has published that outbox before. b calls all pending rows unsent, so
+// a recovery would publish again those whose messages have expired.
 //
-// It may write the takeover, by RecordReturn. The caller stores b.
+// For example, an outbox is taken out of the configuration on Monday, and added again on Friday. Only the rows since Monday are unsent. The
+// older ones become unproven.
+//
+// The moment of leaving comes from the stored boundary, or else from the outbox's last event. If neither shows one, b stays as it is.
+// rejoin may also write the takeover (RecordReturn). The caller stores b.
 func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
 	stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
 	if err != nil {

@@ -40,10 +40,11 @@ type wanted struct {
 // mostWaiting is how many keys may wait in memory before the streams are read for them.
 const mostWaiting = 2 * missing.MostKeys
 
-// DropStored removes from keys the rows of an outbox that have a message, or that are parked or discarded, and calls then. That happens by the end
-// of Finish, and perhaps at once. After an error, keys has the rows that were not found so far.
+// DropStored removes from keys the rows that have a message, or that are parked or discarded. It may put that work off until Finish, and
+// calls then when it is done. After an error, keys still has the rows that were not found so far.
 //
-// An outbox may have one call open at a time, so its next one belongs into then. The caller must have no transaction open.
+// An outbox may have only one such call waiting. To search for it again, call DropStored from within then. The caller must have no
+// transaction open.
 func (s *Search) DropStored(ctx context.Context, o *source.Outbox, keys *missing.Keys, then func(error)) {
 	if len(keys.Labels) == 0 {
 		s.took = 0
@@ -64,8 +65,8 @@ func (s *Search) Finish(ctx context.Context) {
 	}
 }
 
-// readStreams completes the calls that are waiting. It reads the records and the streams only now: a message can be absent from a part of the
-// stream that was read before its row.
+// readStreams completes the waiting calls of DropStored. It reads the parked rows and the streams after all their keys were read. An
+// earlier read of a stream could lack the message of a row that was committed since.
 func (s *Search) readStreams(ctx context.Context) {
 	all := s.waiting
 	s.waiting, s.rows = nil, 0
@@ -88,8 +89,11 @@ func (s *Search) readStreams(ctx context.Context) {
 	}
 }
 
-// dropParked removes the parked and discarded rows, and returns the others by stream and table. It sets err for each outbox that it leaves out.
-// A parked row is stored before it is released, so reading the streams after this finds it in one of the two places.
+// dropParked removes the parked and discarded rows from the keys, and returns the rest by stream and table. An outbox whose id record is
+// damaged is left out, and gets that error in its err.
+//
+// It must run before the streams are read. A release first stores a row's message, and then removes its entry. So in this order, a row that
+// is being released is found in at least one of the two.
 func (s *Search) dropParked(ctx context.Context, all []wanted) (map[string]map[string]missing.Sought, error) {
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
