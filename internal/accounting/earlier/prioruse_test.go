@@ -113,3 +113,37 @@ func TestPollingTellsItsOwnMarksFromThoseOfAnotherRelay(t *testing.T) {
 	s.must(s.stream("B").Purge(t.Context()))
 	want("recorded false, unknown false", nil)
 }
+
+func TestTheGapAfterLostRecordsCoversOnlyWhatMayBeLost(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, "poll")
+	s.exec("ALTER TABLE a RENAME TO away")                                                                         // it must not stop the other outbox
+	s.exec("ALTER TABLE b SET (autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 20000)") // as by tidegate migrate
+	s.exec("INSERT INTO b VALUES ('" + uuid(1) + "')")
+	s.store("B", "app/public.b/"+uuid(0), byPolling)
+	last := s.store("B", "app/public.b/"+uuid(1), byPolling)
+	wantLoss := func(when string, want missing.Loss) {
+		t.Helper()
+		_, gap, err := s.PolledUses(t.Context())
+		s.must(err)
+		var got missing.Loss
+		if gap != nil {
+			got = gap.Losses["B"]
+		}
+		if got.Whole != want.Whole || !got.Since.Equal(want.Since) {
+			t.Errorf("%s: the loss is %+v, want %+v", when, got, want)
+		}
+	}
+
+	wantLoss("no row is marked", missing.Loss{})
+	s.exec("UPDATE b SET sent_at = now()")
+	wantLoss("a row is marked", missing.Loss{Since: last, Whole: true})
+	s.must(s.stream("B").DeleteMsg(t.Context(), 1))
+	wantLoss("older messages have expired", missing.Loss{Since: last})
+
+	for stream, want := range map[string]bool{"A": false, "B": true} {
+		if has, err := s.HasEvents(t.Context(), stream); has != want || err != nil {
+			t.Errorf("stream %s has events: %t (%v)", stream, has, err)
+		}
+	}
+}

@@ -41,6 +41,8 @@ type scene struct {
 	sql    *pgx.Conn
 	conn   *publish.Conn
 	js     jetstream.JetStream
+	// values fills the configuration.
+	values map[string]string
 }
 
 // newScene returns a scene whose bucket of records does not exist.
@@ -56,14 +58,23 @@ func newScene(t *testing.T, kind string) *scene {
 		CREATE TABLE b (LIKE a INCLUDING ALL)`)
 
 	var err error
-	values := map[string]string{"Kind": kind, "PG": url, "NATS": server.URL()}
-	s.source, err = source.New(inprocess.Load(t, twoOutboxes, values), slog.New(slog.DiscardHandler))
+	s.values = map[string]string{"Kind": kind, "PG": url, "NATS": server.URL()}
+	s.source, err = source.New(inprocess.Load(t, twoOutboxes, s.values), slog.New(slog.DiscardHandler))
 	s.must(err)
 	s.conn, err = s.source.DialNATS(t.Context(), publish.Hooks{})
 	s.must(err)
 	t.Cleanup(s.conn.Close)
 	s.Search = earlier.In(s.source, s.conn)
 	return s
+}
+
+// reconfigure replaces a text in the configuration of both outboxes.
+func (s *scene) reconfigure(from, to string) {
+	s.Helper()
+	var err error
+	s.source, err = source.New(inprocess.Load(s.T, strings.ReplaceAll(twoOutboxes, from, to), s.values), s.source.Log)
+	s.must(err)
+	s.Search = earlier.In(s.source, s.conn)
 }
 
 func (s *scene) must(err error) {

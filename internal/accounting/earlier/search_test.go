@@ -113,8 +113,18 @@ func TestRowsWithAFormerMarkAreNotPublishedAgain(t *testing.T) {
 	s.wantRefusal("")
 	s.exec("UPDATE b SET done_at = now()")
 	s.wantRefusal("would be published again")
-	s.exec("UPDATE b SET sent_at = now()")
+	s.exec("SET ROLE pg_monitor")
 	s.wantRefusal("")
+	s.exec("RESET ROLE; UPDATE b SET sent_at = now()")
+	s.wantRefusal("")
+	s.exec("UPDATE b SET sent_at = NULL; ALTER TABLE b DROP done_at")
+	s.wantRefusal("")
+
+	// The column stays, but another value means done.
+	s.put(parking.MappingKey("app", "public.b"), `{"mapping":"{\"published\":\"status\",\"published.done\":\"SENT\"}"}`)
+	s.exec("ALTER TABLE b ADD status text DEFAULT 'SENT'")
+	s.reconfigure("published: sent_at", "published: {column: status, done: DONE}")
+	s.wantRefusal("would be published again")
 }
 
 // A poller checks a single outbox when it opens that again. The others are still configured, so a row from a common template is no renaming.

@@ -254,3 +254,31 @@ func TestAGapCountsAsReplayedOnlyAfterAWholeReplay(t *testing.T) {
 		t.Error("the loss of a stream owes only a comparison")
 	}
 }
+
+func TestTwoProcessesMayCloseTheSameGap(t *testing.T) {
+	s := newScene(t, withSlot)
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: hour(1)}))
+	examined := s.gap()
+	s.must(s.CloseGap(t.Context(), examined))
+	s.must(s.CloseGap(t.Context(), examined))
+	if s.gap().IsReplayed(&publish.Checkpoint{}) {
+		t.Error("a closed gap counts as replayed")
+	}
+
+	s.put(parking.GapKey("app"), "garbage") // it may have been a wider gap
+	if err := s.CloseGap(t.Context(), examined); err == nil || s.stored(parking.GapKey("app")) != "garbage" {
+		t.Errorf("a damaged gap was closed: %v", err)
+	}
+}
+
+func TestAGapHasNoKnownStartWithoutACommit(t *testing.T) {
+	for cp, want := range map[*publish.Checkpoint]time.Time{
+		nil:                    {},
+		{WrittenAt: hour(1)}:   {},
+		{CommittedAt: hour(1)}: hour(1).Add(-missing.LookBack),
+	} {
+		if got := records.GapStart(cp); !got.Equal(want) {
+			t.Errorf("after %+v, the gap starts at %v, want %v", cp, got, want)
+		}
+	}
+}

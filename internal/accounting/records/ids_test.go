@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 var idsKey = parking.IDsKey("app", "public.outbox")
@@ -71,4 +73,41 @@ func TestDamagedIDsOfAFormerTableStopOnlyANewOutbox(t *testing.T) {
 	s.recordIDs(s.outbox)
 	err := s.tryRecordIDs(s.other)
 	s.wantDamaged(err, former)
+}
+
+func TestAnIDRecordThatCannotBeWrittenDoesNotStopPublishing(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	ctx := t.Context()
+	key := parking.IDsKey("app", "public.outbox")
+	none, err := s.ReadIDs(ctx)
+	s.must(err)
+	table, err := s.outbox.Fitting(ctx, s.sql)
+	s.must(err)
+	wantRecord := func(when string, table *outboxsql.Table, want string) {
+		t.Helper()
+		if _, err := s.RecordIDs(ctx, s.sql, none, s.outbox, table); err != nil || s.stored(key) != want {
+			t.Errorf("%s: the record is %s (%v), want %s", when, s.stored(key), err, want)
+		}
+	}
+	limitValues := func(bytes int32) {
+		bucket, err := s.conn.JetStream().Stream(ctx, publish.ParkedStream)
+		s.must(err)
+		config := bucket.CachedInfo().Config
+		config.MaxMsgSize = bytes
+		_, err = s.conn.JetStream().UpdateStream(ctx, config)
+		s.must(err)
+	}
+
+	wantRecord("the table does not fit", nil, "absent")
+	limitValues(10)
+	wantRecord("the bucket refuses the record", table, "absent")
+	limitValues(-1)
+	const ofAnotherInstance = `{"table":"public.outbox"}`
+	s.put(key, ofAnotherInstance)
+	wantRecord("another instance has written first", table, ofAnotherInstance)
+
+	testkit.Exec(t, s.url, "ALTER TABLE outbox RENAME TO away")
+	if got, err := s.CurrentIDs(ctx, s.sql, s.outbox); got.Table != "public.outbox" || err != nil {
+		t.Errorf("without the table, the record is %+v (%v)", got, err)
+	}
 }

@@ -43,6 +43,7 @@ var withPolling = strings.Replace(withSlot, "{name: app}", "{name: app, kind: po
 type scene struct {
 	records.Store
 	t             *testing.T
+	source        *source.Source
 	outbox, other *source.Outbox
 	url           string
 	sql           *pgx.Conn
@@ -79,6 +80,7 @@ func open(t *testing.T, config, url string) *scene {
 	s.must(err)
 	s.kv, err = s.conn.JetStream().KeyValue(t.Context(), publish.ParkedBucket)
 	s.must(err)
+	s.source = src
 	s.Store, s.outbox, s.other = records.Of(src, s.conn), src.Outboxes[0], src.Outboxes[1]
 	return s
 }

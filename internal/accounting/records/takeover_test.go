@@ -83,3 +83,49 @@ func TestRowsThatWereDoneDuringAnyAbsenceAreAnotherRelays(t *testing.T) {
 		s.wantTakenOver("after a return", i+1)
 	}
 }
+
+func TestNoTakeoverIsRecordedFromATableThatCannotBeRead(t *testing.T) {
+	for kind, config := range map[string]string{"slot": withSlot, "polling": withPolling} {
+		t.Run(kind, func(t *testing.T) {
+			s := newSceneWithTables(t, config)
+			s.insertDone()
+			store := s.ReadingOn(s.sql)
+			for _, obstacle := range []string{"SET ROLE pg_monitor", "RESET ROLE; ALTER TABLE outbox RENAME TO away"} {
+				_, err := s.sql.Exec(t.Context(), obstacle)
+				s.must(err)
+				for _, was := range []string{"garbage", `{"rows":true}`} {
+					s.put(takeoverKey, was)
+					s.must(store.RecordTakeover(t.Context(), s.outbox, outboxsql.Beginning{}, func() (bool, error) { return true, nil }))
+					s.must(store.RenewTakeover(t.Context(), s.outbox))
+					s.must(store.RecordReturn(t.Context(), s.outbox, outboxsql.Moment{At: hour(1)}))
+					if got := s.stored(takeoverKey); got != was {
+						t.Errorf("after %s: the record %s has become %s", obstacle, was, got)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestATakeoverHasOnlyRowsThatAnotherRelayMayHaveDone(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	const ofAnotherInstance = `{"rows":false}`
+	s.insertDone()
+	s.must(s.RecordTakeover(t.Context(), s.outbox, outboxsql.Beginning{}, func() (bool, error) {
+		s.put(takeoverKey, ofAnotherInstance)
+		return true, nil
+	}))
+	s.wantTakenOver("another instance has written first", 0)
+
+	testkit.Exec(t, s.url, "DELETE FROM outbox")
+	s.must(s.RecordReturn(t.Context(), s.outbox, outboxsql.Moment{At: hour(1)}))
+	if got := s.stored(takeoverKey); got != ofAnotherInstance {
+		t.Errorf("no row was done during the absence, but the record is %s", got)
+	}
+
+	s.insertDone()
+	s.put(takeoverKey, "garbage")
+	testkit.Exec(t, s.url, "ALTER TABLE outbox SET (autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 20000)")
+	s.must(s.RenewTakeover(t.Context(), s.outbox))
+	s.wantTakenOver("a slot marks no row, also in a table of tidegate migrate", 1)
+}

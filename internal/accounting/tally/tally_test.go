@@ -97,3 +97,17 @@ func TestRowsOfOlderTransactionsAndDeferredRowsDoNotCount(t *testing.T) {
 		t.Errorf("%d rows are counted, and %d without the deferred ones; want 2 and 1", all, undeferred)
 	}
 }
+
+func TestRowsAreFoundWhicheverWasAcknowledgedFirst(t *testing.T) {
+	var counts tally.Tally
+	counts.Follow(table, tally.Position{})
+	for _, seq := range []uint64{7, 5, 6} {
+		counts.Stored(table, &event.Event{}, seq)
+	}
+	counts.CloseBatches()
+	counts.Saved(table, tally.Position{}, true)
+	counts.Found(table, []uint64{5, 7})
+	if got := counts.Shortfall(table, false); got != 1 {
+		t.Errorf("%d rows were not compared, want 1", got)
+	}
+}
