@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -116,5 +117,24 @@ func TestARowIsFoundOnceAndOnlyByItsOwnMessage(t *testing.T) {
 	}
 	if got := classifyUnmatched(wanted, cutAt(1)).missing; s.left != 2 || !slices.Equal(got, []string{"2", odd}) {
 		t.Errorf("%d rows are looked for, and %q are missing", s.left, got)
+	}
+}
+
+func TestMissingIDsAreDroppedOnlyIfNoRowCanHaveThem(t *testing.T) {
+	for idType, want := range map[uint32][]string{pgtype.Int8OID: {"1"}, pgtype.UUIDOID: nil} {
+		o, was := thirdRound()
+		was.Scope.Keys.ID.Type, o.scope.Keys.ID.Type = pgtype.Int4OID, idType
+		if got := o.resume(was).Missing.IDs; !slices.Equal(got, want) {
+			t.Errorf("with ids of type %d, the rows %q are missing, want %q", idType, got, want)
+		}
+	}
+}
+
+func TestAPositionAfterTheLastCutStaysOnlyBetweenPasses(t *testing.T) {
+	const atCut, later = "1970-01-01 00:00:02+00", "1970-01-01 00:00:09+00"
+	for readFrom, want := range map[uint64]string{20: atCut, 25: later} {
+		if got := notAhead(records.Verified{After: later, ReadFrom: readFrom, Last: cutAt(2)}); got != want {
+			t.Errorf("from sequence %d, it goes on after %s, want %s", readFrom, got, want)
+		}
 	}
 }

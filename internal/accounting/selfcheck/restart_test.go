@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -26,6 +28,8 @@ func TestARestartKeepsOnlyARecordThatStillApplies(t *testing.T) {
 		"a recreated stream":    func(v *records.Verified) { v.StreamCreated = v.StreamCreated.Add(-time.Hour) },
 		"an accepted loss":      func(v *records.Verified) { v.Scope.Accepted = 1 },
 		"another filter":        func(v *records.Verified) { v.Only = map[string][]string{"aggregate_type": {"cart"}} },
+		"a wider filter":        func(v *records.Verified) { v.Only = map[string][]string{"aggregate_type": {"cart", "order"}} },
+		"another column":        func(v *records.Verified) { v.Scope.Column, v.Scope.Type = "event_type", pgtype.TextOID },
 		"a restored stream":     func(v *records.Verified) { v.Last.Seq += 1000 },
 		"a restored database":   func(v *records.Verified) { v.Last.XID += 1 << 30 },
 		"an obstacle that ends": func(v *records.Verified) { v.Obstacle = records.VerifyNoSelect },

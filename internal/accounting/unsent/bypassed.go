@@ -190,7 +190,7 @@ func listsAllAsSent(b outboxsql.Boundary, attached []outboxsql.Attachment) bool 
 func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment) (outboxsql.Boundary, error) {
 	var parts map[uint32]outboxsql.Attached
 	err := c.read(ctx, sql, func(tx pgx.Tx) (err error) {
-		parts, err = examineParts(ctx, tx, t, b, attached, c.Began)
+		parts, err = examineParts(ctx, tx, t, b, attached, c.Began, outboxsql.IgnoresAttach(sql))
 		return err
 	})
 	if err == nil && c.MayRecord && !maps.Equal(parts, b.Parts) {

@@ -39,3 +39,55 @@ func TestPartitionsThatAnotherProcessHasRecordedStay(t *testing.T) {
 		}
 	}
 }
+
+func TestHowLongACountWaitsForTheNext(t *testing.T) {
+	for name, c := range map[string]struct {
+		last  counted
+		waits time.Duration
+	}{
+		"a slow count":           {counted{access: indexed, took: 2 * time.Second}, 200 * time.Second},
+		"a scan":                 {counted{access: scan}, scanPause},
+		"a scan of a huge table": {counted{access: unindexed, bytes: 3600 * scanRate}, time.Hour},
+	} {
+		for ago, want := range map[time.Duration]bool{c.waits / 2: true, c.waits: false} {
+			c.last.at = time.Now().Add(-ago)
+			if got := c.last.isThrottled(); got != want {
+				t.Errorf("%s, %v ago: throttled: %t", name, ago, got)
+			}
+		}
+	}
+}
+
+func TestWhichPartitionsNeedAnotherLook(t *testing.T) {
+	attached := []outboxsql.Attachment{{OID: 1, Token: "now"}}
+	for part, want := range map[outboxsql.Attached]struct{ look, unsent bool }{
+		{Token: "now"}:                              {false, false},
+		{Token: "earlier"}:                          {true, false},
+		{Token: "now", PassedOver: true}:            {true, false},
+		{Token: "now", StaleUntil: 1}:               {true, false},
+		{Token: "now", Unsent: true}:                {true, true},
+		{Token: "now", Unsent: true, StaleUntil: 1}: {true, false}, // it may get more unsent rows, so it cannot be settled yet
+	} {
+		b := outboxsql.Boundary{Parts: map[uint32]outboxsql.Attached{1: part}}
+		if look, unsent := !listsAllAsSent(b, attached), hasUnsentPart(b); look != want.look || unsent != want.unsent {
+			t.Errorf("%+v needs a look: %t, and can be settled: %t", part, look, unsent)
+		}
+	}
+}
+
+func TestWhenTheRowsOfALargeTableNeedAScan(t *testing.T) {
+	for name, c := range map[string]struct {
+		boundary outboxsql.Boundary
+		want     access
+	}{
+		"all ids are listed":           {outboxsql.Boundary{AddedOutbox: outboxsql.RowSet{IDs: []string{"1"}}}, direct},
+		"many rows were added":         {outboxsql.Boundary{AddedOutbox: outboxsql.RowSet{XID: 1}}, scan},
+		"a partition has brought rows": {outboxsql.Boundary{Parts: map[uint32]outboxsql.Attached{1: {Unsent: true}}}, scan},
+		"only a filter withholds rows": {outboxsql.Boundary{Withheld: outboxsql.RowSet{XID: 1}}, scan},
+	} {
+		got, err := new(Counter).chooseAccess(t.Context(), nil, &outboxsql.Table{}, c.boundary, 2*outboxsql.SmallTable)
+		if got != c.want || err != nil {
+			t.Errorf("%s: the access is %d (%v), want %d", name, got, err, c.want)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -194,4 +195,83 @@ func TestEachAttachmentOfAPartitionIsExamined(t *testing.T) {
 	s.wantCount("outbox:" + reason + ":2")
 	s.store("again")
 	s.wantCount("outbox:" + reason + ":1")
+}
+
+func TestARowIsNotCalledDeletedInDoubt(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	other := s.source.Outboxes[0]
+	s.exec("ALTER TABLE other ALTER id TYPE bigint USING 0")
+	table, err := other.Fitting(t.Context(), s.sql)
+	s.must(err)
+	present, err := table.KeyForm()
+	s.must(err)
+	moved, retyped := present, present
+	moved.ID.Name, moved.ID.Number = "former", 99
+	retyped.ID.Type = pgtype.UUIDOID
+
+	for _, c := range []struct {
+		name, sql string
+		listedAs  outboxsql.KeyForm
+		lost      int
+	}{
+		{"the row is deleted", "", present, 1},
+		{"the id was another column", "", moved, 0},
+		{"the id had another type", "", retyped, 0},
+		{"the role may not read the table", "SET ROLE pg_monitor", present, 0},
+		{"the table is missing", "RESET ROLE; ALTER TABLE other RENAME TO away", present, 0},
+	} {
+		s.exec(c.sql)
+		s.must(s.records().ChangeVerified(t.Context(), "public.other", func(records.Verified) records.Verified {
+			return records.Verified{Scope: records.VerifiedScope{Keys: c.listedAs}, Watched: records.Watched{IDs: []string{"1"}}}
+		}))
+		lost, err := unsent.ReadLosses(t.Context(), s.source, s.sql, s.conn, s.source.Outboxes, false)
+		if lost["public.other"].Rows != c.lost || err != nil {
+			t.Errorf("%s: the losses are %+v (%v), want %d", c.name, lost, err, c.lost)
+		}
+	}
+}
+
+func TestDeletedRowsAreLookedForInASharedStream(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	s.source.Outboxes[0].StreamName = "OUTBOX"
+	for table, parked := range map[string]string{"public.other": "a", "public.outbox": "b"} {
+		s.recordMissing(table, outboxsql.MissingRows{IDs: []string{"lost", parked}})
+		s.park(table, parked)
+	}
+	lost, err := unsent.ReadLosses(t.Context(), s.source, s.sql, s.conn, s.source.Outboxes, false)
+	if lost["public.other"].Rows != 1 || lost["public.outbox"].Rows != 1 || err != nil {
+		t.Errorf("the losses are %+v (%v), want one row of each table", lost, err)
+	}
+}
+
+func TestACountSettlesOnlyWhatItHasProven(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	s.start(nil)
+	s.exec("INSERT INTO outbox VALUES ('late')")
+	s.recordMissing("public.outbox", outboxsql.MissingRows{IDs: []string{"late"}})
+	s.store("late")
+
+	ids := parking.IDsKey("app", "public.outbox")
+	s.put(ids, "garbage")
+	if got, err := s.count(s.counter()); got != "outbox:missing:1?" || err == nil {
+		t.Errorf("with a damaged id record: counted %q (%v)", got, err)
+	}
+	s.wantKept("with a damaged id record", s.boundary(), "late:missing")
+	s.put(ids, `{"table":"public.outbox"}`)
+
+	s.editBoundary(func(b *outboxsql.Boundary) { b.Of.Table++ })
+	s.wantCount("")
+	if b := s.boundary(); b.Missing.IsZero() {
+		t.Errorf("the boundary is of another table, but was settled: %+v", b)
+	}
+	s.editBoundary(func(b *outboxsql.Boundary) { b.Of.Table-- })
+
+	s.exec("DELETE FROM outbox")
+	s.wantCount("")
+	if b := s.boundary(); !b.Missing.IsZero() {
+		t.Errorf("a row that was stored and then deleted is still listed: %+v", b)
+	}
 }

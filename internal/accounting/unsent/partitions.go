@@ -39,12 +39,12 @@ func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Ta
 // examineParts returns the entries that the boundary should have for the attached partitions. began is the LSN at which the present
 // walsender started.
 //
-// Before PostgreSQL 15, a running walsender may go on ignoring a table after it is attached. The entry then gets a StaleUntil, which makes
+// Before PostgreSQL 15, a running walsender may go on ignoring a table after it is attached (ignoresAttach). The entry then gets a StaleUntil, which makes
 // the bridge start a new walsender. Once that has started, the partition is examined again.
 //
 // If the role may not read the table, a new partition with rows cannot be examined. It counts as unsent if the walsender may ignore it.
 // Otherwise it gets no entry, and tidegate maintain examines it.
-func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment, began decoder.LSN) (map[uint32]outboxsql.Attached, error) {
+func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment, began decoder.LSN, ignoresAttach bool) (map[uint32]outboxsql.Attached, error) {
 	if len(attached) == 0 {
 		return nil, nil
 	}
@@ -54,7 +54,6 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	}
 
 	parts := map[uint32]outboxsql.Attached{}
-	ignoresAttach := outboxsql.IgnoresAttach(tx.Conn())
 	for _, a := range attached {
 		part := b.Parts[a.OID]
 		isNew := part.Token != a.Token

@@ -129,6 +129,11 @@ func TestWhatTheRecordsOfAReleaseWithoutBoundariesProve(t *testing.T) {
 	s.wantKept("with attached partitions", derive(plain, false), "one:unproven two:unproven")
 	s.exec("ALTER PUBLICATION tidegate ADD TABLE other")
 	s.wantKept("beside another table", derive(plain, false), "one:unproven row:unproven two:unproven")
+
+	s.source.Config.Slot.Snapshot = "skip" // older rows are then left out on purpose
+	s.release("one")
+	s.exec("DELETE FROM two; INSERT INTO outbox VALUES ('two')")
+	s.wantKept("with partitions that have no unsent row", derive(plain, false), "")
 }
 
 func TestRowsThatTheRoleMayNotReadAreAllKept(t *testing.T) {
@@ -139,5 +144,48 @@ func TestRowsThatTheRoleMayNotReadAreAllKept(t *testing.T) {
 	s.exec("RESET ROLE")
 	if b := s.boundary(); b.AddedOutbox.XID == 0 || b.Withheld.XID == 0 {
 		t.Errorf("the boundary is %+v, want one with all rows", b)
+	}
+}
+
+func TestNoBoundaryIsMadeForATableThatWasNotExamined(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	s.exec("ALTER TABLE other RENAME TO away; INSERT INTO outbox VALUES ('row')")
+	s.must(s.recorder(nil).Doubt(t.Context(), s.source.Outboxes))
+	if b := s.boundary(); !b.Unproven.IsZero() {
+		t.Errorf("an incident has made the boundary %+v", b)
+	}
+
+	s.source.Config.Slot.Snapshot = "skip"
+	s.exec("SET ROLE pg_monitor")
+	s.start(nil)
+	s.exec("RESET ROLE")
+	if b := s.boundary(); b.BeforeStart.XID == 0 || b.Skipped.Rows != 0 {
+		t.Errorf("the boundary is %+v, want all rows as skipped, and no count", b)
+	}
+	if b, err := s.records().StoredBoundary(t.Context(), s.source.Outboxes[0]); b.Of != (outboxsql.Identity{}) || err != nil {
+		t.Errorf("the missing table has the boundary %+v (%v)", b, err)
+	}
+}
+
+func TestANewBoundaryTakesOverOnlyWhatStillApplies(t *testing.T) {
+	t.Parallel()
+	s := newScene(t)
+	s.exec("INSERT INTO outbox VALUES ('row')")
+	s.start(nil)
+	s.editBoundary(func(b *outboxsql.Boundary) { b.AddedOutbox = outboxsql.RowSet{XID: 1, Column: "renamed", UpTo: "9"} })
+	s.start(checkpointOf("other", "outbox"))
+	if b := s.boundary(); !b.AddedOutbox.IsZero() || b.Unproven.IsZero() {
+		t.Errorf("the column of a bound is gone, but the boundary is %+v", b)
+	}
+
+	s.editBoundary(func(b *outboxsql.Boundary) {
+		b.Of.Database++
+		b.Left.At = time.Unix(1, 0)
+		b.Parts = map[uint32]outboxsql.Attached{1: {Token: "of another database"}}
+	})
+	s.start(checkpointOf("other"))
+	if b := s.boundary(); len(b.Parts) > 0 || b.AddedOutbox.After.At.IsZero() {
+		t.Errorf("the outbox has returned in another database, and the boundary is %+v", b)
 	}
 }
