@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// forgetRequest is a request to forget discarded rows.
+// forgetRequest is a command's request to forget discarded rows, which means to remove their entries from the bucket.
 type forgetRequest struct {
 	*activeRequest
 	// upto was the bridge's newest revision in the bucket when the request was read.
@@ -23,8 +23,10 @@ type forgetRequest struct {
 // checkpointWait is how long a request to forget rows waits for a checkpoint, because rows may have been discarded just before.
 const checkpointWait = 5 * time.Second
 
-// awaitsCheckpoint reports whether the request waits for a later checkpoint than saved. During an initial copy or a replay it does
-// not, because its rows are refused anyway.
+// awaitsCheckpoint reports whether the request should wait for a later checkpoint than saved. A row can be forgotten only once a
+// checkpoint covers its discard. Without the wait, a row that was discarded a moment ago would be refused. The wait ends at the
+// deadline. There is no wait while the checkpoint has a phase, as during an initial copy or a replay, because the rows are then refused
+// anyway.
 func (f *forgetRequest) awaitsCheckpoint(saved *publish.Checkpoint, now time.Time) bool {
 	return saved.Phase == "" && saved.Parked.Upto < f.upto && now.Before(f.deadline)
 }

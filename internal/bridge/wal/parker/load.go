@@ -12,8 +12,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Load reads the bucket before the first row of a session, and finishes what an earlier session was interrupted in. A released row stays in
-// p.rows only so that IsParked can skip it. It is left out if the slot does not send it again, or if its stream may have lost it.
+// Load reads the bucket before the first row of a session, and rebuilds the queues. It also finishes interrupted work: it records rows
+// as released whose messages are in their streams, and resumes the open requests of commands.
+//
+// A released row is loaded only so that IsParked skips it when the slot sends it again. It is left out in two cases. If the checkpoint
+// has passed the row, it does not arrive again. If its stream may have lost the message, the row must not be skipped unchecked.
 func (p *Parker) Load(ctx context.Context) error {
 	var rows []*parking.Row
 	saved := p.session.Saved()
@@ -51,7 +54,7 @@ func (p *Parker) Load(ctx context.Context) error {
 		}
 	}
 	for _, q := range p.queues {
-		// The configuration may have been corrected, so the first row is retried without a command.
+		// This outbox did not fit the configuration, which may have been corrected since. So retry its rows without a command.
 		if q.ofUnreadableTable() {
 			q.rows[0].request = &activeRequest{}
 		}
@@ -68,8 +71,9 @@ func (p *Parker) Load(ctx context.Context) error {
 	return p.resumeRequests(ctx)
 }
 
-// Checkpoint returns what the next session must find in the bucket. Rows is a lower bound. It leaves out the rows that are still being
-// written, and the busy ones, which the bucket may have as resolved already.
+// Checkpoint returns what the next session must find in the bucket. If that session finds fewer rows, it stops and reports a loss. So
+// Rows must never be too high. It leaves out rows that are still being written. It also leaves out rows that are being released or
+// discarded, because the bucket may have stored their new state already.
 func (p *Parker) Checkpoint() publish.Parked {
 	parked := publish.Parked{Upto: p.session.Publisher.Highest(p.res.Bucket).Seq}
 	for _, q := range p.queues {
@@ -97,8 +101,9 @@ func (p *Parker) reopen(kept *parkedRow) {
 	p.count++
 }
 
-// mayHaveLost reports whether the stream may have lost the event of a released row. If so, only reading the stream shows whether
-// it has the event.
+// mayHaveLost reports whether the message of a released row may be missing from its stream. That is so during a replay, and after an
+// operator has accepted that the stream lost messages. The state "released" then proves nothing. If the row arrives again and were
+// skipped for that state, its event would stay missing.
 func (p *Parker) mayHaveLost(r *parking.Row) bool {
 	o := p.res.Source.Outbox(r.Table)
 	if p.session.IsReplay() {
@@ -107,8 +112,9 @@ func (p *Parker) mayHaveLost(r *parking.Row) bool {
 	return o != nil && p.session.Saved().Lost[o.Stream.Name] > 0
 }
 
-// isStored reports whether the row's stream has its event. It returns false if that cannot be told, and the row then stays parked. Only
-// Load may call it: see Session.IsStored.
+// isStored reports whether the stream already has the message of an unresolved row. That happens if a session crashed after it published
+// the row, and before it recorded that. A wrong true would drop the row unpublished. So the result is false if the row cannot be looked
+// for: its table is not configured, or it has no key. Only Load may call it: see Session.IsStored.
 func (p *Parker) isStored(entry *parking.Row) bool {
 	r := inflight.Row{Outbox: p.res.Source.Outbox(entry.Table), Parked: true}
 	if r.Outbox == nil || entry.Key == "" {

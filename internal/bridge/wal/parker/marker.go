@@ -9,9 +9,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// A marker is an event about a whole published table, such as "truncated". It is parked in the queue of that table, so the table's later
-// changes wait behind it. It is released only when it is first in its queue, and no aggregate of the table has a queue.
-// A change behind it that cannot be published then moves to the queue of its aggregate.
+// A marker is an event about a whole published table, such as "truncated". It must keep its place among all changes of that table, and not
+// only within one aggregate. For example, an insert is parked, the table is truncated, and another row is inserted:
+//
+//   - The truncation waits until the first insert is resolved. Otherwise consumers would keep a row that the table has lost.
+//   - The second insert waits behind the truncation. Otherwise consumers would remove a row that the table has.
+//
+// So a marker is parked in a queue of the whole table, and all later changes of the table join that queue. If one of those cannot be
+// published when its turn comes, it moves to the queue of its aggregate, and the others go on.
 
 // HasParked reports whether rows of a table are parked.
 func (p *Parker) HasParked(o *source.Outbox) bool {
@@ -32,11 +37,14 @@ func queueKey(r *inflight.Row) string {
 	return parking.AggregateOf(r.Pub.Aggregate)
 }
 
-// markerWaits reports whether r is a marker that has to wait for parked rows.
+// markerWaits reports whether r is a marker whose table has rows in the bucket. Such a marker has to wait for all of them.
 func (p *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && p.HasParked(r.Outbox) }
 
-// mayLeave reports whether a row may be published together with those before it in its queue. A waiting row may, and a parked one only on
-// request. It does not check the earlier rows: callers stop at the first that may not leave.
+// mayLeave reports whether a row may be released, provided that the rows before it in its queue are. It does not check those: callers
+// stop at the first row that may not leave.
+//
+// A waiting row may leave. A parked row may leave only if its retry was requested. A marker must also be first in its queue, and no
+// aggregate of its table may have a queue.
 func (p *Parker) mayLeave(r *parkedRow) bool {
 	if r.Marker {
 		q := r.queue
@@ -51,8 +59,9 @@ func (p *Parker) mayLeave(r *parkedRow) bool {
 	return r.State == parking.Waiting || r.isRequested()
 }
 
-// discarded tells the table's copy of a discarded row. If that was a truncation, consumers keep their old rows. So the table is
-// copied again, because the end of a full copy removes them.
+// discarded tells the copier, which takes snapshots of published tables, that a row was discarded. If that row was a truncation,
+// consumers never learn of it, and would keep rows that the table has lost. So a new snapshot is requested. At its end, consumers remove
+// the rows that it did not contain.
 func (p *Parker) discarded(r *parking.Row) {
 	p.session.Discarded(r.Table)
 	if state, live := p.session.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
@@ -61,8 +70,8 @@ func (p *Parker) discarded(r *parking.Row) {
 	}
 }
 
-// endQueue removes an empty queue. A marker may have waited for that. It does nothing if q has ended before, even if a new queue has its
-// key.
+// endQueue removes an empty queue. If a marker of the same table has waited for that queue, the marker may leave next. A second call for
+// q does nothing, so it cannot remove a newer queue that has the same key.
 func (p *Parker) endQueue(q *parkedQueue, now time.Time) {
 	if p.queues[q.key] != q {
 		return

@@ -1,5 +1,21 @@
-// Package parker parks rows that cannot be published (poison messages), and releases them. It takes the place of a dead letter
-// queue. Package parking defines how they are stored.
+// Package parker parks rows that cannot be published (poison messages), so that other rows keep flowing. It takes the place of a
+// dead letter queue for a source with a slot. Package parking defines how the rows are stored.
+//
+// These terms are used throughout:
+//
+//   - The bucket is the KV bucket in NATS that holds the rows. A row's entry there may be its only copy.
+//   - A parked row cannot be published. A waiting row is in the bucket only because it must not overtake an earlier row. Both are
+//     unresolved.
+//   - A row is resolved once it is released (published from the bucket) or discarded (never to be published).
+//   - A queue holds unresolved rows that must be published in order, usually those of one aggregate.
+//   - A change is an insert, update or delete in a table of tables[]. A marker is an event about such a table as a whole, such as a
+//     truncation.
+//   - The loop is the session's main goroutine. It owns the Parker's state, and background jobs send their results to it.
+//   - A row or a write is reserved if the publisher knows of it, but does not send it yet. No checkpoint passes it until it is done.
+//   - A lane is a key for writes to the bucket. Writes with the same lane are stored in order.
+//
+// For example, row 2 of an aggregate is too large for its stream. Row 2 is parked, row 3 of that aggregate waits behind it, and other
+// aggregates are published as usual. The operator raises the limit and retries row 2. Then rows 2 and 3 are released, in that order.
 package parker
 
 import (
@@ -22,15 +38,18 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Parker implements pipeline.Parker. It writes a row that cannot be published, and later rows of its aggregate, to the KV bucket
-// of parked rows, through the session's publisher. A row stays reserved until the bucket has it, so no checkpoint covers it
-// before. A row that leaves the bucket is published as a late row. Then its new state is written.
+// Parker implements pipeline.Parker. Two rules keep a crash from losing a row:
+//
+//   - A row that is being parked stays reserved until the bucket has stored it. So after a crash, the slot sends it again.
+//   - A row that is being released is published first, and recorded as released afterwards. So after a crash, the bucket still has it.
 type Parker struct {
 	session *pipeline.Session
 	res     *instance.Resources
-	// rows holds, by name, all rows that the bucket held when the session began, in any state, and the unresolved ones since.
-	// resentUpTo is the highest outbox position of the former: up to there the slot may send a row that is in the bucket.
-	rows       map[string]*parkedRow
+	// rows holds rows by their name in the bucket. It has every unresolved row. It also has the discarded rows, and the released rows
+	// that the slot may send again, so that IsParked recognizes them.
+	rows map[string]*parkedRow
+	// resentUpTo is the highest outbox position among the rows that Load has put into rows. The slot sends a row only once in a session,
+	// so a row beyond this position cannot be in the bucket when it arrives.
 	resentUpTo event.Position
 	// queues holds every queue by its key.
 	queues map[string]*parkedQueue
@@ -45,13 +64,16 @@ type Parker struct {
 
 	// fetching is set while rows are being read from the bucket.
 	fetching bool
-	// fetchAfter ends the pause after a failed read of parked or of requested rows. It delays both kinds.
+	// fetchAfter is the earliest time for the next read after a failed one. It applies both to reads of parked rows and to reads of the
+	// rows that a command wants published.
 	fetchAfter time.Time
 	requests
 	space
 }
 
-// parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured or has a parked marker.
+// parkedQueue holds unresolved rows that must be published in order. Usually these are the rows of one aggregate. A whole table shares
+// one queue in two cases: it is an outbox whose columns do not fit the configuration, so that the aggregates of its rows are unknown; or
+// a marker of the table is parked.
 type parkedQueue struct {
 	// key is the hash of the aggregate, the outbox's TableQueueKey for a whole table, or the name of a row whose aggregate is unknown.
 	key string
@@ -63,12 +85,13 @@ type parkedQueue struct {
 	rows []*parkedRow
 	// writing counts the rows that are being written to the bucket.
 	writing int
-	// releasing is true while rows of the queue are being published. Later rows of the aggregate then wait in memory until the
-	// queue is empty or its first row cannot be published. So the queue empties however fast new rows arrive.
+	// releasing is true while rows of the queue are being published. New rows for the queue then wait in memory, and are not written to
+	// the bucket. Otherwise a busy aggregate could add rows as fast as they are released, and never leave the bucket.
 	releasing bool
 	// busy counts the rows that are being released or discarded.
 	busy int
-	// blocked is set if one of the busy rows cannot be published, so that those behind it stay.
+	// blocked is set if a row that is being released turns out to be unpublishable. The rows behind it may have been read already. They
+	// must stay parked too, or they would overtake it.
 	blocked bool
 	// waiting holds the rows that wait in memory while releasing is set.
 	waiting []*inflight.Row
@@ -81,15 +104,18 @@ type parkedRow struct {
 	request *activeRequest
 	// busy is set while the row is being released or discarded.
 	busy bool
-	// stateWrite is a write to the bucket that is reserved while the row is being published, and then stores the row's new state.
-	// Until both are stored, the checkpoint's stream sequence stays before the event, so that a later session finds both.
+	// stateWrite is the write that will store the row's new state in the bucket. It is reserved before the row is published, so no
+	// checkpoint passes the row's message until that state is stored. After a crash in between, the next session therefore finds the
+	// message, and does not publish the row a second time.
 	stateWrite *inflight.Row
-	// follows means that the retry of an earlier change of its table's row applies to this one too. tooLarge means that the current retry
-	// has found it too large for a message, and repairs it.
+	// follows is set on a change if a command retries an earlier change of the same table row. This change is then retried too. tooLarge
+	// is set once the current retry has found the change too large for a message. The retry then publishes the table row's present state
+	// instead: see repair.go.
 	follows, tooLarge bool
 }
 
-// isRequested reports whether a command waits for the row, or for an earlier one that it follows.
+// isRequested reports whether the row is being retried or discarded on request. The request may name this row, or an earlier change of
+// the same table row.
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
 // fetcher reads from the bucket and from the tables. Its methods may run outside the loop.
@@ -110,7 +136,7 @@ func newParker(s *pipeline.Session) *Parker {
 	}
 }
 
-// MustWait reports whether a row has to wait behind a parked one.
+// MustWait reports whether a row must be parked although it could be published, because it would overtake a row in the bucket.
 func (p *Parker) MustWait(r *inflight.Row) bool { return p.queueOf(r) != nil || p.markerWaits(r) }
 
 // IsFull reports whether there is no room to park another row.
@@ -129,7 +155,8 @@ func (p *Parker) Step(now time.Time) {
 	p.startForget(now)
 }
 
-// queueOf returns the queue in which r has to wait; nil if there is none.
+// queueOf returns the queue in which r has to wait, or nil if there is none. A queue of r's whole table takes precedence over the queue
+// of r's aggregate, because it holds the later rows, and r must not overtake those.
 func (p *Parker) queueOf(r *inflight.Row) *parkedQueue {
 	if len(p.queues) == 0 || r.Outbox == nil {
 		return nil
@@ -145,7 +172,8 @@ func (p *Parker) ownQueue(r *inflight.Row) *parkedQueue {
 	return p.queues[queueKey(r)]
 }
 
-// newQueue creates the queue of an aggregate. A row whose aggregate is unknown gets a queue of its own.
+// newQueue creates the queue of an aggregate, or of a whole table if aggregate is o.TableQueueKey. An empty aggregate means that it is
+// unknown. The queue then has the row's name as its key, so no other row waits behind that row. o is nil if the table is not configured.
 func (p *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
 	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.TableQueueKey}
 	if aggregate == "" {
@@ -158,9 +186,12 @@ func (p *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue
 	return q
 }
 
-// IsParked reports whether a row that the slot sends again is in the bucket already. The keys are compared too: after a failover
-// or a restore, another row may have the same position. A row that was released or discarded counts too, because the caller skips the row
-// on true. If either key is unknown, the name alone decides.
+// IsParked reports whether a row that the slot sends again after a restart is in the bucket already. The caller then skips the row. So a
+// wrong true loses a row, and a wrong false may publish a row twice, or publish a discarded row. Released and discarded rows count too.
+//
+// A row from the slot is named by its outbox position. After a failover or a restore, another row may have that position, so the keys
+// are compared too. For example, the bucket has the row with key 7 at some position, and the promoted server sends key 8 there. That row
+// is not skipped. If either key is unknown, the name alone decides.
 func (p *Parker) IsParked(r *inflight.Row) bool {
 	if len(p.rows) == 0 || r.Pub.Position.Compare(p.resentUpTo) > 0 {
 		return false
@@ -173,10 +204,10 @@ func (p *Parker) IsParked(r *inflight.Row) bool {
 	return keyUnknown || at.Key == string(r.Event.Key)
 }
 
-// park writes a reserved row to the bucket, at the end of q, or of a new queue if q is nil. While rows of q are being published,
-// the row waits in memory.
+// park writes a reserved row to the bucket, at the end of q, or of a new queue if q is nil. If q is being released, the row waits in
+// memory instead, and advanceQueue later publishes or parks it.
 //
-// park takes r over, and finishes it once the bucket has it. It does not check IsFull.
+// The caller must not use r afterwards. r counts as done only when the bucket has stored it. park does not check IsFull.
 func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	p.refuseRequested(r, now)
 	name := bucket.NameOf(r)
@@ -196,9 +227,10 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
 	kept := &parkedRow{Row: p.describe(r, q), queue: q}
-	// Writes in one lane are stored in order.
+	// The bucket's order is the order of release after a restart. So rows that must stay in order are written in one lane.
 	lane := r.Pub.Aggregate
-	if q.ofUnreadableTable() { // a marker needs no common lane: its barrier lets it be parked alone
+	// The queue of a marker needs no common lane, because the session parks no other row of the table while a marker is being written.
+	if q.ofUnreadableTable() {
 		lane = r.Outbox.UnreadableAggregate
 	}
 
@@ -215,8 +247,9 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	})
 }
 
-// placeFor returns the index in q.rows for a row that the bucket has just stored at a sequence. That is the end, except behind a
-// marker: those rows are written in the lanes of their aggregates, so their writes finish in any order.
+// placeFor returns the index in q.rows for a row that the bucket has just stored at the stream sequence seq. Usually that is the end.
+// But the changes behind a marker are written in different lanes, so their acknowledgements arrive in any order. They are sorted by seq,
+// which is the order that the next session will load.
 func (q *parkedQueue) placeFor(seq uint64) int {
 	at := len(q.rows)
 	if !q.ofMarkers() || seq == 0 {
@@ -234,9 +267,13 @@ func (p *Parker) finishReserved(r *inflight.Row) {
 	p.session.FinishRow(r)
 }
 
-// advanceQueue continues a queue when none of its rows is being released or discarded. If its first row may leave, it is released
-// next. Otherwise the rows that waited in memory are parked behind the others. If the queue is empty it ends, and the waiting
-// rows are published.
+// advanceQueue decides what happens next to a queue. Call it after each change of the queue. While a row of the queue is being released
+// or discarded, it does nothing. Otherwise the first row decides:
+//
+//   - The first row may be published: the queue becomes ready for startRelease.
+//   - The first row must stay: the rows that waited in memory are parked behind it, and retries of later rows are refused.
+//   - There is no row, and none is being written: the queue ends. The rows that waited in memory are published in order, unless they
+//     have another reason to be parked.
 func (p *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	p.shown = false
 	switch {
@@ -280,8 +317,9 @@ func (p *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	}
 }
 
-// Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate. They are parked even
-// if IsFull. The caller has set refused.Unpublishable.
+// Refused parks a row that the stream or the NATS client has refused permanently, for example because it is too large. Later rows of its
+// aggregate that the publisher holds are parked too, so that they do not overtake it. They are parked even if IsFull, because they
+// cannot be handed back to the slot. The caller has set refused.Unpublishable.
 func (p *Parker) Refused(refused *inflight.Row, now time.Time) {
 	for _, pub := range p.session.Publisher.Remove(&refused.Pub) {
 		switch r := inflight.Of(pub); {
@@ -290,7 +328,7 @@ func (p *Parker) Refused(refused *inflight.Row, now time.Time) {
 		case r.Parked:
 			p.session.Publisher.MarkDone(pub)
 			p.parkAgain(r, now)
-		default: // not behind rows of an unreadable table, which are later
+		default: // a queue of the whole table holds only later rows, so this row does not join it
 			p.park(r, p.ownQueue(r), now)
 		}
 	}
@@ -313,7 +351,9 @@ func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 		entry.Late = r.Event.Late
 	}
 
-	// The first row of an unreadable table has the reason for all. A change behind a marker gets its reason when its turn comes.
+	// In the queue of a whole table, a row behind the first is stored as waiting, even if it has an error. In an outbox that does not
+	// fit the configuration, all rows have the first row's error, and one retry should release them all. A change behind a marker is
+	// tried when the marker has left, and gets its reason then.
 	behind := len(q.rows)+q.writing > 0 && (q.ofMarkers() || errorpolicy.IsSchema(r.Unpublishable))
 	if r.Unpublishable != nil && !behind {
 		entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
@@ -333,8 +373,11 @@ func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	return entry
 }
 
-// write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
-// bucket has it. done runs in the loop. Large values are sent first, as parts in the same lane. write clears the values in state.Content.
+// write stores state as a row's entry in the bucket. r is the write that ReserveBucketWrite has returned. When the bucket has stored the
+// entry, the loop calls done with the entry's stream sequence.
+//
+// Values that are too large for one message are stored first, as separate parts in the same lane. So no entry refers to a part that is
+// not stored yet. write clears the values in state.Content, to free their memory.
 func (p *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
 	conn := p.res.Conn
 	var size int64

@@ -19,12 +19,14 @@ import (
 )
 
 const (
-	// releaseRows, bucket.ReadBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
-	// Without releaseTime, slow reads would reach fetchTimeout in every attempt, and no row would be released.
+	// One batch of parked rows has at most releaseRows rows. Reading also stops once it has taken bucket.ReadBytes or releaseTime, and
+	// the rows read so far are published. Without releaseTime, a slow link would run into fetchTimeout in every attempt, and no row
+	// would ever be released.
 	releaseRows  = 256
 	releaseTime  = time.Second
 	fetchTimeout = 30 * time.Second
-	// loadBytes bounds the answers that are under way, well below the 64 MiB at which a server disconnects a slow client.
+	// loadBytes limits the total size of the entries that are requested from NATS at the same time. It is well below 64 MiB, the backlog
+	// at which a server disconnects a client as too slow.
 	loadBytes = 24 << 20
 )
 
@@ -46,9 +48,11 @@ type fetched struct {
 	readAt decoder.LSN
 }
 
-// startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them. One batch is
-// read at a time, in the background, and release then gets it in the loop. A queue that is busy or being written is dropped from p.ready,
-// because advanceQueue adds it again.
+// startRelease begins to release rows: those whose retry was requested, and those that only waited behind another row. It reads one
+// batch from the bucket in the background. The loop then passes that batch to release, which publishes it.
+//
+// A queue is taken out of p.ready even if it is passed over because it has unfinished writes or busy rows. When those finish,
+// advanceQueue puts it back.
 func (p *Parker) startRelease(now time.Time) {
 	if len(p.ready) == 0 || p.fetching {
 		return
@@ -62,7 +66,8 @@ func (p *Parker) startRelease(now time.Time) {
 		if len(batch) >= releaseRows {
 			break
 		}
-		if q.ofUnreadableTable() && p.hasWaitingRows() { // rows from before the table became unreadable are published first
+		// Rows in memory may be from before the table became unreadable. The rows of this queue must not overtake them.
+		if q.ofUnreadableTable() && p.hasWaitingRows() {
 			continue
 		}
 		if p.awaitsRegroup(q) {
@@ -77,7 +82,8 @@ func (p *Parker) startRelease(now time.Time) {
 				break
 			}
 			p.setBusy(kept)
-			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
+			// Very many rows may wait behind a marker, for example after a table was truncated and filled again. So these are read in
+			// parallel. Shortly after a failed read they are read one by one, because the link may be too slow for more.
 			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(p.fetchAfter) > fetchTimeout
 			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), tooLarge: kept.tooLarge, together: together})
 			if kept.Marker {
@@ -105,8 +111,11 @@ func (p *Parker) startRelease(now time.Time) {
 	})
 }
 
-// awaitsRegroup reports whether earlier rows of q's aggregate may still be leaving the queue of their table. A row that cannot be
-// published moves to q before those are stored.
+// awaitsRegroup reports whether the release of an aggregate's queue q must wait, because an earlier row of that aggregate may still be
+// in the queue of the whole table.
+//
+// For example, rows 4 and 5 of one aggregate are being released from their table's queue. Row 5 cannot be published, and moves to q,
+// while the message of row 4 is not stored yet. If row 5 were retried at once, it could overtake row 4.
 func (p *Parker) awaitsRegroup(q *parkedQueue) bool {
 	if q.table || q.outbox == nil {
 		return false
@@ -123,7 +132,7 @@ func (p *Parker) awaitsRegroup(q *parkedQueue) bool {
 	return leaving && hasEarlierRow
 }
 
-// hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.
+// hasWaitingRows reports whether the queue of any aggregate has rows that wait in memory for the end of its release.
 func (p *Parker) hasWaitingRows() bool {
 	for _, q := range p.queues {
 		if !q.table && len(q.waiting) > 0 {
@@ -145,10 +154,11 @@ func (p *Parker) clearBusy(kept *parkedRow, now time.Time) {
 	p.advanceQueue(kept.queue, now)
 }
 
-// fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch. An error fails the
-// whole batch, whereas the fault of one row goes to its fetched.err.
+// fetch reads the content of a batch from the bucket, and builds the rows to publish. It stops after bucket.ReadBytes or releaseTime,
+// and leaves the remaining items unread. If a single row cannot be published, the reason goes to that item's err. A returned error, such
+// as a failed request, concerns the whole batch.
 //
-// It runs outside the loop, and writes kept.Content. The rows are busy, so the loop does not use their content meanwhile.
+// fetch runs outside the loop, and yet writes kept.Content. That is safe, because the loop does not use the content of busy rows.
 func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
 	reader := bucket.NewReader(f.res)
 	defer reader.SQL.Close(ctx)
@@ -174,7 +184,7 @@ func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
 			return item.err
 		}
 		incomplete := item.kept.Content.Incomplete()
-		if item.kept.Parts > 0 { // a new state of the row keeps its parts
+		if item.kept.Parts > 0 { // the values stay in their parts, so a later write of the entry need not repeat them
 			item.kept.Content = parking.Content{CommittedAt: item.kept.Content.CommittedAt}
 		}
 
@@ -189,8 +199,8 @@ func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
 	return nil
 }
 
-// load reads the first row from the bucket, and at the same time some that follow it. It sets their field loaded, which stays nil for a row
-// that the bucket does not have.
+// load reads the bucket's entry of batch[0] into its field loaded. In parallel, it reads the following items that have together set, up
+// to loadBytes. loaded stays nil if the bucket has no entry for the row.
 func (f fetcher) load(ctx context.Context, batch []*fetched) error {
 	var reads errgroup.Group
 	for i, item := range batch {
@@ -205,11 +215,12 @@ func (f fetcher) load(ctx context.Context, batch []*fetched) error {
 	return reads.Wait()
 }
 
-// release redrives parked rows: it publishes those that were read. Rows that cannot be published stay parked. Rows that were
-// not read are tried again.
+// release publishes the rows of a batch that fetch has read. A row that still cannot be published stays parked. A row that fetch did not
+// reach is read again later. A row that the filter outboxes[].only excludes is discarded: the filter may have changed since it was
+// parked.
 //
-// err is the error of reading the batch. A fatal one is returned, and ends the session. After any other, the whole batch is read again. A
-// row that outboxes[].only now excludes is discarded.
+// err is the error of fetch. If it is fatal, release returns it, which ends the session. After any other error nothing is published, and
+// the whole batch is read again after a pause.
 func (p *Parker) release(batch []*fetched, err error, now time.Time) error {
 	if err != nil {
 		if errorpolicy.Fatal(err) != nil {
@@ -251,10 +262,13 @@ func (p *Parker) release(batch []*fetched, err error, now time.Time) error {
 	return nil
 }
 
-// TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested. A row that is Pub.Done was found
-// in its stream, and is only recorded as stored.
+// TakeOutOfOrder publishes or parks a row that does not come from the slot, once its message is built. The row comes from the bucket, or
+// a command has asked to publish it from its table. A command's row is parked like any other if it cannot be published, or if it would
+// overtake a row in the bucket. If Pub.Done is set, the stream has the row's message already, and the row is not sent again.
 func (p *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
-	if kept, parked := r.Owner.(*parkedRow); parked && kept.HasLeft { // a repair may have made another departure, under the same id
+	// A moved feature has two messages, and the first is for its previous place. If that one was stored before the row was parked, it is
+	// not sent again, even if a repair has built it anew: it would have the same message id.
+	if kept, parked := r.Owner.(*parkedRow); parked && kept.HasLeft {
 		r.Pub.Begun = r.Pub.First != nil
 	}
 	if r.Parked && !r.Pub.Done && p.parkAgain(r, now) {
@@ -271,7 +285,8 @@ func (p *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
 	}
 }
 
-// Stored records that the stream of a late row has stored it. It returns r to the pool, which clears r.Owner.
+// Stored records that the stream has stored a row from TakeOutOfOrder. A row from the bucket is then recorded as released. A row that a
+// command has asked for counts towards that command's answer. r goes back to the pool, and must not be used afterwards.
 func (p *Parker) Stored(r *inflight.Row, now time.Time) {
 	owner := r.Owner
 	p.session.FinishRow(r)
@@ -316,10 +331,12 @@ func (p *Parker) remove(kept *parkedRow) {
 	q.rows = slices.Delete(q.rows, at, at+1)
 }
 
-// parkAgain keeps a row parked if it still cannot be published, or if a row before it cannot. Otherwise it returns false.
+// parkAgain decides whether a row that is being released must stay in the bucket after all. It stays if it still cannot be published, or
+// if it would overtake a row that stays. For example, rows 2 and 3 of one aggregate are read together, and row 2 is still too large.
+// Then row 3 stays too, although nothing is wrong with it.
 //
-// r must come from release, so that its Owner is a busy parkedRow with a stateWrite. After true, r is back in the pool, and that write is
-// sent or cancelled. After false, nothing has changed, and the caller publishes r.
+// If the result is false, nothing has changed, and the caller publishes r. If it is true, r is back in the pool, and the row's
+// stateWrite was sent or cancelled. r must come from release, so that its Owner is a busy parkedRow with a stateWrite.
 func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why := r.Unpublishable
@@ -331,7 +348,7 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	}
 
 	switch q := kept.queue; {
-	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
+	case kept.needsRepair(r): // the next read of the queue repairs it, and the rows behind it stay until then
 		kept.tooLarge = true
 		q.blocked = true
 		if !hasLeft {
@@ -361,8 +378,9 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	return true
 }
 
-// mustRegroup reports whether a row that is being released moves to the queue of its aggregate, which is known now that the row was
-// read again. own is that queue, or nil if there is none yet.
+// mustRegroup reports whether a row that is being released must move to the queue of its aggregate instead. The row may have been in the
+// queue of its whole table, or its aggregate may have been unknown. Reading the row again has shown its aggregate. own is the queue of
+// that aggregate, or nil if there is none.
 func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
 	switch {
 	case p.queue.blocked || p.Marker:
@@ -377,8 +395,9 @@ func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
 	}
 }
 
-// cancelRelease leaves a busy row in its queue. If why is nil, its entry in the bucket stays as it is, and the reserved write is given
-// back. Otherwise why is stored as its reason, and the queue is blocked, so that the rows behind it stay too.
+// cancelRelease ends the release of a busy row, and leaves the row in its queue. why is the reason for which the row cannot be
+// published. It is stored in the row's entry, and the rows behind it stay too. If why is nil, the row itself has no fault to record: its
+// entry stays as it is, and its stateWrite is given back unsent.
 func (p *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	if why == nil {
 		p.finishReserved(kept.stateWrite)
@@ -390,8 +409,9 @@ func (p *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	p.rewrite(kept, why, now, func(now time.Time) { p.clearBusy(kept, now) })
 }
 
-// regroup moves a row to another queue, to its place in the order in which rows were parked. The move happens when the row's new entry is
-// stored. Until then to.writing keeps that queue from ending or being released. For why see rewrite.
+// regroup moves a busy row to the queue to. There it takes its place by the order in which the rows were first parked. The row moves
+// only when the bucket has stored its new entry. Until then it counts in to.writing, so that this queue cannot end or release later rows
+// without it. why is the reason for which the row cannot be published, or nil if it only has to wait.
 func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
 	to.writing++
 	if kept.Aggregate != "" { // writes for one aggregate are stored in order
@@ -408,8 +428,9 @@ func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.T
 	})
 }
 
-// rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot. It uses up
-// kept.stateWrite. The row stays busy, so done must call clearBusy.
+// rewrite stores a new entry for a row whose release has failed. The row becomes parked with the reason why, or waiting if why is nil.
+// When the entry is stored, a command that asked for the row is told the reason, and done is called. rewrite uses up kept.stateWrite.
+// The row is still busy then, so done must call clearBusy.
 func (p *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
 	refused := parking.RefusedBehindParked

@@ -16,11 +16,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// A change that was too large to be read is parked with its key and its place. Its retry is a repair: it publishes the row as it is then,
-// under the change's id. Older states may follow from the changes behind it, but the last of those leads to the present again.
+// A change of a published table may be too large in two ways:
 //
-// A change that was read, but is too large for a message, is parked whole. Its retry publishes it if the limit was raised, and otherwise
-// repairs it too.
+//   - It is too large to be read. It is parked without all of its values, so it can never be published as it was.
+//   - It was read, but does not fit into a message. It is parked whole, and a retry publishes it if the limit was raised.
+//
+// If a retry cannot publish the change itself, it makes a repair: it reads the row from its table, and publishes that present state under
+// the change's id. For example, version 1 of a row is parked, and versions 2 and 3 wait behind it. Consumers get 3 (the repair), 2 and 3.
+// So they may see an older state for a moment, but they end with the present one.
 
 // needsRepair reports whether r, which was read from the parked row, is a change that its retry has just found too large for a message.
 func (p *parkedRow) needsRepair(r *inflight.Row) bool {
@@ -36,7 +39,9 @@ func (p *parkedRow) needsRepair(r *inflight.Row) bool {
 	return reason == publish.ReasonTooLarge
 }
 
-// extendRetry applies the retry of a change to the later changes of its row. All of them have the same fix.
+// extendRetry makes the retry of a change also retry all later changes of the same table row. They usually have the same fault, such as
+// one value that is too large, and the operator would otherwise have to retry each. The rows of an outbox are independent events, and
+// the queue of a whole table mixes many table rows, so nothing is extended there.
 func (q *parkedQueue) extendRetry() {
 	if q.table || q.outbox == nil || q.outbox.Changes == nil {
 		return
@@ -50,8 +55,9 @@ func (q *parkedQueue) extendRetry() {
 	}
 }
 
-// longestValue returns the bytes above which a parked value of a table is not loaded, because a repair replaces it; 0 for an outbox. The
-// bucket escapes the JSON of a change again, which may double it.
+// longestValue returns the size in bytes above which a parked value is not loaded from the bucket. A change with such a value cannot fit
+// into a message, so a repair will read the row from its table anyway. The limit is twice that of a change's JSON, because the bucket
+// escapes that JSON once more. For an outbox the result is 0, which means no limit.
 func (f fetcher) longestValue(table string) int {
 	if o := f.res.Source.Outbox(table); o == nil || o.Changes == nil {
 		return 0
@@ -59,12 +65,16 @@ func (f fetcher) longestValue(table string) int {
 	return 2 * f.res.Pool.ChangeLimits().JSON()
 }
 
-// repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
-// reason for which the change is incomplete. item.row must not be nil. It runs outside the loop, and sets item.readAt, which startRelease
-// saves in the checkpoint before the row is published.
+// repair replaces item.row, a change that cannot be published as it was parked, by the present state of its table row. It does so only
+// if a command has asked for the retry. Otherwise the row becomes Unpublishable with the reason why, which was recorded when it was
+// parked. An error in reading the table also makes only this row Unpublishable, so that the rest of the batch goes on.
+//
+// The present state may be newer than anything that the slot has sent. So repair sets item.readAt, and startRelease saves that LSN in
+// the checkpoint before the row is published. If a failover loses that WAL, the next start notices it. repair runs outside the loop.
+// item.row must not be nil.
 func (f fetcher) repair(ctx context.Context, sql *source.LazySQL, item *fetched, why string) {
 	lost, p := item.row, item.kept.Row
-	if !item.requested { // it has only waited behind a marker
+	if !item.requested { // it has only waited for its turn, and no command has asked for a repair
 		lost.Unpublishable = errors.New(why)
 		return
 	}
@@ -114,7 +124,7 @@ func (f fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflig
 		return nil, nil, err
 	case chunk.Rewritten:
 		return nil, nil, fmt.Errorf("table %s was being rewritten: retry again", shape.Name)
-	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key): // an equal key in another spelling is another aggregate
+	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key): // 1.0 finds the row 1.00, but that is another aggregate
 		return key, nil, nil
 	case chunk.TooLarge[0] != nil:
 		return nil, nil, chunk.TooLarge[0]

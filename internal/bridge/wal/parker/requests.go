@@ -15,7 +15,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// requests is the state of requests that commands have written.
+// requests holds the session's progress with requests. A command, such as tidegate parked retry, writes a request to the bucket. The
+// session carries it out, and writes an answer there, for which the command waits.
 type requests struct {
 	// publishing is the request to publish rows that is being carried out, or nil.
 	publishing *activeRequest
@@ -29,11 +30,12 @@ type requests struct {
 	askAt time.Time
 	// foundAt is when a request was last found.
 	foundAt time.Time
-	// awaitsNext is the time until which nextRequestEvery applies.
+	// awaitsNext is the time until which the session looks for requests very often, because a command has announced another one.
 	awaitsNext time.Time
 	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
 	spareSQL chan source.LazySQL
-	// storedRows belongs to the goroutine that reads requested rows. One runs at a time.
+	// storedRows finds the rows of a repair that the stream has stored since the command looked, so that they are not stored twice. Only
+	// the goroutine that reads requested rows uses it, and only one of those runs at a time.
 	storedRows bucket.StoredRows
 }
 
@@ -43,13 +45,16 @@ type activeRequest struct {
 	parking.Answer
 	// revision is that of the request in the bucket, or 0 if it does not come from a command.
 	revision uint64
-	// open counts the rows without a result. It is one higher until all rows were started.
+	// open counts the rows that have no result yet. The answer is written when it reaches 0. While the rows are being started, it is one
+	// higher, so that early results cannot cause an early answer.
 	open int
-	// For requests to publish rows: busy is true while some of them are being published. answer is reserved for that time, for
-	// the same reason as parkedRow.stateWrite.
+	// The remaining fields are for a request to publish rows, which is carried out in batches. busy is true from the start of a batch
+	// until its answer is stored. answer is the write for that answer. It is reserved before the batch is published, so no checkpoint
+	// passes the batch's messages first. After a crash, the next session finds them, and does not store them again.
 	busy   bool
 	answer *inflight.Row
-	// The next rows are read while those before them are published. reading is true meanwhile, and then ahead has them.
+	// reading is true while the next batch is read from the table, which overlaps with publishing. ahead holds that batch until its turn
+	// comes.
 	reading bool
 	ahead   *readAhead
 }
@@ -73,7 +78,8 @@ const (
 	requestEvery     = 250 * time.Millisecond
 	attentiveFor     = 10 * time.Second
 	idleRequestEvery = 2 * time.Second
-	// After a request that announces another one, requests are looked for at the interval nextRequestEvery, for the time of requestEvery.
+	// nextRequestEvery is how often requests are looked for after a request that has announced another one. That lasts for one period of
+	// requestEvery.
 	nextRequestEvery = 5 * time.Millisecond
 )
 
@@ -98,7 +104,8 @@ func (p *Parker) startRequest(now time.Time) {
 	after := p.after
 	p.session.Spawn(func(ctx context.Context) {
 		next, err := p.nextRequest(ctx, after)
-		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
+		// The operator may have raised max_payload in order to retry a row. Update the limits here, outside the loop, because reading
+		// max_payload can block while the client reconnects.
 		p.res.Pool.LimitChanges(p.res.Config.Publish.MaxRow, p.res.Conn.MaxPayload())
 		p.session.Post(ctx, func(now time.Time) error {
 			p.asking = false
@@ -145,7 +152,8 @@ func (p *Parker) begin(next *parking.Received, now time.Time) bool {
 		p.beginForget(a, now)
 	case parking.Publish:
 		p.publishing = a
-		// An earlier session may have published some of its rows, and no checkpoint may cover them yet.
+		// An earlier session may have published some of the rows, and crashed before it answered. Reserve the answer at once, so that no
+		// checkpoint passes those messages before this session has recognized them.
 		if p.mayPublish(a) {
 			a.answer = p.reserveAnswer(a)
 		}
@@ -155,7 +163,8 @@ func (p *Parker) begin(next *parking.Received, now time.Time) bool {
 	return true
 }
 
-// beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
+// beginCopy passes a request of tidegate snapshot to the copier. The answer only says whether the copier has accepted it. The command
+// then watches the checkpoint for the snapshot's progress.
 func (p *Parker) beginCopy(a *activeRequest) {
 	p.session.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
 		a.Done = true
@@ -166,15 +175,19 @@ func (p *Parker) beginCopy(a *activeRequest) {
 	})
 }
 
-// retryOrDiscard carries out a request to retry or discard parked rows. The answer is written when every row has a result, usually after
-// this returns. A row that is not in p.rows counts as released, because released rows are dropped from there.
+// retryOrDiscard starts to retry or to discard the rows that a request names. The answer is written when every row has a result, which
+// is usually after this returns.
+//
+// A row is refused if another request is at work on it, or if its entry has changed since the command read it. A row that is resolved
+// already counts as a success if that is what the request asks for: a session may have done the work, and crashed before it answered. A
+// row that is not in p.rows counts as released, because released rows are dropped from there.
 func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 	a.open = len(a.Rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
 	retried := map[*parkedQueue]bool{}
 	for i, ref := range a.Rows {
 		kept := p.rows[ref.Name]
 		switch {
-		case kept == nil || !kept.State.Unresolved(): // as requested, if an earlier answer was lost
+		case kept == nil || !kept.State.Unresolved(): // it is resolved already
 			as := parking.Released
 			if kept != nil {
 				as = kept.State
@@ -201,14 +214,14 @@ func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 
 	for q := range retried {
 		q.extendRetry()
-		q.releasing = true // so that advanceQueue answers for rows that are not first
+		q.releasing = true // so that advanceQueue refuses the retry of a row whose predecessor stays
 		p.advanceQueue(q, now)
 	}
 	p.answerRows(a, now)
 }
 
-// recordResult records the result for a row whose retry or discard was requested. refused is empty if it has succeeded. It ends the request
-// for this row, and may be called for a row without one. The retry that Load starts gets no answer.
+// recordResult ends the retry or discard of one row, and counts its result towards the command's answer. refused says why it has failed,
+// and is empty after a success. No answer is due if the row has no request, or if Load has started the retry without a command.
 func (p *Parker) recordResult(kept *parkedRow, refused string) {
 	a := kept.request
 	kept.follows, kept.tooLarge = false, false
@@ -238,8 +251,8 @@ func (p *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
 	return p.session.ReserveBucketWrite([]byte(parking.AnswerKey(p.res.Config.Source.Name, a.revision)))
 }
 
-// answer writes the progress of a request to the bucket. by comes from reserveAnswer. The next rows of a request to publish, or the next
-// such request, begin only when the answer is stored.
+// answer writes the progress of a request to the bucket, through the write by, which comes from reserveAnswer. A request to publish rows
+// goes on only when its answer is stored, and so does the next such request. So after a crash, at most one batch is done again.
 func (p *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 	source := p.res.Config.Source.Name
 	a.Answer.Fill(&by.Pub.Msg, source, p.res.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
@@ -255,8 +268,9 @@ func (p *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 	p.session.Send(by, now)
 }
 
-// resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first. It stops
-// at the first request that has to wait. startRequest continues from there.
+// resumeRequests starts the open requests from before this session, and does so before any row is released. Otherwise the session could
+// publish a waiting row that an operator has asked to discard. It stops at the first request that has to wait for another, and
+// startRequest continues from there.
 func (p *Parker) resumeRequests(ctx context.Context) error {
 	for {
 		next, err := p.nextRequest(ctx, p.after)
@@ -272,9 +286,12 @@ func (p *Parker) resumeRequests(ctx context.Context) error {
 
 func (p *Parker) mayPublish(a *activeRequest) bool { return isDue(&a.Request, p.session.Saved()) }
 
-// isDue reports whether the saved checkpoint has reached the LSN at which a request's rows were selected. Until then they may still come
-// from the slot. A request without a valid LSN does not wait for that. A repair also waits for the end of a replay or an initial copy,
-// which may publish the same rows.
+// isDue reports whether a request to publish rows may begin. r.After is the LSN at which the command has selected the rows. Until the
+// saved checkpoint has reached it, the slot may still send those rows, and they would be stored twice. A request without a valid LSN
+// does not wait for that.
+//
+// A repair, which asks for rows that the stream lacks, also waits for the end of a replay or an initial copy. Those may publish the same
+// rows. A deliberate redelivery does not wait for them.
 func isDue(r *parking.Request, saved publish.Checkpoint) bool {
 	if r.IsRepair() && saved.Phase != "" {
 		return false
@@ -358,8 +375,9 @@ func (p *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 	sql.Close(ctx)
 }
 
-// publishRequested sends the next rows of a request. Where rows has nil, refused has the reason at the same index. a.Finished advances at
-// once, so that publishNext can read ahead. The command sees it only in the answer, after each of these rows has a result.
+// publishRequested sends one batch of a request's rows. A nil in rows stands for a row that cannot be sent, and refused has its reason
+// at the same index. a.Finished counts the batch at once, so that publishNext can read the next one. The command sees that count only in
+// the answer, which is written when every row of the batch has a result.
 func (p *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
 	if a.answer == nil {
 		a.answer = p.reserveAnswer(a)
@@ -379,8 +397,9 @@ func (p *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 	p.publishedOne(a, now)
 }
 
-// refuseRequested records that a row which a command wants published was parked instead. The command does not wait for its
-// release. It does nothing for other rows. It clears r.Owner, so a row that passes through park twice is counted once.
+// refuseRequested is called for each row that is being parked. If a command has asked to publish that row, the command's answer lists it
+// as refused, with the reason, so the command does not wait for the row's release. A row that first waits in memory comes here twice.
+// Clearing r.Owner makes it count only once.
 func (p *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 	asked, ok := r.Owner.(*requestedRow)
 	if !ok {

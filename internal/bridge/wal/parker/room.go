@@ -16,11 +16,13 @@ type space struct {
 	refreshing bool
 	// unstored is the size in bytes of the rows that are being written.
 	unstored int64
-	// storedUpTo was the highest revision when last no row was being written.
+	// storedUpTo is the bucket's highest revision from just before the current writes began. Entries up to it belong to finished writes.
 	storedUpTo uint64
 }
 
-// removable returns the checkpoint up to which entries may be removed.
+// removable returns the saved checkpoint, for deciding which entries of the bucket may be removed. During writes, its Parked.Upto is
+// lowered to before those writes. The parts of a large row are stored before the row's entry. Until that entry follows, they look like
+// leftovers of a crash, and removing them would lose the row's content.
 func (p *Parker) removable() publish.Checkpoint {
 	saved := p.session.Saved()
 	if p.unstored > 0 { // parts are stored before their row, and look abandoned until then
@@ -29,8 +31,9 @@ func (p *Parker) removable() publish.Checkpoint {
 	return saved
 }
 
-// startRefresh refreshes the room in the background. If room is scarce it also removes old entries, except while the checkpoint has a
-// phase: see bucket.IsPassed.
+// startRefresh reads in the background how full the bucket is. If room is scarce, it also removes entries that are not needed any more.
+// It removes nothing while the checkpoint has a phase, as during an initial copy. An interrupted copy reads its rows again, and only the
+// entries of released rows keep it from publishing those twice.
 func (p *Parker) startRefresh(now time.Time) {
 	if p.refreshing || !p.room.IsDue(now) || !p.res.Link.State().Up {
 		return
