@@ -298,30 +298,44 @@ func (p *Parker) Stored(r *inflight.Row, now time.Time) {
 	}
 }
 
-// resolve writes to the bucket that a row is released or discarded, and removes it from its queue. kept.State changes at once, but the row
-// leaves its queue only when the write is stored. A row with a stateWrite is being released, and is busy already.
+// resolve begins to record that a row is released or discarded: it writes the row's entry with that state. finishResolve does the rest,
+// once the bucket has stored the entry.
+//
+// In between, the row has its new State, so no other request can take it. But it is busy, and stays in its queue, so later rows of its
+// aggregate keep waiting. Otherwise a crash could bring a discarded row back as parked, after later rows were published.
 func (p *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
-	if kept.stateWrite == nil {
+	if kept.stateWrite == nil { // a row that comes from release is busy already, and has its write
 		p.setBusy(kept)
 		kept.stateWrite = p.session.ReserveBucketWrite([]byte(kept.Name))
 	}
-	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
-	p.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
-		p.remove(kept)
-		p.count--
-		if as == parking.Discarded {
-			p.discarded(kept.Row)
-		}
-		if as == parking.Released && kept.Position.Compare(p.resentUpTo) > 0 { // otherwise the slot may still send it
-			delete(p.rows, kept.Name)
-		}
-		refused := ""
-		if as == parking.Discarded && kept.request != nil && kept.request.Action == parking.Retry {
+
+	kept.State = as
+	kept.Content = parking.Content{CommittedAt: kept.Content.CommittedAt} // the entry of a resolved row has no values
+	p.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) { p.finishResolve(kept, now) })
+}
+
+// finishResolve takes a row out of its queue, now that the bucket has it as released or discarded.
+func (p *Parker) finishResolve(kept *parkedRow, now time.Time) {
+	// 1. Remove the row. p.rows keeps a discarded row, and a released one that the slot may still send, so that IsParked skips them.
+	p.remove(kept)
+	p.count--
+	mayBeResent := kept.Position.Compare(p.resentUpTo) <= 0
+	if kept.State == parking.Released && !mayBeResent {
+		delete(p.rows, kept.Name)
+	}
+
+	// 2. Report the result. A retry that ends in a discard has failed: outboxes[].only excludes the row.
+	refused := ""
+	if kept.State == parking.Discarded {
+		p.discarded(kept.Row)
+		if kept.request != nil && kept.request.Action == parking.Retry {
 			refused = kept.Reason
 		}
-		p.recordResult(kept, refused)
-		p.clearBusy(kept, now)
-	})
+	}
+	p.recordResult(kept, refused)
+
+	// 3. Let the queue go on. This comes last, because the queue's first row decides what happens next, and that must not be this row.
+	p.clearBusy(kept, now)
 }
 
 // remove removes a row from its queue.
