@@ -50,9 +50,6 @@ type fetched struct {
 
 // startRelease begins to release rows: those whose retry was requested, and those that only waited behind another row. It reads one
 // batch from the bucket in the background. The loop then passes that batch to release, which publishes it.
-//
-// A queue is taken out of p.ready even if it is passed over because it has unfinished writes or busy rows. When those finish,
-// advanceQueue puts it back.
 func (p *Parker) startRelease(now time.Time) {
 	if len(p.ready) == 0 || p.fetching {
 		return
@@ -61,6 +58,32 @@ func (p *Parker) startRelease(now time.Time) {
 		return
 	}
 
+	batch := p.takeBatch(now)
+	if len(batch) == 0 {
+		return
+	}
+
+	p.fetching = true
+	p.session.Spawn(func(ctx context.Context) {
+		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		err := fetcher{p.res}.fetch(bounded, batch)
+		last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) })
+		if err == nil && last.readAt != 0 {
+			err = p.session.SaveTableRead(ctx, last.readAt)
+		}
+		p.session.Post(ctx, func(now time.Time) error {
+			p.fetching = false
+			return p.release(batch, err, now)
+		})
+	})
+}
+
+// takeBatch returns the next rows to release, and marks them as busy.
+//
+// A queue is taken out of p.ready even if it is passed over because it has unfinished writes or busy rows. When those finish,
+// advanceQueue puts it back.
+func (p *Parker) takeBatch(now time.Time) []*fetched {
 	var batch []*fetched
 	for q := range p.ready {
 		if len(batch) >= releaseRows {
@@ -91,24 +114,7 @@ func (p *Parker) startRelease(now time.Time) {
 			}
 		}
 	}
-	if len(batch) == 0 {
-		return
-	}
-
-	p.fetching = true
-	p.session.Spawn(func(ctx context.Context) {
-		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
-		defer cancel()
-		err := fetcher{p.res}.fetch(bounded, batch)
-		last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) })
-		if err == nil && last.readAt != 0 {
-			err = p.session.SaveTableRead(ctx, last.readAt)
-		}
-		p.session.Post(ctx, func(now time.Time) error {
-			p.fetching = false
-			return p.release(batch, err, now)
-		})
-	})
+	return batch
 }
 
 // awaitsRegroup reports whether the release of an aggregate's queue q must wait, because an earlier row of that aggregate may still be
