@@ -32,6 +32,7 @@ func TestChecksOfAStart(t *testing.T) {
 		"events without a checkpoint are no first start":  eventsWithoutCheckpoint,
 		"rows without an order are not copied":            rowsWithoutOrder,
 		"an unknown holder makes the slot foreign":        unknownHolder,
+		"a bridge of another source gets no standby":      bridgeOfAnotherSource,
 		"a slot that was read is foreign":                 slotThatWasRead,
 		"a slow first start is no other source":           slowFirstStart,
 		"a checkpoint that has appeared restarts":         checkpointAppears,
@@ -62,6 +63,12 @@ func eventsWithoutCheckpoint(g *rig) {
 	g.must(g.checkCheckpointNotLost(ctx, &slot.State{}))
 	if g.must(g.readSlotOwnership(ctx, srv)); g.ownsSlot {
 		g.t.Error("a source without events or checkpoint owns the slot")
+	}
+
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	if g.readSlotOwnership(ended, srv) == nil {
+		g.t.Error("a failed read counts as proof that the slot is not this source's")
 	}
 
 	g.storeEvent()
@@ -106,6 +113,13 @@ func unknownHolder(g *rig) {
 
 	g.slotReader, g.ownsSlot = "another instance of this source", true
 	g.must(g.checkUnread(ctx, g.sql, g.inspected()))
+}
+
+func bridgeOfAnotherSource(g *rig) {
+	g.exec("SET application_name = '" + slot.AppName(g.name) + "'")
+	srv := g.inspected()
+	srv.Slot = &slot.State{ActivePID: int(g.sql.PgConn().PID()), Confirmed: 1}
+	g.wantExit("without a checkpoint", g.checkHolder(g.t.Context(), g.sql, srv), exitcode.Usage, "a bridge holds it")
 }
 
 func slotThatWasRead(g *rig) {
