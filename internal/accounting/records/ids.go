@@ -46,7 +46,8 @@ type IDs struct {
 	ByTable map[string]missing.PublishedAs
 	// versions holds the version of each key, also of a deleted one.
 	versions map[string]kvrecord.Version
-	// deleted is set if an operator has deleted a record, to allow other ids.
+	// deleted is set if any id record of the source was deleted, which is how an operator allows other ids. Of then sets OtherIDs and
+	// RecordDeleted for every table that has no record.
 	deleted bool
 	// damaged holds the errors of the damaged records by table. That of a table which is no longer configured is under "".
 	damaged map[string]error

@@ -53,7 +53,8 @@ func (w *worker) confirmLocksBy(ctx context.Context, statement string, deadline 
 // runs the SQL statement first as the first confirmation, before send begins. send may use w.sql only through withSQL.
 //
 // If a confirmation fails, another poller may be publishing the same rows. whileLocked then cancels send, and drops the connection to
-// NATS, so that buffered messages do not arrive later. When it returns, no message is in flight and the publisher is idle.
+// NATS, so that buffered messages do not arrive later. When it returns, the publisher is idle. But after an error that ends the session,
+// a message may have stayed unanswered, and the server may still store it.
 func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first string, send func(context.Context) error) error {
 	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)
 	confirmed := time.Now()

@@ -71,7 +71,8 @@ func isRival(me *owner.Poller, peer *owner.Peer) bool {
 
 // presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that.
 type presence struct {
-	// me identifies this source in the answers. Its token is empty until the first start of the source has stored one in NATS.
+	// me identifies this source to starting instances that ask who polls their tables. Its token is empty until the first start of the
+	// source has stored one in NATS.
 	me atomic.Pointer[owner.Poller]
 	// claimed is set once the session may record in NATS that its server owns the source. Until then, listen does not renew that claim.
 	claimed atomic.Bool

@@ -74,7 +74,8 @@ func (p *pace) after(done passResult) (delay time.Duration, rests bool) {
 	return delay, true
 }
 
-// beginPass makes the checks that are due before a pass. checkMapping is called for each open table.
+// beginPass checks the streams, and then the mapping of each table, before a pass over the outboxes. It calls checkMapping for each table
+// that has passed the checks of a start, and is not set back. One that is set back gets followMapping instead, if its mapping is agreed.
 func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Context, *table) error) error {
 	if err := w.checkStreams(ctx); err != nil {
 		return err

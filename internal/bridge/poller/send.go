@@ -174,7 +174,8 @@ func (w *worker) countRetries() {
 	}
 }
 
-// answered handles the stream's answer to a message.
+// answered handles the answer of NATS to a row's message, or to a write to the bucket. An acknowledgement goes to stored, a possible
+// duplicate to verifyDuplicate, and a refused row to parkOrFail. So nil does not mean that the row is stored.
 func (w *worker) answered(ctx context.Context, m *nats.Msg) error {
 	now := time.Now()
 	rows, err := w.publisher.Ack(m, now)

@@ -23,11 +23,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// The cases share a database and a NATS server.
+// The cases share their servers. Each has its own database, because a slot sees the logical messages of all sessions there.
 func TestChecksOfAStart(t *testing.T) {
 	t.Parallel()
 	server := testkit.NATS(t)
-	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	pg := testkit.SharedPostgres(t)
 	for name, run := range map[string]func(*rig){
 		"events without a checkpoint are no first start":  eventsWithoutCheckpoint,
 		"rows without an order are not copied":            rowsWithoutOrder,
@@ -48,7 +48,7 @@ func TestChecksOfAStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newRig(t, url, server)
+			g := newRig(t, pg.PlainDatabase(t), server)
 			defer g.dropSlot()
 			run(g)
 		})
