@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go"
@@ -46,7 +47,10 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 
 	threshold := stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold
 	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{HeadersOnly: true, InactiveThreshold: threshold})
+	var options []jetstream.PullMessagesOpt
 	if natstier.IsMissing(err) { // an ordered consumer always has one replica
+		// A cluster can lose the first request to a new consumer. An ordered one repeats it by itself.
+		options = append(options, jetstream.PullHeartbeat(time.Second), jetstream.WithMessagesErrOnMissingHeartbeat(false))
 		consumer, err = natstier.CreateReader(ctx, js, name, jetstream.ConsumerConfig{HeadersOnly: true, InactiveThreshold: threshold})
 	}
 	if err != nil {
@@ -59,7 +63,8 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 	}()
 
 	const batch = 500
-	messages, err := consumer.Messages(jetstream.PullMaxMessages(min(batch, cmp.Or(consumer.CachedInfo().Config.MaxRequestBatch, batch))))
+	size := min(batch, cmp.Or(consumer.CachedInfo().Config.MaxRequestBatch, batch))
+	messages, err := consumer.Messages(append(options, jetstream.PullMaxMessages(size))...)
 	if err != nil {
 		return err
 	}
