@@ -128,7 +128,8 @@ func newest(events []trace) trace {
 	return events[len(events)-1]
 }
 
-// LastSent returns when the row of an outbox's newest event was committed. It is zero unless a slot has sent that event.
+// LastSent returns when the row of an outbox's newest event was committed. It searches only the stream's last tracedMessages
+// sequences. The result is zero if they hold no event of the outbox, or if no slot has sent the newest one.
 func (s Search) LastSent(ctx context.Context, o *source.Outbox) (time.Time, error) {
 	found, err := s.newTracer().read(ctx, o.StreamName)
 	return newest(found.byName[s.nameOf(o)]).committed, err

@@ -19,7 +19,7 @@ type passResult struct {
 	lapse string
 }
 
-// NoProof is the result of ProvenFrom if the lack of a message proves nothing about any row.
+// NoProof is above every transaction id. ProvenFrom returns it if the lack of a message proves nothing about any row.
 const NoProof uint64 = math.MaxUint64
 
 // ProvenFrom returns the lowest transaction id for which "no message was found" proves that a row is missing. For an older row, the message

@@ -29,7 +29,7 @@ func (o outcome) pollAgainAtOnce() bool {
 		// The partitions were chosen without the rows that have waited until now.
 		return true
 	case o.read == 0 && o.moreRows:
-		// The read has only skipped blocked rows so far, and the next one goes on behind them.
+		// The read has found only blocked rows, or a skipped page has changed. The next one reads further, or reads again from that page.
 		return true
 	case o.finished == 0 || o.streamFull:
 		// There is nothing to do, or the next batch would meet the same obstacle.

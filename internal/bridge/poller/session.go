@@ -39,7 +39,7 @@ type session struct {
 	// prepared is closed once the first worker has checked the mappings. The other workers wait for that. An earlier pass would
 	// skip every outbox, and still count as completed: see prove.
 	prepared chan struct{}
-	// unproven counts the workers that have yet to complete a pass over all outboxes.
+	// unproven counts the workers that have yet to end a pass while no stream is full. At zero, the session counts as working: see prove.
 	unproven atomic.Int32
 }
 

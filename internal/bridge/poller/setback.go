@@ -27,8 +27,8 @@ type setback struct {
 	// pause is how long the next failure postpones retryAt.
 	pause time.Duration
 
-	// locked is set if the last try has failed because another database session has locked the table. lockSeen is set if
-	// pg_locks has shown that lock. pg_locks then also shows when it is gone.
+	// locked is set if another database session has locked the table: a try has timed out, or pg_locks has shown the lock.
+	// lockSeen is set in the latter case. pg_locks then also shows when the lock is gone.
 	locked, lockSeen bool
 	// failed is set if the last try has ended in an error other than a lock or an altered table. Those two usually pass without
 	// an operator.

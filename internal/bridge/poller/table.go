@@ -34,7 +34,8 @@ type table struct {
 	mapping string
 	// layout describes the columns when the table was last locked or, before that, opened.
 	layout outboxsql.Layout
-	// lockedAt is when this worker last had the table's locks. It is zero if the last attempt has failed.
+	// lockedAt is when this worker last took the table's locks. It is zero if it never has, if the last attempt has failed, or if
+	// tryAgain has cleared it so that they are taken again.
 	lockedAt time.Time
 	// as tells which message ids the table's rows may have had when they were published. It is zero until the instances have
 	// agreed on the mapping.

@@ -35,6 +35,7 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*sou
 
 // readFirstStart finds out whether the outboxes were published before. It returns nil if NATS has a record that the source
 // was polled, because this is then no first start.
+// If the source has polled before, and NATS has lost its records, it records a gap.
 func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, error) {
 	store := r.Records()
 	if first, err := store.NeverPolled(ctx); err != nil || !first {
