@@ -135,7 +135,7 @@ func (w *Watcher) deniedNeed(grant publish.Grant) string {
 
 // isEnough reports whether grant would end the problem. The caller holds mu.
 func (w *Watcher) isEnough(grant publish.Grant) bool {
-	stillRefuses := w.refused != "" && !allows(grant, w.refused)
+	stillRefuses := w.refused != "" && !grant.Allows(w.refused)
 	return !stillRefuses && w.deniedNeed(grant) == ""
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// need holds patterns of which the user must be allowed at least a part. A part may be all that the rows use.
+// need is a list of patterns. The user must be allowed at least one subject that matches them, because the rows may use no other.
 type need []string
 
 func (n need) String() string { return strings.Join(n, ", ") }
@@ -62,13 +62,6 @@ func DeniesAll(g publish.Grant, pattern string) bool {
 		allowed = event.IntersectSubjects(allowed, g.Allow)
 	}
 	return !slices.ContainsFunc(allowed, func(part string) bool { return !wildcard.AnyCovers(g.Deny, part) })
-}
-
-// allows reports whether g allows the subject of a message.
-func allows(g publish.Grant, subject string) bool {
-	matches := func(pattern string) bool { return wildcard.Matches(pattern, subject) }
-	isListed := g.Everything || slices.ContainsFunc(g.Allow, matches)
-	return isListed && !slices.ContainsFunc(g.Deny, matches)
 }
 
 // Denial returns the error for a subject that the user may not publish to. It matches nats.ErrPermissionViolation.
