@@ -15,7 +15,8 @@ import (
 // server closes the connection.
 func (t TLS) blame(err error) error {
 	fault := natsfault.Of(err)
-	endedByServer := fault == natsfault.ClientRejected || fault == natsfault.NoAnswer && errors.Is(err, nats.ErrTLS)
+	closedInHandshake := fault == natsfault.NoAnswer && errors.Is(err, nats.ErrTLS)
+	endedByServer := fault == natsfault.ClientRejected || closedInHandshake
 	if endedByServer && certfault.IsOutOfDate(t.Cert, time.Now()) {
 		return natsfault.Mark(err, natsfault.ClientExpired)
 	}

@@ -39,7 +39,8 @@ const noTier = "the account has no tier for the replicas of a stream or bucket: 
 // lacksTier reports whether a request or a message was refused because the account has no tier for a number of replicas.
 func lacksTier(err error) bool {
 	refused, is := errors.AsType[*AckError](err)
-	return natstier.IsMissing(err) || is && refused.ErrCode == natstier.Code
+	refusesMessage := is && refused.ErrCode == natstier.Code
+	return refusesMessage || natstier.IsMissing(err)
 }
 
 // LimitError means that a message can never be stored: it exceeds a limit, or its subject is invalid.

@@ -50,7 +50,8 @@ func (c *Conn) reportRound(last error, h Hooks) {
 		c.log.Warn("cannot reconnect to nats", "error", err, "cause", fault.Title(), "hint", fault.Step())
 	}
 
-	saysMore := last != nil || changed && fault != natsfault.NoAnswer
+	namesNewCause := changed && fault != natsfault.NoAnswer
+	saysMore := last != nil || namesNewCause
 	if saysMore && h.Disconnected != nil {
 		h.Disconnected(fmt.Errorf("reconnect: %w", err))
 	}

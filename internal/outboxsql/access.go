@@ -71,7 +71,9 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access,
 		if unhashed.Indexed {
 			unhashed = Access{}
 		}
-		a.CreateIndex, a.CommentIndex, a.AddIndex = unhashed.CreateIndex, unhashed.CommentIndex, unhashed.AddIndex
+		a.CreateIndex = unhashed.CreateIndex
+		a.CommentIndex = unhashed.CommentIndex
+		a.AddIndex = unhashed.AddIndex
 	}
 
 	others, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())

@@ -198,7 +198,10 @@ func (t *Table) chooseColumns(r *catalog.Relation) []string {
 // isWorthChecking reports whether a column that init publishes may hold secrets or personal data.
 func isWorthChecking(table string, a catalog.Attribute) bool {
 	secrecy := SecrecyOf(table, a.Name, a.Type)
-	return secrecy == Doubtful || secrecy == Harmless && IsPersonal(a.Name, a.Type)
+	if secrecy == Harmless {
+		return IsPersonal(a.Name, a.Type)
+	}
+	return secrecy == Doubtful
 }
 
 // noteColumns adds a note that ends with the names of columns, if there are any.

@@ -23,7 +23,9 @@ var underTest string
 
 // overwrites makes Put fill each buffer with zeros, in those programs and in test binaries. Code that uses a buffer after Put then
 // publishes wrong bytes every time, and not only when another row happens to take the buffer.
-var overwrites = underTest != "" || len(os.Args) > 0 && strings.HasSuffix(os.Args[0], ".test")
+var overwrites = underTest != "" || isTestBinary()
+
+func isTestBinary() bool { return len(os.Args) > 0 && strings.HasSuffix(os.Args[0], ".test") }
 
 // Get returns an empty buffer with room for size bytes. Its capacity is at most a quarter larger, or 64 bytes.
 func Get(size int) []byte {

@@ -21,7 +21,8 @@ func At(js jetstream.JetStream, err error) error {
 	runsJetStream, _ := nc.ConnectedServerJetStream()
 	domain := js.Options().Domain
 	inOtherDomain := domain != "" && domain != nc.ConnectedDomain()
-	throughLeaf := inOtherDomain || !runsJetStream && IsLoneLeaf(nc)
+	leafWithoutJetStream := !runsJetStream && IsLoneLeaf(nc)
+	throughLeaf := inOtherDomain || leafWithoutJetStream
 
 	nobodyListens := errors.Is(err, nats.ErrNoResponders)
 	mayBeDenied := !nobodyListens && errors.Is(nc.LastError(), nats.ErrPermissionViolation) // a denied request gets no answer
