@@ -9,10 +9,10 @@ import (
 // cache, the number of requests would grow with the square of the number of outboxes.
 type answers struct {
 	here memo[struct{}, owner.Server]
-	// entries is keyed by a pattern of keys.
+	// entries holds the entries of the bucket that match a pattern of keys, by that pattern.
 	entries memo[string, []*publish.Message]
 	sources memo[nameInStream, *otherSource]
-	// pollers is keyed by the name of a source.
+	// pollers holds, by the name of a source, the server that it was last polled from.
 	pollers  memo[string, poller]
 	mappings memo[publishedName, string]
 }
@@ -22,7 +22,7 @@ type nameInStream struct {
 	stream string
 }
 
-// poller is the result of owner.PolledFrom.
+// poller says from which PostgreSQL server a source was last polled, and whether it still is: see owner.PolledFrom.
 type poller struct {
 	server  owner.Server
 	running bool
@@ -31,7 +31,8 @@ type poller struct {
 // memo holds the answers to one kind of question. The zero value is ready for use.
 type memo[K comparable, V any] struct{ known map[K]V }
 
-// ask returns the known answer, or else that of read. An error is not kept.
+// ask returns the remembered answer for key. If there is none, it calls read, and remembers the result. After an error it remembers
+// nothing, so the next call reads again.
 func (m *memo[K, V]) ask(key K, read func() (V, error)) (V, error) {
 	if answer, ok := m.known[key]; ok {
 		return answer, nil

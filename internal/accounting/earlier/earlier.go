@@ -3,51 +3,57 @@
 // in NATS, and marked rows. Search reads these Traces, and Classify draws the conclusion, which is a PriorUse.
 package earlier
 
-// Traces holds what is left of a source, or of one of its outboxes. A trace that was not looked for is false.
+// Traces holds the signs that a source, or one of its outboxes, was published before. In the comments of the fields, "it" is that
+// source or outbox. A sign that was not looked for is false.
 type Traces struct {
-	// Progress means that the checkpoint, or the record of polling, covers it.
+	// Progress means that NATS still has the record of how far it was published: the checkpoint with a slot, or the record of polling.
 	Progress bool
 	// OtherName means that its rows were published under the name of another source or table.
 	OtherName bool
-	// Released means that an operator has removed the source or the record with that other name, and so allows new message ids.
+	// Released means that an operator has allowed new message ids, by removing the source with that other name, or its record.
 	Released bool
 	// Events means that the stream holds an event of it.
 	Events bool
-	// BucketKept means that the bucket with its records was created before its last event was stored. So if its progress is gone, NATS has not
-	// lost the bucket: someone has deleted the record.
+	// BucketKept means that the present bucket of records is older than its last event. So NATS has not lost the bucket since it was
+	// published. If its progress is gone all the same, someone has deleted that record on purpose.
 	BucketKept bool
-	// Records means that something other than its progress is left: a slot, a boundary, or an id record that names the stream.
+	// Records means that something other than its progress shows an earlier start: a slot, a boundary, or an id record that names the
+	// stream.
 	Records bool
-	// OwnMarks means that rows have a mark that only tidegate sets.
+	// OwnMarks means that its table has rows that are marked as published, in a column that only tidegate sets.
 	OwnMarks bool
-	// Trimmed means that the stream has removed messages, which may have been its events.
+	// Trimmed means that the stream has removed old messages. They may have been its events, so finding none proves nothing.
 	Trimmed bool
 }
 
 // PriorUse says whether a source or an outbox was published before, and what is left of that.
 type PriorUse string
 
-// The values of PriorUse. Each comment describes the source or outbox that has the value.
+// The values of PriorUse.
 const (
-	// None has left no trace. Marked rows are another relay's.
+	// None means that nothing shows an earlier start. So if its table has marked rows, another relay has marked them.
 	None PriorUse = "none"
-	// Unknown has left no trace, but its events may have expired.
+	// Unknown means that nothing shows an earlier start, but the stream has removed messages, which may have been its events.
 	Unknown PriorUse = "unknown"
-	// Continues goes on from its recorded progress.
+	// Continues means that its progress is recorded, so a start goes on from there.
 	Continues PriorUse = "continues"
-	// Renamed would store its events again, under other message ids.
+	// Renamed means that it was published under another name. A start would store its events again, under other message ids.
 	Renamed PriorUse = "renamed"
-	// Removed has published events, and an operator has deleted its progress.
+	// Removed means that the stream has its events, and that an operator has deleted the record of its progress.
 	Removed PriorUse = "removed"
-	// Published has lost its progress. The stream shows how far it came at least.
+	// Published means that the stream has its events, but NATS has lost the record of its progress. It had come at least as far as its
+	// last event.
 	Published PriorUse = "published"
-	// Recorded has lost its progress, and no event shows how far it came.
+	// Recorded means that other records or marks show an earlier start. Its progress is lost, and the stream has no event to show how far
+	// it came.
 	Recorded PriorUse = "recorded"
-	// Wiped has published rows, and NATS has lost all of them.
+	// Wiped means that tidegate has marked rows as published, but the stream has no event, and has removed none. So NATS has lost them
+	// all.
 	Wiped PriorUse = "wiped"
 )
 
-// Classify returns what the strongest trace shows. The cases go from the strongest to the weakest.
+// Classify decides from the traces whether a source or an outbox was published before. If several apply, the first case below wins,
+// because it is the strongest evidence.
 func Classify(t Traces) PriorUse {
 	switch {
 	case t.OtherName && !t.Released:

@@ -35,19 +35,22 @@ type nameCheck struct {
 
 	outbox *source.Outbox
 	table  *outboxsql.Table
-	// absent holds keys of which the table is known to have no row.
+	// absent holds the keys of sampled events for which the table certainly has no row. hasRowOf need not look these up: see absentKeys.
 	absent map[string]bool
 }
 
-// otherSource is what NATS has of an outbox of another source.
+// otherSource holds the events and records that NATS has of one outbox of another source. That source may be this one under a former
+// name.
 type otherSource struct {
 	name       publishedName
 	events     []trace
 	polled     bool
 	checkpoint *publish.Checkpoint
-	// released is set if an operator has removed the source, or deleted releaseKey.
+	// released is set if an operator has allowed this source to replace the other one, with new message ids. That is done by removing the
+	// other source, or by deleting releaseKey.
 	released bool
-	// releaseKey is "" if the bucket of parked rows does not exist.
+	// releaseKey is the key of the bucket that an operator deletes for that: the other source's record of polling, or else its id record.
+	// It is "" if the bucket does not exist.
 	releaseKey string
 }
 
@@ -164,7 +167,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 		last = other.checkpoint.Streams[c.outbox.StreamName]
 		other.released = idsDeleted
 	case !other.polled:
-		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
+		removed := bucket != nil && ids == nil // the bucket is there without the id record, as after tidegate remove
 		polledRecordDeleted := polledRecord != nil
 		other.released = removed || idsDeleted || polledRecordDeleted
 	}
@@ -234,11 +237,11 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 	_, unordered := c.table.Order()
 	bothPoll := s.source.Polls() && unordered == nil && mapping != ""
 	switch {
-	case bothPoll && mapping != c.table.Polling(false).Mapping(): // it takes other rows, or marks them differently
+	case bothPoll && mapping != c.table.Polling(false).Mapping(): // it polls other rows, or with another mark, so it is another source
 		return false, nil
-	case bothPoll && there.Is(here): // it has polled this very table in the same way
+	case bothPoll && there.Is(here): // it has polled this very table in the same way, so it is this source
 		return c.isUsed(ctx)
-	case running && (there.Is(here) || there.Address != here.Address): // it still works, beside this source or on another server
+	case running && (there.Is(here) || there.Address != here.Address): // it still runs, here or at another address, so it was not renamed
 		return false, nil
 	}
 	return c.hasRowOf(ctx, other.events)

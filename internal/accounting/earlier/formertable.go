@@ -127,7 +127,7 @@ func (c nameCheck) refuse(why, fix string, tables ...string) error {
 // idsPage explains how to give an outbox other message ids on purpose.
 const idsPage = "docs/running.md#rename-an-outbox-or-replace-its-id"
 
-// renameBack returns the advice for an outbox that had another name.
+// renameBack returns the steps that undo the renaming of an outbox, so that its rows keep their message ids.
 func renameBack(s *source.Source, former string) string {
 	steps := []string{"give it its former name and schema", "set outboxes[].table: " + config.InlineYAML(former)}
 	if !s.Polls() {

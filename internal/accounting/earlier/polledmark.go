@@ -67,7 +67,7 @@ func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark
 	err = outboxsql.Reading(ctx, sql, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+outboxsql.And(t.Unpublished(), former.Done())+")").Scan(&republishes)
 	}))
-	if outboxsql.TimedOut(err) { // only a search that finds nothing takes long
+	if outboxsql.TimedOut(err) { // no such row was found in time; if there were many, the search would have ended early
 		return false, nil
 	}
 	return republishes, err

@@ -29,7 +29,7 @@ func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 		if kvrecord.UnlessDamaged(err) != nil {
 			return nil, err
 		}
-		if stored.Of != (outboxsql.Identity{}) || err != nil { // a damaged boundary is a trace too
+		if stored.Of != (outboxsql.Identity{}) || err != nil { // a damaged boundary also shows an earlier start
 			recorded[o.StreamName] = missing.Loss{Whole: true}
 		}
 	}
@@ -64,7 +64,8 @@ func (s Search) PriorUseInNATS(ctx context.Context) (PriorUse, error) {
 		}
 		_, last := found.firstAndLast(s.sourceName())
 		traces.Events = traces.Events || !last.stored.IsZero()
-		traces.Trimmed = traces.Trimmed || found.trimmed || found.partial // an unread message may be its event, like a removed one
+		// An unread message may be its event too, so "none found" proves nothing.
+		traces.Trimmed = traces.Trimmed || found.trimmed || found.partial
 	}
 	return Classify(traces), nil
 }
@@ -77,7 +78,7 @@ type PolledUse struct {
 	TakesOver bool
 	Began     outboxsql.Beginning
 
-	// loss is zero unless the stream may lack marked rows.
+	// loss describes the messages that the stream may have lost, although their rows are marked. It is zero if there is no sign of that.
 	loss missing.Loss
 }
 
@@ -108,7 +109,8 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 		}
 	}
 
-	// An instance writes this record before its first event and its first mark, so it is read after the traces.
+	// Check once more that no instance has begun to poll. An instance writes that record before its first event and its first mark. So if
+	// the record is still absent now, the traces that were read above are not from a running instance.
 	if first, err := s.records.NeverPolled(ctx); err != nil || !first {
 		return nil, nil, err
 	}
@@ -130,7 +132,9 @@ func (s Search) readPolledUse(ctx context.Context, sql *pgx.Conn, o *source.Outb
 	if err != nil {
 		return result, err
 	}
-	hasMarkedRows, err := anyRow(ctx, sql, t, t.Done()) // before the stream is read, because another instance marks rows only after it has stored them
+	// Read the marks before the stream. Another instance marks a row only after it has stored it, so in this order a fresh mark never
+	// seems to lack its message.
+	hasMarkedRows, err := anyRow(ctx, sql, t, t.Done())
 	if err != nil {
 		return result, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
 	}
@@ -158,7 +162,8 @@ func (s Search) readPolledUse(ctx context.Context, sql *pgx.Conn, o *source.Outb
 		return result, nil
 	}
 
-	// NATS has kept events but lost the records, so it may also have lost the messages after the last event.
+	// The stream has events of this source, but NATS has lost its records. It may have lost the messages after the last event too, so
+	// marked rows since then may be missing.
 	result.TakesOver = !madeByMigrate
 	result.Began.At = first.stored
 	events := found.byName[s.nameOf(o)]

@@ -65,7 +65,7 @@ func absentKeys(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, byName m
 		return nil, nil
 	}
 	if may, err := t.MayRead(ctx, sql); !may || err != nil {
-		return absent, err // hasRowOf would not look either
+		return absent, err // hasRowOf finds no row without SELECT either, so the result is the same
 	}
 
 	present, err := t.KeysOf(ctx, sql, ids)
@@ -90,7 +90,7 @@ func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, of trace) (b
 		return false, err
 	}
 	var found event.Event
-	_ = row.Binding.Fill(&found, row.Values) // the key is filled in any case
+	_ = row.Binding.Fill(&found, row.Values) // the key is filled in even if other columns give an error
 	sameAggregate := of.aggregate == "" || of.aggregate == string(found.AggregateID)
 	return string(found.Key) == of.key && sameAggregate, nil
 }

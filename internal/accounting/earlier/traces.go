@@ -21,13 +21,13 @@ const tracedMessages = 100_000
 // publishedName is the part of a message id that all rows of an outbox share.
 type publishedName struct{ source, table string }
 
-// trace is what a message says about its row.
+// trace holds what one message in the stream shows about its row: its key, its aggregate and its times.
 type trace struct {
 	key string
 	// aggregate is the id of the aggregate, or "" if it is not known.
 	aggregate string
 	stored    time.Time
-	// committed is zero unless a slot has sent the row.
+	// committed is when the row's transaction was committed. Only messages from a slot carry that time, so it is zero for a polled row.
 	committed time.Time
 }
 
@@ -36,7 +36,7 @@ type streamTraces struct {
 	byName map[publishedName][]trace
 	// trimmed is set if the stream has removed its oldest messages.
 	trimmed bool
-	// partial is set if older messages were not read.
+	// partial is set if the stream has more than tracedMessages sequences, so that its older messages were not read.
 	partial bool
 }
 
@@ -51,7 +51,8 @@ func (s Search) newTracer() tracer {
 	return tracer{s, map[string]streamTraces{}, &memo[string, *jetstream.StreamInfo]{}}
 }
 
-// info returns nil if the stream does not exist.
+// info returns the configuration and the state of a stream, or nil if the stream does not exist. It asks NATS only once for each
+// stream.
 func (t tracer) info(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
 	return t.infos.ask(stream, func() (*jetstream.StreamInfo, error) { return t.search.streamInfo(ctx, stream) })
 }
@@ -93,7 +94,7 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 	return found, nil
 }
 
-// streamInfo returns nil if the stream does not exist.
+// streamInfo asks NATS for the configuration and the state of a stream. It returns nil if the stream does not exist.
 func (s Search) streamInfo(ctx context.Context, name string) (*jetstream.StreamInfo, error) {
 	st, err := s.conn.JetStream().Stream(ctx, name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -152,7 +153,7 @@ func (s Search) nameOf(o *source.Outbox) publishedName {
 	return publishedName{s.sourceName(), o.Table.Name}
 }
 
-// anyRow reports whether a row meets a condition, as far as the role may see.
+// anyRow reports whether the table has a row that meets an SQL condition. It returns false if the role may not read the table.
 func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string) (exists bool, err error) {
 	if may, err := t.MayRead(ctx, sql); !may || err != nil {
 		return false, err
@@ -161,7 +162,7 @@ func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string
 	return exists, err
 }
 
-// LastPublished returns when the newest event in the streams was committed, or zero if they hold none.
+// LastPublished returns the commit time of the source's newest event in any of its streams. It is zero if they hold none.
 func (s Search) LastPublished(ctx context.Context) (at time.Time, err error) {
 	for _, sc := range s.source.Config.Streams {
 		if len(s.source.Subjects(sc.Name)) == 0 { // the source may have no permission for a stream that it does not use

@@ -23,7 +23,8 @@ func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 	return kvrecord.Record[outboxsql.Boundary]{
 		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
 		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
-		// Release 0.11.0 takes this field for proof that skipped rows have never had a message, and then does not restore them.
+		// Writes drop this field. Release 0.11.0 takes it for proof that the rows which a first start skipped have never had a message, and
+		// then does not restore them: see DropRetiredFields.
 		Retired: "never_sent_below",
 	}
 }
@@ -43,12 +44,14 @@ func (s Store) ReadBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Bo
 	return s.ReadBoundaryWith(ctx, o, verified)
 }
 
-// StoredBoundary is ReadBoundary for a source with a slot, without the missing rows. So it does not depend on the record of verification.
+// StoredBoundary returns the boundary of an outbox as it is stored. Unlike ReadBoundary, it does not add the rows that verification
+// has found missing, so it works even if the record of verification is damaged. The source must have a slot.
 func (s Store) StoredBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
 	return read(ctx, s.conn, s.boundary(o.Table.Name))
 }
 
-// ReadBoundaryWith is ReadBoundary for a source with a slot, if the caller has the result of ReadVerified.
+// ReadBoundaryWith is ReadBoundary for a caller that has read the record of verification already, which saves a request. The source
+// must have a slot.
 func (s Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified Verified) (outboxsql.Boundary, error) {
 	b, err := s.StoredBoundary(ctx, o)
 	b.Missing = verified.Missing
@@ -64,7 +67,7 @@ func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func
 	err := s.boundary(o.Table.Name).Change(ctx, s.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unproven.All {
-			return was // that is what a missing boundary means
+			return was // store nothing: without a boundary, nothing is known about any row either
 		}
 		return next
 	})
@@ -109,7 +112,7 @@ func (s Store) Settle(ctx context.Context, o *source.Outbox, settlement outboxsq
 	if err := s.ChangeBoundary(ctx, o, settlement.Apply); err != nil {
 		return err
 	}
-	if settlement.Unsent { // the next count watches those that are left
+	if settlement.Unsent { // the next count lists the rows that are still unsent again
 		if err := s.Watch(ctx, o.Table.Name, Watched{}); err != nil {
 			return err
 		}

@@ -61,7 +61,8 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 		}
 	}
 	side.Boundary, err = s.ReadBoundary(ctx, o)
-	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == s.verified(o.Table.Name).Key { // it must not stop a replay
+	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == s.verified(o.Table.Name).Key {
+		// A damaged record of verification must not stop a replay.
 		s.source.Log.Warn("comparing without the rows that verification has found missing", "error", damaged, "hint", damaged.Hint)
 		side.Boundary, err = s.StoredBoundary(ctx, o)
 	}
@@ -95,7 +96,7 @@ func (s Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoi
 	}, nil
 }
 
-// ParkedIDs returns the ids of the rows in the bucket of parked rows, by table.
+// ParkedIDs returns the ids of the rows that have an entry in the bucket of parked rows, by the name of their table.
 func (s Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
 	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	ids := map[string][]string{}
@@ -105,13 +106,14 @@ func (s Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
 	return ids, errorpolicy.FromNATS(err)
 }
 
-// ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows
-// count too: they are not missing. Deliberate redeliveries do not count.
+// ParkedRows returns a function that reports whether a row has an entry in the bucket of parked rows, by its table and key. Such a row
+// rightly has no message, so it is not missing. That holds for parked, waiting and discarded rows. An entry for a deliberate
+// redelivery does not count, because it says nothing about the row's first message.
 func (s Store) ParkedRows(ctx context.Context) (func(table, key string) bool, error) {
 	return s.rowsIn(ctx, parking.Parked, parking.Waiting, parking.Discarded)
 }
 
-// DiscardedRows is ParkedRows for discarded rows alone.
+// DiscardedRows is like ParkedRows, but its function is true only for rows that an operator has discarded.
 func (s Store) DiscardedRows(ctx context.Context) (func(table, key string) bool, error) {
 	return s.rowsIn(ctx, parking.Discarded)
 }

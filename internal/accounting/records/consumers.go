@@ -8,7 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// consumers describes the record of late consumers. After damage it begins anew, so their earlier losses may be forgotten.
+// consumers describes the record of the consumers that are late, and of the messages that they have lost. If it is damaged, a bridge
+// begins it anew, and earlier losses may then be forgotten.
 func consumers[T any](r Store) kvrecord.Record[T] {
 	return kvrecord.Record[T]{
 		Key: parking.ConsumersKey(r.sourceName()), Holds: "the record of late consumers and their losses",
@@ -16,12 +17,13 @@ func consumers[T any](r Store) kvrecord.Record[T] {
 	}
 }
 
-// ReadConsumers returns the record of package consumers, which declares its type. It is zero if there is none.
+// ReadConsumers returns the record of late consumers, or the zero value if there is none. Package consumers declares its type T.
 func ReadConsumers[T any](ctx context.Context, r Store) (T, error) {
 	return read(ctx, r.conn, consumers[T](r))
 }
 
-// WriteConsumers replaces that record, unless it is the same. It also replaces a damaged one.
+// WriteConsumers stores the record of late consumers. It writes nothing if the stored value is equal. It overwrites a damaged record,
+// and logs that.
 func WriteConsumers[T any](ctx context.Context, r Store, value T) error {
 	record := consumers[T](r)
 	err := record.Change(ctx, r.conn, func(T) T { return value })

@@ -29,7 +29,7 @@ func (s Store) checkNoSlotLeft(ctx context.Context) error {
 	}
 
 	name := s.source.Slot.Slot
-	ofAnother, _ := s.conn.CheckpointOf(ctx, history.Named(srv, name).Identity) // without an answer, the slot may be this source's
+	ofAnother, _ := s.conn.CheckpointOf(ctx, history.Named(srv, name).Identity) // after an error, the slot counts as this source's
 	if ofAnother != nil && ofAnother.Source != s.sourceName() {
 		return nil
 	}

@@ -25,7 +25,8 @@ const GapHint = incident.Command + " counts them, and with --yes publishes them 
 // is not part of the checkpoint, because an older release would drop the unknown field when it writes the checkpoint.
 type OpenGap struct {
 	missing.Gap
-	// Dismissed is when an operator last decided not to publish the rows in doubt. It stays when the gap is closed.
+	// Dismissed is when an operator last decided not to publish the rows that may lack a message. It stays in the record after the gap is
+	// closed: see RecordDismissal.
 	Dismissed time.Time `json:"dismissed,omitzero"`
 	version   kvrecord.Version
 }
@@ -43,7 +44,8 @@ func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
 	case g.OnlyOwesComparison():
 		return true
 	}
-	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until) // an accept can end the phase of an unfinished replay
+	// The command tidegate accept also ends the phase, even if the replay was unfinished.
+	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until)
 }
 
 // OnlyOwesComparison reports whether a gap selects no rows to publish, and stays open only until the older rows are compared with the
@@ -52,7 +54,8 @@ func (g *OpenGap) OnlyOwesComparison() bool {
 	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
 }
 
-// isNarrowedFrom reports whether NarrowGap is the only change between an earlier value of the record and g.
+// isNarrowedFrom reports whether g is what NarrowGap makes of earlier, a former value of the record. No incident has then added rows
+// in between.
 func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
 	wasWide := earlier.Why == missing.NotCompared && !earlier.OnlyOwesComparison()
 	isNarrow := g.OnlyOwesComparison() && g.Until.Equal(earlier.Since)
@@ -107,7 +110,8 @@ func (s Store) ReadGap(ctx context.Context) (*OpenGap, error) {
 	return gap, nil
 }
 
-// readGap returns the record. That of a closed gap has no Why.
+// readGap returns the record of the gap, with its version for a later write. Unlike ReadGap, it also returns a record if no gap is
+// open. Its Why is then empty.
 func (s Store) readGap(ctx context.Context) (*OpenGap, error) {
 	gap, version, err := s.gap().Read(ctx, s.conn)
 	if err != nil {
@@ -117,7 +121,8 @@ func (s Store) readGap(ctx context.Context) (*OpenGap, error) {
 	return &gap, nil
 }
 
-// WithOpenGap merges gap with the source's open gap, and stores nothing. open is the cause of the open gap, or "" if there is none.
+// WithOpenGap returns the gap that would be open if gap were recorded now: gap, widened by the source's open gap. It stores nothing.
+// open is the cause of the open gap, or "" if there is none.
 func (s Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
 	stored, err := s.ReadGap(ctx)
 	if stored == nil {
@@ -154,11 +159,13 @@ func (s Store) putGap(ctx context.Context, gap *OpenGap) error {
 	return nil
 }
 
-// CloseGap closes a gap. It fails if the gap was widened since it was read.
+// CloseGap closes a gap that ReadGap has returned, after its rows were published or found. It fails if another incident has widened
+// the gap since, whose rows would be forgotten. A gap that another process has closed meanwhile is no error.
 func (s Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 	err := s.closeExamined(ctx, gap, gap.Dismissed)
 	if errors.Is(err, publish.ErrChanged) {
-		if now, unread := s.ReadGap(ctx); unread == nil && now == nil { // a bridge and a command have compared at the same time
+		if now, unread := s.ReadGap(ctx); unread == nil && now == nil {
+			// It is closed already, as when a bridge and a command compare at the same time.
 			return nil
 		}
 	}
@@ -199,7 +206,8 @@ func (s Store) RecordDismissal(ctx context.Context, at time.Time, examined *Open
 	return s.putGap(ctx, stored)
 }
 
-// DismissedAt returns the time of the last RecordDismissal, or zero.
+// DismissedAt returns when an operator last decided not to publish rows that may lack a message: see RecordDismissal. It is zero if
+// that never happened.
 func (s Store) DismissedAt(ctx context.Context) (time.Time, error) {
 	stored, err := s.readGap(ctx)
 	if err != nil {
@@ -208,7 +216,8 @@ func (s Store) DismissedAt(ctx context.Context) (time.Time, error) {
 	return stored.Dismissed, nil
 }
 
-// LostSlotGap returns the gap that a lost or dropped slot leaves after a checkpoint.
+// LostSlotGap returns the gap after a slot was lost or dropped: the rows that were committed after the checkpoint cp. h is as for
+// GapAfter.
 func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
 	return GapAfter(cp, h, missing.SlotLost)
 }
@@ -216,11 +225,13 @@ func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
 // GapAfter returns a gap with the rows that were committed after a checkpoint. h is the checkpoint's horizon: every transaction below h.XID
 // was published or parked. If that is 0, the rows are estimated from their time.
 func GapAfter(cp *publish.Checkpoint, h history.Horizon, why missing.Cause) missing.Gap {
-	// A checkpoint that accept has begun anew has no time of a commit until the next row.
+	// The gap begins at the checkpoint's last commit. A checkpoint that tidegate accept has reset has no such time until the next row, so
+	// the time of that accept stands in, or else that of the checkpoint itself.
 	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
 }
 
-// GapStart returns the earliest created_at of rows that a lost slot may not have delivered, or zero if that is not known.
+// GapStart returns the earliest created_at of the rows that a lost slot may not have delivered. That is missing.LookBack before the
+// checkpoint's last commit, because a row is created before it commits. The result is zero if cp is nil, or has no such time.
 func GapStart(cp *publish.Checkpoint) time.Time {
 	if cp == nil || cp.CommittedAt.IsZero() {
 		return time.Time{}

@@ -17,7 +17,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Entries returns the entries of the bucket of parked rows whose keys match a pattern, also deleted ones.
+// Entries returns the entries of the bucket of parked rows whose keys match a pattern. That includes the markers of deleted keys, so
+// callers test each with kvrecord.Exists. If the bucket does not exist, there are none.
 func (s Store) Entries(ctx context.Context, pattern string) (all []*publish.Message, err error) {
 	for after := uint64(0); ; {
 		m, err := s.conn.Next(ctx, pattern, after)
@@ -32,7 +33,8 @@ func (s Store) Entries(ctx context.Context, pattern string) (all []*publish.Mess
 	}
 }
 
-// IDsRecord describes the id record under a key. table is "" if its name is not known.
+// IDsRecord describes the id record that is stored under key, with the advice that an operator gets if it is damaged. table is the
+// name of its outbox, or "" if that is not known.
 func IDsRecord(key, table string) kvrecord.Record[missing.PublishedAs] {
 	return kvrecord.Record[missing.PublishedAs]{
 		Key: key, Table: table, Holds: "the record of how the message ids of " + cmp.Or(table, "an outbox") + " are made",
@@ -42,14 +44,16 @@ func IDsRecord(key, table string) kvrecord.Record[missing.PublishedAs] {
 
 // IDs holds the id records of a source. An id record says from which table and columns the message ids of an outbox are made.
 type IDs struct {
-	// ByTable holds those that can be read.
+	// ByTable holds the records that exist and are not damaged, by the name of their table.
 	ByTable map[string]missing.PublishedAs
-	// versions holds the version of each key, also of a deleted one.
+	// versions holds the version of each key, also of a deleted one. A write needs it, to notice that another process has written first.
 	versions map[string]kvrecord.Version
-	// deleted is set if any id record of the source was deleted, which is how an operator allows other ids. Of then sets OtherIDs and
-	// RecordDeleted for every table that has no record.
+	// deleted is set if any id record of the source was deleted. An operator does that to allow other message ids, as after renaming a
+	// table. The deleted record may be that of any table's former name, so Of sets OtherIDs and RecordDeleted for every table that has no
+	// record.
 	deleted bool
-	// damaged holds the errors of the damaged records by table. That of a table which is no longer configured is under "".
+	// damaged holds the error of each damaged record, by the name of its table. If the record belongs to no configured outbox, its table
+	// is not known, and the error is under "".
 	damaged map[string]error
 }
 
@@ -77,10 +81,10 @@ func (s Store) ReadIDs(ctx context.Context) (IDs, error) {
 	return all, err
 }
 
-// WereWritten reports whether the source has ever had an id record.
+// WereWritten reports whether the source has ever had an id record. Damaged and deleted records count too.
 func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 
-// Exist reports whether the source has an id record, which may be damaged.
+// Exist reports whether the source has an id record now. A damaged record counts, and a deleted one does not.
 func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
 
 // Of returns the id record of a table. If none is stored, the result has no Table.
@@ -103,7 +107,8 @@ func (s Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.Publish
 	return all.Of(o.Table.Name)
 }
 
-// CurrentIDs returns the id record of an outbox as a bridge would store it now.
+// CurrentIDs returns the id record that a bridge would store for an outbox if it started now. It stores nothing. If the table is
+// missing or does not fit the configuration, it returns the stored record.
 func (s Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
 	stored, err := s.StoredIDs(ctx, o)
 	if err != nil {
@@ -134,7 +139,7 @@ func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.
 	key := parking.IDsKey(s.sourceName(), o.Table.Name)
 	_, err = IDsRecord(key, o.Table.Name).Write(ctx, s.conn, next, all.versions[key])
 	switch {
-	case errors.Is(err, publish.ErrChanged): // by another instance, for the same reason
+	case errors.Is(err, publish.ErrChanged): // another instance has just stored the same update
 	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing
 		s.source.Log.Warn("cannot record how message ids are made; retrying at the next start", "table", o.Table.Name, "error", err)
 	case err != nil:

@@ -41,8 +41,9 @@ func (s Store) CheckKind(ctx context.Context) error {
 			return s.idlePollingError(record)
 		}
 		return refuse("it is polled since", record.At, "poll")
-	// Either the source has a slot and was never polled, or it polls and has done so before. Its first start has looked for a checkpoint then.
-	// Looking again would delay each start, because a server takes 0.7 s to answer that there is none.
+	// Nothing more needs checking in two cases: the source has a slot and was never polled, or it polls and has polled before. In the
+	// second case, its first start has looked for a checkpoint already. Looking again would delay each start, because a server takes 0.7 s
+	// to answer that there is none.
 	case kvrecord.Exists(record) || !s.source.Polls():
 		return nil
 	}
@@ -68,7 +69,7 @@ func (s Store) MarkPolled(ctx context.Context) error {
 		deleted.Revision = record.Seq
 	}
 	_, err = s.polled().Write(ctx, s.conn, polledValue{}, deleted)
-	if errors.Is(err, publish.ErrChanged) { // by another instance, for the same reason
+	if errors.Is(err, publish.ErrChanged) { // another instance has just recorded it
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
@@ -80,7 +81,8 @@ func (s Store) CheckPolledFormat(ctx context.Context) error {
 	return errorpolicy.FromNATS(err)
 }
 
-// polledFormat is the format of a polling source's state. Its record is empty; that of a later format is {"version": n}.
+// polledFormat is the version of the stored state of a polling source that this release can read. The record that the source is polled
+// has an empty value in this format. A later format writes {"version": n} there, so that this release refuses it.
 const polledFormat = 2
 
 // polledValue is the value of the record that a source is polled.
@@ -112,7 +114,8 @@ func (s Store) readPolled(ctx context.Context) (*publish.Message, error) {
 	return m, err
 }
 
-// NeverPolled reports whether no instance has begun to poll the source.
+// NeverPolled reports whether NATS has no record that the source is polled. Either no instance has begun to poll it, or that record
+// was lost or deleted.
 func (s Store) NeverPolled(ctx context.Context) (bool, error) {
 	record, err := s.readPolled(ctx)
 	return err == nil && !kvrecord.Exists(record), errorpolicy.FromNATS(err)

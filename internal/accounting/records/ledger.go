@@ -6,7 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// ReadLedger returns what the checkpoint records about tables. It is empty before the first start.
+// ReadLedger returns the state of each table of tables[], such as the progress of its snapshot, which the checkpoint holds. It is
+// empty before the first start.
 func (s Store) ReadLedger(ctx context.Context) (changes.Ledger, error) {
 	cp, err := s.conn.ReadCheckpoint(ctx, s.sourceName())
 	if err != nil || cp == nil {

@@ -10,19 +10,21 @@ import (
 // Lost counts the rows of an outbox that were deleted before they were published. It stays until an operator dismisses it.
 type Lost struct {
 	Rows int `json:"rows"`
-	// More means that there may be more than Rows.
+	// More means that further rows may have been deleted too. They could not be counted, because not all unpublished rows were listed by
+	// id.
 	More bool `json:"more,omitempty"`
-	// IDs holds the ids of the first few.
+	// IDs holds the ids of the first mostLostIDs rows, as examples for the operator.
 	IDs []string `json:"ids,omitempty"`
 }
 
-// mostLostIDs limits Lost.IDs.
+// mostLostIDs is how many ids Lost.IDs holds at most.
 const mostLostIDs = 10
 
 // IsZero reports whether no row is lost.
 func (l Lost) IsZero() bool { return l.Rows == 0 }
 
-// With returns l with more rows. more means that others may have been deleted with them.
+// With returns l with the deleted rows of ids added. more means that further rows, whose ids are not known, may have been deleted with
+// them. If ids is empty, l is returned unchanged.
 func (l Lost) With(ids []string, more bool) Lost {
 	if len(ids) == 0 {
 		return l
@@ -35,11 +37,12 @@ func (l Lost) With(ids []string, more bool) Lost {
 // list, deleting an unpublished row would simply end the report, and the loss would be silent.
 type Watched struct {
 	IDs []string `json:"ids,omitempty"`
-	// More means that not all of them are listed.
+	// More means that there were further unpublished rows, which are not in IDs. Their deletion is not noticed.
 	More bool `json:"more,omitempty"`
 }
 
-// Watch replaces the watched rows of a table.
+// Watch stores which rows of a table are unpublished now, in place of the former list. The next count reports those that were deleted
+// meanwhile.
 func (s Store) Watch(ctx context.Context, table string, rows Watched) error {
 	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		v.Watched = rows

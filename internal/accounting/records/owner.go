@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
-// FindRival returns the rival if a bridge is publishing this source from another PostgreSQL server, such as the original of a copied
-// database. Finding that out can take some seconds, which it logs.
+// FindRival checks whether a bridge is publishing this source from a PostgreSQL server other than here, such as the original of a
+// copied database. It returns that rival, or nil if there is none. The check may have to wait for some seconds, and then logs that it
+// does.
 func (s Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
 	rival, err := g.Check(ctx, s.conn, here, func(former *owner.Server) {
 		s.source.Log.InfoContext(notice.Wait.Mark(ctx),

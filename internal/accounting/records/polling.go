@@ -37,17 +37,19 @@ func StreamRecord[T any](name, stream string) kvrecord.Record[T] {
 	}
 }
 
-// MappingOf returns the mapping with which any source has last polled a table, or "".
+// MappingOf returns the mapping with which the source called name has last polled a table. That may be another source than this one.
+// It is "" if none is recorded.
 func (s Store) MappingOf(ctx context.Context, name, table string) (string, error) {
 	record := MappingRecord[struct{ Mapping string }](name, table)
-	if name != s.sourceName() { // no poller of this source would notice the damage, and wait
+	if name != s.sourceName() { // another source's damaged record must not count as one that only pauses an outbox of ours
 		record.Table = ""
 	}
 	polled, err := read(ctx, s.conn, record)
 	return polled.Mapping, err
 }
 
-// MarkOf returns the last message that a stream has acknowledged to any polling source. It is zero if none is recorded.
+// MarkOf returns the last message that a stream has acknowledged to the polling source called name, which may be another than this
+// one. It is zero if none is recorded.
 func (s Store) MarkOf(ctx context.Context, name, stream string) (publish.Mark, error) {
 	last, err := read(ctx, s.conn, StreamRecord[struct{ Mark publish.Mark }](name, stream))
 	return last.Mark, err

@@ -25,7 +25,7 @@ import (
 type Store struct {
 	source *source.Source
 	conn   *publish.Conn
-	// sql is nil unless ReadingOn has set it.
+	// sql is the connection on which takeovers are read. It is nil unless ReadingOn has set it, and each read then opens its own.
 	sql *pgx.Conn
 }
 
@@ -34,7 +34,8 @@ func Of(src *source.Source, conn *publish.Conn) Store { return Store{source: src
 
 func (s Store) sourceName() string { return s.source.Config.Source.Name }
 
-// read is Record.Read for a caller that does not write.
+// read returns the value of a record, or the zero value if it has none. It is for a caller that will not write, and so needs no
+// version.
 func read[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Record[T]) (T, error) {
 	value, _, err := record.Read(ctx, conn)
 	return value, errorpolicy.FromNATS(err)

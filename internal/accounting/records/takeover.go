@@ -17,8 +17,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// takeover describes the record of the rows that another relay had finished before the first start. A damaged one is not to be deleted:
-// without it, recover does not by itself publish marked rows that are older than the stream's first message.
+// takeover describes the record of the rows that another relay had finished before the first start. If it is damaged, the operator is
+// told to restart the bridge, which renews it, and not to delete it. Without the record, a marked row may be tidegate's or the other
+// relay's. tidegate recover then does not by itself publish those that are older than the stream's first message.
 func (s Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 	return kvrecord.Record[outboxsql.Takeover]{
 		Key: parking.TakeoverKey(s.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
@@ -43,7 +44,7 @@ func (s Store) connect(ctx context.Context) (sql *pgx.Conn, done func(), err err
 
 // RecordNoTakeover stores an empty takeover, which says that no other relay has finished any row of the outbox. An existing record stays.
 func (s Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
-	if stored, err := s.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
+	if stored, err := s.Takeover(ctx, o); stored.Recorded || err != nil { // do not even try a write, which a full bucket would refuse
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
 	return s.putTakeover(ctx, o, outboxsql.Takeover{}, kvrecord.Version{})
@@ -51,7 +52,7 @@ func (s Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
 
 func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
 	_, err := s.takeover(o).Write(ctx, s.conn, k, over)
-	if errors.Is(err, publish.ErrChanged) { // by another instance
+	if errors.Is(err, publish.ErrChanged) { // another instance has stored its takeover first, and that one stays
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
@@ -125,7 +126,7 @@ func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 	if err != nil {
 		return err
 	}
-	if replaces && !stillFirst { // another instance may have marked rows in the meantime
+	if replaces && !stillFirst { // another instance has begun to publish, so k may include tidegate's own marks
 		return nil
 	}
 	return s.putTakeover(ctx, o, *k, version)
@@ -183,7 +184,7 @@ func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxs
 	}
 	k, err := t.ReadTakeover(ctx, tx, began)
 	switch {
-	case pgerr.Is(err, pgerr.InsufficientPrivilege): // a slot needs no privilege on the table
+	case pgerr.Is(err, pgerr.InsufficientPrivilege): // no reason to fail the start: a slot publishes without SELECT on the table
 		s.source.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)
 		return nil, nil
 	case err != nil:

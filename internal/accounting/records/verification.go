@@ -11,18 +11,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
-// Verification is what continuous verification has shown about an outbox.
+// Verification is what continuous verification (package selfcheck) has shown about an outbox, in the form that tidegate status
+// reports.
 type Verification struct {
 	Table string `json:"table"`
-	// Rows counts the rows that were found in the stream since Since. UpTo is the time up to which they were written. Other rows
-	// of that time may not have been compared.
+	// Rows counts the rows that were found in the stream since Since. The newest of them were written before UpTo. That does not prove
+	// that all rows before UpTo were compared.
 	Rows  int64     `json:"rows"`
 	Since time.Time `json:"since,omitzero"`
 	UpTo  time.Time `json:"up_to,omitzero"`
-	// NotCompared is a lower bound for the rows that the bridge has stored and not compared, also before Since. It last grew at NotComparedAt.
+	// NotCompared counts the rows that the bridge has stored, but that verification has never compared. There may be more. The count does
+	// not start again at Since. NotComparedAt is when it last grew.
 	NotCompared   int64     `json:"not_compared,omitempty"`
 	NotComparedAt time.Time `json:"not_compared_at,omitzero"`
-	// Reason is set if rows are not verified, and Why explains it.
+	// Reason is one of the Verify constants if some or all rows are not verified, and otherwise "". Why says the same in a sentence.
 	Reason string `json:"reason,omitempty"`
 	Why    string `json:"why,omitempty"`
 }
@@ -66,20 +68,22 @@ var whyUnverified = map[string]string{
 
 // VerifyFailure returns the text of an error for Verification.Why.
 func VerifyFailure(err error) string {
-	if errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded) { // the bridge buffers nothing while it reconnects
+	if errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded) {
+		// With no buffer, a request during a reconnect gives the second error.
 		return "NATS is not connected"
 	}
 	return err.Error()
 }
 
-// Because returns v with a reason, which may be empty.
+// Because returns a copy of v with Reason set to reason, and Why to its explanation. An empty reason clears both.
 func (v Verification) Because(reason string) Verification {
 	v.Reason = reason
 	v.Why = whyUnverified[reason]
 	return v
 }
 
-// String returns the evidence and the reason, without the table's name.
+// String describes the result for an operator: how many rows were found, why some are not verified, and how many were not compared. It
+// does not name the table.
 func (v Verification) String() string {
 	var parts []string
 	switch upTo := v.UpTo.UTC().Format(time.RFC3339); {

@@ -16,25 +16,32 @@ import (
 // are those of PostgreSQL.
 type Verified struct {
 	Scope VerifiedScope `json:"scope,omitzero"`
-	// Only is the filter with which rows were compared. The record says nothing about other rows.
+	// Only is the setting outboxes[].only with which rows were compared. Rows that it excludes were not looked for, so verification starts
+	// again if the setting selects more.
 	Only map[string][]string `json:"only,omitempty"`
 
-	// After is the value of Scope.Column above which rows are yet to be compared. It is empty if all are.
+	// After is the position of verification, as a value of Scope.Column. Rows up to it are finished, and the next round compares those
+	// above it. If it is empty, the next round compares all rows.
 	After string `json:"after,omitempty"`
-	// ReadFrom is the stream sequence after which their messages are looked for first.
+	// ReadFrom is the stream sequence after which the next round begins to look for messages. If rows are left over, it reads older
+	// messages too.
 	ReadFrom uint64 `json:"read_from,omitempty"`
-	// Last is the cut at which the last complete round of verification ended, and Earlier that of the round before.
+	// Last is the cut up to which the last complete round has compared rows. Earlier is that of the round before. A row can be called
+	// missing only if it is newer than one of them: see selfcheck.ProvenFrom.
 	Last    Cut `json:"last,omitzero"`
 	Earlier Cut `json:"earlier,omitzero"`
-	// Columns describes the table at the cut Last.
+	// Columns describes the table's columns as they were at the cut Last. The next round compares them with the present ones, to notice a
+	// migration.
 	Columns VerifiedColumns `json:"columns,omitzero"`
-	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. Release 0.6.0 leaves it out.
+	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. Another time shows that the stream was recreated,
+	// so that the cuts' sequences mean nothing. It is zero in a record that release 0.6.0 has written.
 	StreamCreated time.Time `json:"stream_created,omitzero"`
 
-	// Found counts the rows that were found since Since. No row that was compared since then was missing or in doubt.
+	// Found counts the rows that were found in the stream since Since. Both start again whenever a row is missing or in doubt, so every
+	// row that was compared since then was found.
 	Found int64     `json:"found,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// UpTo is the time of the last cut that had new rows, all of which were found.
+	// UpTo is the time of the cut of the last round that had new rows, and found all of them.
 	UpTo time.Time `json:"up_to,omitzero"`
 	// Lapse is the reason why some of the newest rows could not be verified. Obstacle is the reason why the outbox cannot be verified at all.
 	// Each is "" or one of the Verify constants.
@@ -44,7 +51,8 @@ type Verified struct {
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
-	// Watched and Lost are written by package unsent.
+	// Watched lists the unpublished rows whose deletion is to be noticed, and Lost those that were deleted. Package unsent writes both,
+	// and not the rounds.
 	Watched Watched `json:"watched,omitzero"`
 	Lost    Lost    `json:"lost,omitzero"`
 	// Forgotten is the newest commit time among the rows that an operator has discarded and then removed from the bucket of parked rows. Such
@@ -54,7 +62,7 @@ type Verified struct {
 
 // Uncompared counts the rows that the bridge has stored, and that no round has compared.
 type Uncompared struct {
-	// Rows is a lower bound.
+	// Rows is the least number of such rows. There may be more.
 	Rows int64 `json:"rows"`
 	// At is the time of the last round that has added to Rows.
 	At time.Time `json:"at"`
@@ -74,14 +82,18 @@ type VerifiedScope struct {
 	Accepted int64 `json:"accepted"`
 }
 
-// VerifiedColumns helps to tell new rows from old ones that an UPDATE has given a high value. For example, a migration adds a column seq
-// and numbers the old rows later. They then sort like new rows, and would be called missing because their messages have expired.
+// VerifiedColumns helps to tell new rows from old ones that an UPDATE has given a high value. For example, a migration adds a column
+// seq, and numbers the old rows later. They then sort like new rows. If their messages have expired, they would wrongly be called
+// missing.
 type VerifiedColumns struct {
-	// Filled names the columns that were known to have no NULL.
+	// Filled names the columns that had no NULL at the last cut. If verification changes to such a column, old rows had their values
+	// already, so the column shows which rows are new.
 	Filled []string `json:"filled,omitempty"`
-	// Zeros means that a sequence fills VerifiedScope.Column, and that rows from before the column had the value 0.
+	// Zeros is set if a sequence fills VerifiedScope.Column, and some rows have the value 0. These are older than the column, and a
+	// migration may still give them numbers.
 	Zeros bool `json:"zeros,omitempty"`
-	// NumberedSince is set with Zeros. It is about when verification began to use the column, so these rows are older.
+	// NumberedSince is set with Zeros. It is about when verification began to use the column. A row that was created earlier is old,
+	// whatever number it has.
 	NumberedSince time.Time `json:"numbered_since,omitzero"`
 }
 
@@ -137,7 +149,8 @@ func (s Store) ChangeVerified(ctx context.Context, table string, change func(Ver
 	return errorpolicy.FromNATS(s.verified(table).Change(ctx, s.conn, change))
 }
 
-// DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
+// DropMissing takes rows off the list of those that verification has found missing in an outbox. Call it once they are stored, parked,
+// deleted or dismissed. The list keeps tidegate maintain from deleting them.
 func (s Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
 	if rows.IsZero() {
 		return nil

@@ -30,8 +30,8 @@ func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if covered {
 		return nil
 	}
-	// Another instance may begin just after this check, and store the same gap. Our write then fails with ErrChanged, because open was read
-	// before.
+	// Another instance may begin to poll just after this check, and store the same gap. That does no harm: open was read before, so our
+	// write then fails with ErrChanged.
 	if first, err := s.NeverPolled(ctx); err != nil || !first {
 		return err
 	}
@@ -44,7 +44,7 @@ func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
-	if err := s.widenGap(ctx, open, gap); !errors.Is(err, publish.ErrChanged) { // by another instance, for the same reason
+	if err := s.widenGap(ctx, open, gap); !errors.Is(err, publish.ErrChanged) { // ErrChanged means that another instance has stored the gap
 		return err
 	}
 	return nil

@@ -8,16 +8,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// catalog is what a round reads once for all outboxes. It waits for no lock, so no table can delay it.
+// catalog holds what a round reads from PostgreSQL's catalog, once for all outboxes. These reads wait for no table's lock, so a locked
+// outbox cannot delay the others.
 type catalog struct {
 	described source.Described
 	surveyed  map[string]outboxsql.Surveyed
 	indexes   map[string]outboxsql.Indexes
-	// err is set if the rest could not be read.
+	// err is the error of reading the catalog. If it is set, the other fields are incomplete, and every outbox fails with it.
 	err error
 }
 
-// perOutbox is the time that readCatalog gets for each outbox, because the server checks configured values one table at a time.
+// perOutbox is added to the timeout of readCatalog for each outbox, because the server checks configured values one table at a time.
 const perOutbox = time.Second
 
 func (r *Round) readCatalog(ctx context.Context) (c catalog) {

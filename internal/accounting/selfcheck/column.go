@@ -70,7 +70,8 @@ func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx, full outboxsql.Ind
 	return nil
 }
 
-// rowQuery selects one value of a column that passes a test. The order makes the server use the column's index.
+// rowQuery returns a query that finds one row whose value in the column f passes an SQL test, such as " IS NULL". Its ORDER BY only
+// serves to make the server use the column's index.
 func (o *outbox) rowQuery(f outboxsql.Finder, test string) string {
 	column := outboxsql.Column(f.Column)
 	return "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1" + f.Ascending() + " LIMIT 1"
@@ -85,7 +86,8 @@ func (o *outbox) hasNull(ctx context.Context, tx pgx.Tx, f outboxsql.Finder) (ha
 	return has, err
 }
 
-// inScope adds the condition of the partial index, if one is used.
+// inScope limits an SQL condition to the rows of the partial index by which verification finds rows. Without such an index, it selects
+// the same rows as where.
 func inScope(scope records.VerifiedScope, where string) string {
 	return outboxsql.And(where, cmp.Or(scope.Where, "true"))
 }
@@ -93,11 +95,13 @@ func inScope(scope records.VerifiedScope, where string) string {
 // handover carries the position of verification over to another column. For example, rows were found by created_at until a migration added
 // seq. The position was a time, and must become a value of seq, or the rows since the last round would never be compared.
 type handover struct {
-	// from is the last cut of that record.
+	// from is the last cut of the record that is handed over. If the stored record has another one by now, this handover is out of date:
+	// see resume.
 	from records.Cut
 	// after is the value of the new column above which rows are yet to be compared.
 	after string
-	// rest is the condition for the rows below that value which the former column shows to be new, or "".
+	// rest is an SQL condition for rows that are new according to the former column, but do not lie above after in the new one. The first
+	// pass compares them too. It is "" if the former column cannot be used any more.
 	rest string
 }
 
@@ -117,7 +121,7 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 	h := handover{from: v.Last, after: o.highest}
 	retyped := v.Scope.Column == o.scope.Column && v.Scope.Type != o.scope.Type
 	wasFilled := slices.Contains(v.Columns.Filled, o.scope.Column) && !retyped
-	if wasFilled || o.columns.Zeros { // otherwise an update may have given each row its value
+	if wasFilled || o.columns.Zeros { // only then does the column tell old rows from new ones
 		if h.after, err = o.readNewestOld(ctx, tx, v.Last); err != nil {
 			return err
 		}
@@ -136,7 +140,7 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 	return nil
 }
 
-// mostWalked limits the rows that readNewestOld reads.
+// mostWalked is how many of the newest rows readNewestOld reads at most, in its search for an old one.
 const mostWalked = 100_000
 
 // readNewestOld returns the highest value of the column among the rows that are older than a cut. Verification goes on above that value. A
@@ -151,10 +155,10 @@ func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) 
 	if o.columns.Zeros {
 		old = append(old, column+" = '0'")
 	}
-	if t.CreatedName() != "" { // an update gives an old row a new transaction id
+	if t.CreatedName() != "" { // an updated old row has a new transaction id, so its created_at counts too
 		old = append(old, t.Created("<", cut.At.Add(-o.clockError())))
 	}
-	if t.CreatedName() == "" || t.CreatedWithoutZone() { // every row may have been updated
+	if t.CreatedName() == "" || t.CreatedWithoutZone() { // without a reliable time, all rows may be old ones that were updated
 		value = o.highest
 	}
 	descending := o.usable[0].Descending()
@@ -172,7 +176,7 @@ func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) 
 // have 0, and number them later by UPDATE. Their messages may have expired, so they must not be called missing.
 func (o *outbox) mayBeRenumbered() string {
 	switch {
-	case o.record.Columns.Zeros && !o.columns.Zeros: // the last ones were replaced or deleted
+	case o.record.Columns.Zeros && !o.columns.Zeros: // the last rows with 0 were just numbered or deleted, so any row may be one of them
 		return "true"
 	case o.columns.Zeros && o.table.CreatedName() != "":
 		return o.table.Created("<", o.columns.NumberedSince.Add(-o.clockError()))
@@ -180,7 +184,8 @@ func (o *outbox) mayBeRenumbered() string {
 	return "false"
 }
 
-// byClock reports whether the server's clock fills the column.
+// byClock reports whether the column by which new rows are found has the default clock_timestamp(), so that its values come from the
+// server's clock.
 func (o *outbox) byClock() bool {
 	return o.table != nil && o.table.GrowthOf(o.scope.Column).Filler == outboxsql.ByClock
 }

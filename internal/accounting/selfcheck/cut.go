@@ -26,30 +26,34 @@ type outbox struct {
 	table  *outboxsql.Table
 	stream *publish.Stream
 	scope  records.VerifiedScope
-	// obstacle is the reason why it cannot be verified, or "".
+	// obstacle is the reason why the outbox cannot be verified at all, such as records.VerifyNoSelect. It is "" if it can.
 	obstacle string
-	// usable holds the columns by which new rows can be found, the best first. columns is saved in the record for the next round.
+	// usable holds the columns by which new rows can be found, the best first. columns describes the table as it is now, and is saved in
+	// the record, so that the next round can notice a migration.
 	usable  []outboxsql.Finder
 	columns records.VerifiedColumns
-	// handover is set if the stored record has found new rows by another column than this round, or by none.
+	// handover is set if this round finds new rows by another column than the stored record has, or if the record had none. It says where
+	// the comparison goes on.
 	handover *handover
 
-	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
+	// cut is the moment up to which this round compares rows. highest is the highest value of scope.Column at that moment, or empty if the
+	// table has no row.
 	cut     records.Cut
 	highest string
 	// streamCreated is when the stream of the cut was created.
 	streamCreated time.Time
 
-	// record is as it was last read or saved.
+	// record is the outbox's record of verification, as this round has last read or saved it.
 	record records.Verified
-	// rows belongs to the present pass.
+	// rows holds the rows that the present pass compares. Each pass replaces it.
 	rows rows
-	// found counts the rows that the passes so far have found. flawed is set if they have not found all.
+	// found counts the rows whose messages this round's passes have found so far. flawed is set if any row of those passes was missing or
+	// in doubt.
 	found  int64
 	flawed bool
 	// lapse is the last reason why a pass could not verify some rows, or "".
 	lapse string
-	// done means that this round has no further pass for it.
+	// done is set once the round needs no further pass for this outbox, because it has reached the cut, cannot go on, or has failed.
 	done bool
 }
 
@@ -79,8 +83,11 @@ func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*ou
 	return outboxes
 }
 
-// cutOne takes the cut of one outbox, and brings its stored record in line with it. If the outbox cannot be verified, that is no error: the
-// reason is set in o.obstacle, and saved. A damaged record is replaced.
+// cutOne takes the cut of one outbox: it fixes the stream sequence, order value and transaction id up to which this round compares. It
+// then saves the record from which the round goes on: see resume. A damaged record is replaced.
+//
+// If the outbox cannot be verified, as without SELECT on it, that is no error. The reason is set in o.obstacle, and saved in the
+// record.
 func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end streamEnd, cp *publish.Checkpoint) error {
 	if err := cmp.Or(end.err, known.err); err != nil {
 		return err
@@ -130,7 +137,9 @@ func (r *Round) prepareHandover(ctx context.Context, o *outbox, v records.Verifi
 	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error { return o.readHandover(ctx, tx, v) })
 }
 
-// fitRecord saves the record from which the round goes on, and sets o.record. At a first start, cp is nil, and no stored progress counts.
+// fitRecord reads the outbox's stored record, adapts it to this round's cut (see resume), saves it, and puts it into o.record. At a
+// first start, cp is nil. A stored record is then from an earlier source, so only its lists of missing, watched and lost rows are
+// kept.
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	var before records.Verified
 	var unread error
@@ -170,7 +179,7 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	only := o.source.Table.Only
 	widened := !outboxsql.Selection{Only: only}.Within(outboxsql.Selection{Only: v.Only})
 	restored := o.cut.Seq < v.Last.Seq || o.cut.XID < v.Last.XID
-	if o.scope.Keys.RetypesID(v.Scope.Keys) { // no row can have these ids any more
+	if o.scope.Keys.RetypesID(v.Scope.Keys) { // the id has another type now, so the listed ids match no row
 		v.Missing.IDs = nil
 	}
 
@@ -198,7 +207,8 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	return v
 }
 
-// beginAtCut returns a record that compares no row before the cut, and has the findings of v.
+// beginAtCut returns a record with which verification starts again at this round's cut. Older rows are never compared. It keeps the
+// missing, watched and lost rows of v: see records.Verified.Findings.
 func (o *outbox) beginAtCut(v records.Verified) records.Verified {
 	next := v.Findings()
 	next.Scope, next.Columns = o.scope, o.columns
@@ -240,7 +250,7 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes
 	if err != nil {
 		return err
 	}
-	o.scope.Keys.Time = outboxsql.KeyColumn{} // rows are compared by their ids alone
+	o.scope.Keys.Time = outboxsql.KeyColumn{} // verification ignores the time in a key, so a change of created_at is no new scope
 
 	highest, zeros := "NULL", "false"
 	if o.obstacle == "" {
@@ -275,7 +285,8 @@ func (o *outbox) highestQuery() string {
 	return "SELECT " + column + t.From() + " WHERE " + inScope(o.scope, where) + " ORDER BY 1" + o.usable[0].Descending() + " LIMIT 1"
 }
 
-// clockError returns by how much created_at may differ from the server's clock.
+// clockError returns by how much the created_at of a row may differ from the server's clock at its insert. It is a whole day if the
+// column has no time zone.
 func (o *outbox) clockError() time.Duration {
 	if o.table.CreatedWithoutZone() { // the application may be in another time zone
 		return 24 * time.Hour

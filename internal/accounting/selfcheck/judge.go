@@ -11,11 +11,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 )
 
-// passResult is what a pass has shown about the rows that it has not found.
+// passResult is the verdict on the rows for which a pass has found no message.
 type passResult struct {
-	// missing holds the ids of those that never had a message, or whose message was deleted.
+	// missing holds the ids of the rows that are proven to be missing. Their message cannot have expired: it was never stored, or someone
+	// has deleted it.
 	missing []string
-	// lapse is the reason why nothing is known about the others. It is empty if there are none.
+	// lapse is the reason why the other rows without a message are not called missing, such as records.VerifyRemoved. It is empty if there
+	// are no such rows.
 	lapse string
 }
 
@@ -63,10 +65,11 @@ func classifyUnmatched(r *rows, cuts ...records.Cut) (v passResult) {
 	return v
 }
 
-// MissingRowsWarning is the message of the log when a round calls rows missing. The long suites fail if they find it.
+// MissingRowsWarning is the text that a round logs when it calls rows missing. It is exported for the long tests, which fail if a
+// bridge has logged it.
 const MissingRowsWarning = "new rows were not found in the stream"
 
-// mostLogged is how many ids the log names.
+// mostLogged is how many ids of missing rows that warning names at most.
 const mostLogged = 20
 
 // save decides which rows of a pass are missing, and writes the result to the outbox's record. It sets o.done after the last pass, and
@@ -77,7 +80,8 @@ const mostLogged = 20
 func (r *Round) save(ctx context.Context, o *outbox) error {
 	began := o.record
 	v := classifyUnmatched(&o.rows, began.Earlier, began.Last)
-	// Once messages are removed, each further pass would read to the end of the stream in vain.
+	// This is the last pass if it has reached the cut. It also is if the stream has removed messages of these rows. Each further pass
+	// would then read to the end of the stream without finding all of its rows.
 	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
 	shortfall := r.countUncompared(o)
 	o.flawed = o.flawed || len(v.missing) > 0 || v.lapse != ""

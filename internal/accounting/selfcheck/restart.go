@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// mostRetried is how many outboxes with a recorded obstacle a restart examines. The first round examines all.
+	// mostRetried limits how many outboxes that could not be verified before get a new cut during a restart. That keeps the restart fast.
+	// The first round tries all of them.
 	mostRetried = 20
-	// readsAtOnce limits the records that are requested at the same time.
+	// readsAtOnce is how many records readRecords requests from NATS at the same time.
 	readsAtOnce = 16
 )
 
@@ -25,7 +26,8 @@ func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described so
 	kept := r.Source.Kept()
 	stored := r.readRecords(ctx, kept)
 	var xid uint64
-	const next = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next" // as in a cut
+	// The next unused transaction id: see cutTable.
+	const next = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
 	if err := r.SQL.QueryRow(ctx, next).Scan(&xid); err != nil {
 		return // the first round tries again, and reports what fails
 	}
@@ -56,7 +58,8 @@ func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described so
 	(&Round{Source: &rest, SQL: r.SQL, NATS: r.NATS, Tally: r.Tally}).Begin(ctx, cp)
 }
 
-// readRecords returns the record of each outbox. One that cannot be read is zero.
+// readRecords returns the record of verification of each outbox, in the order of outboxes. A record that cannot be read is zero, so
+// Resume takes a new cut of its outbox.
 func (r *Round) readRecords(ctx context.Context, outboxes []*source.Outbox) []records.Verified {
 	stored := make([]records.Verified, len(outboxes))
 	var reads errgroup.Group
@@ -67,11 +70,12 @@ func (r *Round) readRecords(ctx context.Context, outboxes []*source.Outbox) []re
 			return err
 		})
 	}
-	_ = reads.Wait() // the cut of such an outbox reads its record again
+	_ = reads.Wait() // such an outbox gets a cut, which reads its record again
 	return stored
 }
 
-// describesTable reports whether a record is of a table as it is now, and of its present filter. t is nil if the table does not fit.
+// describesTable reports whether a record of verification still fits a table: the table, its id column, the type of the record's
+// column and outboxes[].only are all unchanged. t is nil if the table does not fit the configuration, and the result is then false.
 func describesTable(v records.Verified, t *outboxsql.Table) bool {
 	if t == nil || v.Scope.Column == "" {
 		return false

@@ -37,27 +37,31 @@ import (
 // Round is one comparison. Only the bridge that holds the slot may run it.
 type Round struct {
 	Source *source.Source
-	// SQL must be borrowed from Source.Shared if that is set. Run may then replace it, also by nil.
+	// SQL is the round's connection. If Source.Shared is set, it must be borrowed from that pool. Run then gives it back while it waits,
+	// and borrows another. So the caller must return the connection that SQL holds after Run, which may be nil.
 	SQL  *pgx.Conn
 	NATS *publish.Conn
 	// Tally counts the rows that this process stores. It must not be nil.
 	Tally *tally.Tally
-	// Waiting is called with a reason of records.Verification while the round waits. If it returns an error, the round ends with that.
+	// Waiting is called again and again while the round waits, with the reason, such as records.VerifyBacklog. If it returns an error, the
+	// round ends with that error.
 	Waiting func(reason string) error
-	// Failed holds the errors of single outboxes after Run, by table. They do not stop the others.
+	// Failed holds, after Run, the error of each outbox that could not be compared, by the name of its table. The other outboxes were
+	// still compared.
 	Failed map[string]error
 
 	// mostRows limits the rows of a pass. 0 means missing.MostKeys.
 	mostRows int
 	patience outboxsql.Patience
-	// confirmed is the checkpoint that covers the rows of the present pass.
+	// confirmed is the checkpoint that awaitConfirmed has waited for. By that checkpoint, every row of the present pass is stored or
+	// parked.
 	confirmed *publish.Checkpoint
 }
 
 // Begin makes verification start after the present rows, for each outbox that has no usable record. A start of the bridge calls it. If that
 // were left to the first round, the rows written until then would never be compared. cp is nil at a first start.
 func (r *Round) Begin(ctx context.Context, cp *publish.Checkpoint) {
-	r.follow(r.cut(ctx, cp)) // the first round tries again, and reports what fails
+	r.follow(r.cut(ctx, cp)) // errors are dropped here: the first round tries again, and reports them
 }
 
 // Run compares the rows that were written since the last round.
@@ -130,7 +134,7 @@ func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
 	return nil
 }
 
-// fail takes an outbox out of the round.
+// fail records the error of an outbox in r.Failed, and leaves that outbox out of the round's further passes.
 func (r *Round) fail(o *outbox, err error) {
 	r.Failed[o.name] = err
 	o.done = true
@@ -144,7 +148,8 @@ func (r *Round) readCheckpoint(ctx context.Context) (*publish.Checkpoint, error)
 	return cp, err
 }
 
-// awaitTransactions returns when all transactions below an id have ended.
+// awaitTransactions waits until every transaction with an id below xid has committed or rolled back. Until then, one of them may still
+// add a row below the cut, which no later round would compare.
 func (r *Round) awaitTransactions(ctx context.Context, xid uint64) error {
 	return r.await(ctx, records.VerifyTransaction, func(ctx context.Context) (bool, error) {
 		ended, err := outboxsql.OldRows(ctx, r.SQL)
@@ -162,7 +167,7 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the end of the WAL: %w", err)
 	}
-	_ = outboxsql.FlushWAL(bounded, r.SQL, lsn) // without it, the wait only takes longer
+	_ = outboxsql.FlushWAL(bounded, r.SQL, lsn) // an error does no harm: the wait only takes longer without the flush
 	return r.await(ctx, records.VerifyBacklog, func(ctx context.Context) (confirmed bool, err error) {
 		confirmed, err = outboxsql.IsConfirmed(ctx, r.SQL, r.Source.Slot.Slot, lsn)
 		if err != nil || !confirmed {
@@ -173,13 +178,14 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 			return false, err
 		}
 		r.confirmed = cp
-		// A new slot is confirmed from its beginning, before the rows that are older than it are published.
+		// The slot's confirmed LSN is not enough. A new slot has it from its creation, while the initial copy or a replay may still be
+		// publishing older rows. So the checkpoint must have no phase, and must have reached lsn too.
 		return cp.Phase == "" && cp.Confirmable >= lsn, nil
 	})
 }
 
-// await returns when a condition holds. It asks less and less often.
-// holds must use r.SQL afresh in each call, because sleep may replace it.
+// await calls holds until it returns true or an error, with pauses that grow to 5 s. Before each pause it passes reason to r.Waiting.
+// holds must read r.SQL anew in each call, because sleep may replace that connection.
 func (r *Round) await(ctx context.Context, reason string, holds func(context.Context) (bool, error)) error {
 	for pause := 200 * time.Millisecond; ; pause = min(pause+pause/4, 5*time.Second) {
 		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
@@ -197,7 +203,8 @@ func (r *Round) await(ctx context.Context, reason string, holds func(context.Con
 	}
 }
 
-// ErrReconnected means that a round was abandoned, because its cuts may be those of another server.
+// ErrReconnected means that a round was abandoned, because its connection now leads to another or a restarted server. The transaction
+// ids of its cuts may not be valid there.
 var ErrReconnected = errors.New("the connection to PostgreSQL was lost during the round")
 
 // sleep waits for pause. If r.SQL is borrowed from a shared pool, it gives the connection back meanwhile, and borrows one again. r.SQL may

@@ -23,9 +23,10 @@ import (
 // rows holds the rows of an outbox that one pass compares.
 type rows struct {
 	within outboxsql.Range
-	// seenAt is a time of the server at which they were all committed.
+	// seenAt is the server's time just after the rows were read. So all of them were committed before it.
 	seenAt time.Time
-	// tooMany is set if some did not fit into memory, because they have the same order value.
+	// tooMany is set if some rows were left out of unmatched. That happens only if more rows have the same order value than fit into
+	// memory. The pass then counts as in doubt.
 	tooMany bool
 	// unmatched maps the encoded id of each row whose message is not found yet to the row's transaction id. The value is 0 for a row that must
 	// not be called missing, for example because it is already reported as unsent.
@@ -34,11 +35,13 @@ type rows struct {
 	// to that time is called missing.
 	excusedUpTo time.Time
 
-	// foundAt holds a stream sequence for each row whose message was read.
+	// foundAt holds the stream sequence of each message that was found for one of the rows.
 	foundAt []uint64
-	// mostlyBy is the stream sequence up to which nine in ten were found. The messages of the next rows are likely to come after it.
+	// mostlyBy is the stream sequence by which the messages of nine in ten rows were found. The next pass begins to read there, because
+	// the messages of its rows are likely to come later.
 	mostlyBy uint64
-	// removed is the highest stream sequence that the search has found without a message, and that a limit may have removed, or 0.
+	// removed is the highest stream sequence at which the search has met no message, and whose message a limit of the stream may have
+	// removed. A row that was not found may have had that message. It is 0 if there is no such sequence.
 	removed uint64
 }
 
@@ -61,7 +64,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	rest := ""
 	if o.handover != nil {
 		rest = o.handover.rest
-		o.handover = nil // only the first pass reads it
+		o.handover = nil // only the first pass reads these rows
 	}
 	hasRange := o.highest != "" && o.highest != o.record.After
 	if !hasRange && rest == "" {
@@ -113,7 +116,8 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	})
 }
 
-// accountedFor returns the condition for the rows that are reported as unsent already, or that an operator has left out with their partition.
+// accountedFor returns an SQL condition for the rows that a round must not call missing, because their lack of a message is known.
+// These are the rows that package unsent reports already, and those of a partition that an operator has decided not to publish.
 func (r *Round) accountedFor(ctx context.Context, o *outbox) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -122,7 +126,7 @@ func (r *Round) accountedFor(ctx context.Context, o *outbox) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	boundary.Missing = outboxsql.MissingRows{} // a new row may have the id of a listed one
+	boundary.Missing = outboxsql.MissingRows{} // do not excuse rows by these ids: a new row may have taken one
 	terms := []string{rowstate.Of(o.table, rowstate.Records{Boundary: boundary}).Only(rowstate.NotSent).Any()}
 	attached, err := o.table.Attachments(ctx, r.SQL)
 	for _, a := range attached {

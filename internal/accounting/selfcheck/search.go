@@ -16,7 +16,8 @@ type search struct {
 	byTable map[string]*rows
 	// left counts the rows that are not found yet.
 	left int
-	// removed is the highest stream sequence at which the search has met no message. It is copied to each outbox's rows.removed.
+	// removed is the highest stream sequence at which the search has met a hole, where a message was removed. It is copied to each
+	// outbox's rows.removed.
 	removed uint64
 }
 
@@ -79,7 +80,7 @@ func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error 
 	}
 
 	removed, deleted, err := RemovedByLimits(ctx, conn, s.stream.Name)
-	if deleted { // otherwise a replica may only have removed old messages before its leader
+	if deleted { // without holes, keep s.removed: the replica that was read may expire messages before its leader
 		s.removed = min(s.removed, removed)
 	}
 	return err
@@ -111,7 +112,8 @@ func (s *search) readOwnSubjects(ctx context.Context, outboxes []*outbox, earlie
 	return failed
 }
 
-// errUnfiltered means that the server sends the messages of other subjects too. Reading them once for all outboxes costs less then.
+// errUnfiltered means that a read with a subject filter has returned a message of another subject. The shortcut then saves nothing, so
+// it is given up, and the stream is read once for all outboxes.
 var errUnfiltered = errors.New("the messages are not filtered")
 
 // bySubjects groups the outboxes that have the same subjects.
@@ -124,7 +126,8 @@ func bySubjects(outboxes []*outbox) map[string][]*outbox {
 	return groups
 }
 
-// readUntilFound matches the messages in (after, last], until the rows of some outboxes with the same subjects are all found.
+// readUntilFound reads the messages with sequences above after and up to last, and matches them with rows. It stops as soon as all
+// rows of the wanted outboxes are found. These outboxes have the same subjects, and filtered is limited to them.
 func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, wanted []*outbox, after, last uint64) error {
 	subjects := wanted[0].source.Filters()
 	allFound := func() bool {
@@ -152,8 +155,8 @@ func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, w
 	return nil
 }
 
-// read matches the messages in (after, last]. It reads those of all subjects, so that each sequence that it does not get was removed.
-// It raises s.removed to the highest such sequence. It stops when all rows are found.
+// read reads the messages with sequences above after and up to last, and matches them with rows. It stops when all rows are found. It
+// uses no subject filter, so a sequence that it does not get must have been removed. It raises s.removed to the highest such sequence.
 func (s *search) read(ctx context.Context, after, last uint64) error {
 	if s.left == 0 || after >= last {
 		return nil
@@ -177,8 +180,8 @@ func (s *search) read(ctx context.Context, after, last uint64) error {
 	return nil
 }
 
-// match takes the row of a message out of the unmatched ones, if it is among them.
-// mostlyBy follows the messages until nine in ten rows are found.
+// match counts the row of a message as found, if it is one that the search wants. The departure of a moved feature does not count,
+// because its event may still be missing. match also moves mostlyBy to the message, until nine in ten rows of the outbox are found.
 func (s *search) match(m *publish.Message) {
 	msgID, ours := m.ID(s.source)
 	rows := s.byTable[msgID.Table]

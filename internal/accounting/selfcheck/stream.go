@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// streamEnd is a stream with its last sequence, and the time at which it was created.
+// streamEnd is a stream with its last sequence, and the time at which it was created. If they could not be read, err says why.
 type streamEnd struct {
 	stream  *publish.Stream
 	last    uint64
@@ -32,7 +32,8 @@ func readEnd(ctx context.Context, stream *publish.Stream) streamEnd {
 	return streamEnd{stream: stream, last: v.State().Last, created: v.Fingerprint().Created, err: err}
 }
 
-// lastSinceCut returns the present last sequence of an outbox's stream. It fails if that is no longer the stream of the cut.
+// lastSinceCut returns the present last sequence of an outbox's stream. It fails if the stream was recreated since the cut, or
+// restored to before it. The rows could then be called missing although the bridge had stored them.
 func (o *outbox) lastSinceCut(ctx context.Context) (uint64, error) {
 	now := readEnd(ctx, o.stream)
 	switch {
@@ -58,7 +59,7 @@ func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) er
 	if err := o.stream.VerifyMark(ctx, cp.Streams[o.stream.Name]); err != nil {
 		return err
 	}
-	newest := cp.Fingerprints[o.stream.Name] // the mark may be held back
+	newest := cp.Fingerprints[o.stream.Name] // the checkpoint's mark may lag, and the fingerprint names a newer message
 	return o.stream.VerifyMark(ctx, publish.Mark{Seq: newest.Seq, MsgID: newest.MsgID})
 }
 
@@ -77,7 +78,7 @@ func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string) (remo
 	limits, state := stream.CachedInfo().Config, stream.CachedInfo().State
 	deleted = state.NumDeleted > 0
 	removesAnywhere := limits.MaxMsgsPerSubject > 0 || limits.Retention != jetstream.LimitsPolicy || limits.AllowMsgTTL
-	if deleted && removesAnywhere { // the state does not say which messages these were
+	if deleted && removesAnywhere { // the state does not say where the holes are, so a limit may have removed any message
 		return state.LastSeq, true, nil
 	}
 	return max(state.FirstSeq, 1) - 1, deleted, nil

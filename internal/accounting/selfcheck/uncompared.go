@@ -9,27 +9,31 @@ import (
 
 const doctorHint = "tidegate doctor checks the table, and prints a fix"
 
-// logAgainAfter is how long no row must have been left out before the log reports the next ones.
+// logAgainAfter limits the log about rows that were not compared. A shortfall is logged only if there was none for this long before
+// it.
 const logAgainAfter = time.Hour
 
 func positionOf(v records.Verified) tally.Position {
 	return tally.Position{After: v.After, XID: v.Last.XID, At: v.Last.At.UnixMicro()}
 }
 
-// follow tells the tally from where the outboxes go on.
+// follow gives the tally the position of each outbox's record. If a position is not the one that the tally knows, its counts start
+// again: see tally.Tally.Follow.
 func (r *Round) follow(outboxes []*outbox) {
 	for _, o := range outboxes {
 		r.Tally.Follow(o.name, positionOf(o.record))
 	}
 }
 
-// countUncompared passes the found rows of a pass to the tally. After the last pass, it returns how many stored rows were not compared.
+// countUncompared tells the tally which messages a pass has found. After the round's last pass, it returns how many rows the bridge
+// has stored that no round has compared. After an earlier pass it returns 0.
 func (r *Round) countUncompared(o *outbox) int64 {
 	r.Tally.Found(o.name, o.rows.foundAt)
 	if !o.done {
 		return 0
 	}
-	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone() // see highestQuery
+	// Rows dated in the future are left for a later round: see highestQuery.
+	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone()
 	return r.Tally.Shortfall(o.name, defersAhead)
 }
 
@@ -42,7 +46,8 @@ func (r *Round) logUncompared(o *outbox, before records.Verified, shortfall int6
 	}
 }
 
-// logObstacle reports when an outbox stops being verified. before is the record without the present obstacle.
+// logObstacle logs a warning if an outbox that was being verified cannot be verified any more. before is its record from before this
+// round.
 func (r *Round) logObstacle(o *outbox, before records.Verified) {
 	wasVerified := before.Obstacle == "" && !before.Since.IsZero()
 	if wasVerified && o.obstacle != "" {

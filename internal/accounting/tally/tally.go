@@ -23,17 +23,18 @@ type Tally struct {
 	byTable map[string]*outbox
 }
 
-// Position is how far the record of verification has come.
+// Position is how far an outbox's record of verification has come. The tally only compares positions, to notice that another process
+// has moved the record.
 type Position struct {
 	// After is the order value above which rows are yet to be compared.
 	After string
-	// XID and At belong to the last cut. At is in Unix microseconds.
+	// XID and At are the transaction id and the time of the record's last cut. At is in Unix microseconds.
 	XID uint64
 	At  int64
 }
 
 type outbox struct {
-	// position is where this process has last seen or left the record.
+	// position is the position of the record when this process last read or wrote it.
 	position Position
 	// firstXID is the lowest transaction id whose rows are counted. Older rows may be from before verification began, so no round would find
 	// them.
@@ -46,18 +47,20 @@ type outbox struct {
 // batch counts rows whose messages have the stream sequences from first to last.
 type batch struct {
 	first, last uint64
-	// ahead counts those of the stored rows that are dated ahead.
+	// stored counts the rows, and found those that verification has found. ahead counts the stored rows whose created_at is in the future:
+	// see Ahead.
 	stored, ahead, found int64
 }
 
 // Ahead is the tolerance for created_at. A row is "dated ahead" if its created_at is more than this after its commit.
 const Ahead = time.Minute
 
-// xidReach is how far firstXID may lag behind. An event has only the low 32 bits of its transaction id, and these can be compared only with
-// a nearby id.
+// xidReach is how far firstXID may lag behind the last cut, before Saved moves it up. An event has only the low 32 bits of its
+// transaction id. These wrap around, so they can be compared only with an id that is not too far away.
 const xidReach = 1 << 30
 
-// Stored counts a row that came from the slot, and that was stored in order and for the first time. It does nothing before Follow.
+// Stored counts a row whose message the stream has stored at the sequence seq. Call it only for a row from the slot that was stored in
+// order and for the first time. It does nothing until Follow was called for the table, nor for a row from before firstXID.
 func (t *Tally) Stored(table string, e *event.Event, seq uint64) {
 	t.with(table, func(o *outbox) {
 		if int32(e.XID-uint32(o.firstXID)) < 0 { //nolint:gosec // transaction ids wrap around

@@ -10,19 +10,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// access is how a count finds its rows.
+// access is how costly it is to find the unsent rows of a table, which decides how often they are counted.
 type access int
 
 const (
-	direct    access = iota // the table is small, or the boundary lists the ids
-	indexed                 // an index finds them
-	unindexed               // a scan that an index would avoid
-	scan                    // any other scan
+	direct    access = iota // cheap: the table is small, or the boundary lists the ids
+	indexed                 // cheap: an index finds them
+	unindexed               // a scan of the table, which a missing index would avoid
+	scan                    // a scan of the table, which no index would avoid
 )
 
 func (a access) scans() bool { return a == unindexed || a == scan }
 
-// why explains why a count is rare.
+// why returns the end of a sentence that tells an operator why the rows are counted rarely, or not at all. It is for an access that
+// scans.
 func (a access) why() string {
 	if a == unindexed {
 		return "that reads the whole table; tidegate doctor prints an index for it"
@@ -59,7 +60,9 @@ func (c *Counter) chooseAccess(ctx context.Context, sql *pgx.Conn, t *outboxsql.
 	return chosen, err
 }
 
-// LackingIndexes returns the statements that create the indexes which the count of an outbox with a status column lacks.
+// LackingIndexes returns the CREATE INDEX statements that would save the count of an outbox from scanning its table. They serve to
+// find rows that the application has made pending again. The result is empty for a small table, and if the boundary leaves out no
+// rows.
 func (c *Counter) LackingIndexes(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table) (create []string, err error) {
 	b, err := c.Boundary(ctx, sql, conn, o, t)
 	if err != nil || b.Withheld.XID == 0 {

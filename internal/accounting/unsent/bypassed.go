@@ -30,7 +30,8 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	return c.withAttached(ctx, sql, conn, o, t, b)
 }
 
-// readBoundary is Counter.Boundary with what the round has read already.
+// readBoundary does what Counter.Boundary does. It takes the table's catalog entries from the round and the record of verification
+// from the caller, and so does not read them again.
 func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql.Table, verified records.Verified) (outboxsql.Boundary, error) {
 	b, err := records.Of(r.Source, r.conn).ReadBoundaryWith(ctx, o, verified)
 	if err != nil {
@@ -44,7 +45,8 @@ func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql
 	return r.withAttached(ctx, r.sql, r.conn, o, t, b)
 }
 
-// withAttached returns a boundary that applies, with the partitions that were attached since it was stored.
+// withAttached returns b with an entry for each partition that is attached to the table now. If b lacks one, or lists one that may
+// have unsent rows, it examines them: see updateParts. b must apply to the table.
 func (c *Counter) withAttached(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, b outboxsql.Boundary) (outboxsql.Boundary, error) {
 	attached, err := t.Attachments(ctx, sql)
 	if err != nil || listsAllAsSent(b, attached) {
@@ -72,8 +74,8 @@ func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsq
 
 	losses := Losses{Source: c.Source, SQL: sql, NATS: conn, Outbox: o}
 	unproven := t.Unproven(b)
-	// The stream is searched only once for the same unproven rows.
-	hasUnproven := unproven != "false" // it is an SQL condition
+	// Searching the stream for unproven rows is costly. So only the active bridge does it, and only once for the same set of rows.
+	hasUnproven := unproven != "false" // unproven is an SQL condition, and "false" selects no row
 	searchUnproven := c.MayRecord && hasUnproven && unproven != last.searched
 	if len(notSent(t, b)) == 0 && !searchUnproven {
 		last.found = nil
@@ -115,7 +117,7 @@ func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsq
 
 	last.access = way
 	last.bytes = activity.Bytes
-	if way.scans() && !c.MayRecord { // a command cannot spread that over time
+	if way.scans() && !c.MayRecord { // only the bridge scans, because it remembers its last count and can pause between two
 		last.found = unscanned(t, b)
 		c.noteUncounted(t.Name, "are counted only by an active bridge, because "+way.why())
 		return nil
@@ -175,8 +177,8 @@ func (c *counted) isReusable(b outboxsql.Boundary, now outboxsql.Activity) bool 
 	return reflect.DeepEqual(b, c.boundary) && (quiet || c.isThrottled())
 }
 
-// listsAllAsSent reports whether the attached partitions need no examination: the boundary lists exactly these attachments, none has unsent
-// rows, and none waits for a new walsender.
+// listsAllAsSent reports whether the boundary says of every attached partition that the slot has sent all its rows, so that none needs
+// to be examined. It is false if a partition was attached or detached since, or waits for a new walsender.
 func listsAllAsSent(b outboxsql.Boundary, attached []outboxsql.Attachment) bool {
 	needsLook := func(a outboxsql.Attachment) bool {
 		part := b.Parts[a.OID]

@@ -23,13 +23,14 @@ type Counter struct {
 	Source *source.Source
 	// Timeout bounds each statement, and the reading of a stream.
 	Timeout time.Duration
-	// MayRecord lets the counter update boundaries with what it finds. Only the active bridge may set it. Began is then the LSN at which its
-	// walsender has begun.
+	// MayRecord lets the counter write what it finds to the records in NATS. Only the bridge that holds the slot may set it. It then also
+	// sets Began, the LSN at which its walsender has begun to read.
 	MayRecord bool
 	Began     decoder.LSN
-	// StaleUntil is set by Count: the bridge needs a new walsender once it has confirmed this LSN. It is 0 if none is needed.
+	// StaleUntil is set by Count if the running walsender may ignore a partition that was attached: see examineParts. Once the bridge has
+	// confirmed this LSN, it must start a new walsender. It is 0 if none is needed.
 	StaleUntil decoder.LSN
-	// Skipped is set by Count: the rows that a recent first start has left out on request.
+	// Skipped is set by Count. It describes the rows that a first start within skippedFor has left out because of slot.snapshot: skip.
 	Skipped []slotmonitor.Unsent
 	// Uncounted is set by Count: a sentence for each outbox whose count is unknown or out of date.
 	Uncounted []string
@@ -41,7 +42,8 @@ type Counter struct {
 	patience outboxsql.Patience
 }
 
-// counted is the last count of an outbox, and what it depends on.
+// counted is the last count of an outbox's unsent rows. It also holds the state of the table and the boundary at that time, to decide
+// whether the count can be reused.
 type counted struct {
 	found  []slotmonitor.Unsent
 	at     time.Time
@@ -50,22 +52,26 @@ type counted struct {
 	// bytes is the size of the table.
 	bytes    int64
 	boundary outboxsql.Boundary
-	// updates is Activity.Updates at the count, or unknownUpdates if the rows could not be read.
+	// updates is PostgreSQL's count of the table's updated rows at that time (Activity.Updates). It is unknownUpdates if the attempt to
+	// read the rows has failed.
 	updates int64
-	// seen holds the ctids of the rows that polling passes over.
+	// seen is used only with polling. It holds the ctids of the rows with an unknown status that the last count found, so that the next
+	// can check them without a scan.
 	seen []string
 	// lost holds the rows that were deleted before they were published.
 	lost records.Lost
-	// searched is the condition for the unproven rows that were last looked for in the stream.
+	// searched is the SQL condition for the unproven rows that were last looked for in the stream. The search is repeated only when that
+	// condition changes.
 	searched string
 	// err is why the present round has failed to count, or nil.
 	err error
 }
 
 const (
-	// recountAfter is how long the count of a large table lasts without a sign of change.
+	// recountAfter is how long a count that has found no unsent rows in a large table is reused, as long as the table has had no UPDATE.
 	recountAfter = time.Hour
-	// scanRate is how many bytes of a large table its counts may read in a second, on average.
+	// scanRate limits the scans of a large table, in bytes a second on average. A table of n bytes is scanned at most once in n/scanRate
+	// seconds.
 	scanRate = outboxsql.SmallTable / 100
 	// scanPause is the shortest time between two scans of a large table.
 	scanPause = 10 * time.Minute
@@ -87,7 +93,8 @@ func (c *counted) isThrottled() bool {
 	return time.Since(c.at) < 5*c.took
 }
 
-// HasWork reports whether any outbox can have unsent rows.
+// HasWork reports whether Count can find anything. It always can with a slot. With polling, it can only if an outbox has a status
+// column, in which a row may be neither pending nor done.
 func (c *Counter) HasWork() bool {
 	hasStatus := func(o *source.Outbox) bool { return len(o.Spec().Published.Pending) > 0 }
 	return !c.Source.Polls() || slices.ContainsFunc(c.Source.Outboxes, hasStatus)
@@ -123,7 +130,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		switch {
 		case last.err != nil:
 			found = slotmonitor.Outdated(found)
-			if conn.Connected() { // an outage is reported as such
+			if conn.Connected() { // an outage of NATS has its own report, so it is not repeated for each outbox
 				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(last.err))
 			}
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, last.err))
@@ -143,7 +150,8 @@ type round struct {
 	conn   *publish.Conn
 	search Search
 
-	// described and surveyed are read once for all outboxes, unless unread is set.
+	// described and surveyed hold the catalog entries of all outboxes, which are read once for the round. unread is the error of that
+	// read, and every outbox then fails with it.
 	described source.Described
 	surveyed  map[string]outboxsql.Surveyed
 	unread    error
@@ -158,7 +166,8 @@ func (c *Counter) beginRound(ctx context.Context, sql *pgx.Conn, conn *publish.C
 	return r
 }
 
-// count begins the count of an outbox, whose result goes to last. It is complete once r.search has finished.
+// count begins to count the unsent rows of one outbox, into last. The search for their messages may be put off, so last is complete
+// only after r.search.Finish.
 func (r *round) count(ctx context.Context, o *source.Outbox, last *counted) error {
 	var verified records.Verified
 	var recordErr error
@@ -189,7 +198,7 @@ func (c *Counter) noteUncounted(table, why string) {
 	c.Uncounted = append(c.Uncounted, table+": rows that nothing publishes "+why)
 }
 
-// read calls do in a transaction.
+// read calls do in a read-only transaction, whose statements end after c.Timeout and hardly wait for locks.
 func (c *Counter) read(ctx context.Context, sql *pgx.Conn, do func(pgx.Tx) error) error {
 	tx, err := outboxsql.BeginReadWith(ctx, sql, c.limits(c.Timeout)...)
 	if err != nil {
@@ -201,22 +210,24 @@ func (c *Counter) read(ctx context.Context, sql *pgx.Conn, do func(pgx.Tx) error
 	return err
 }
 
-// limits returns the settings with which statements end after a time, and hardly wait for locks.
+// limits returns the settings that give each statement a timeout of statement, and a short lock_timeout. So a count cannot hold up a
+// migration for long.
 func (c *Counter) limits(statement time.Duration) []string {
 	c.patience.First = time.Second
 	return []string{fmt.Sprint("statement_timeout = ", statement.Milliseconds()), c.patience.Setting(), "jit = off"}
 }
 
-// timed returns a function that adds the time since this call to the cost of the count. The time that other outboxes take is no part of that.
+// timed starts a stopwatch, and returns the function that stops it and adds the time to c.took. A round works on all outboxes in
+// turns, so only the timed steps count as the cost of this one: see isThrottled.
 func (c *counted) timed() func() {
 	began := time.Now()
 	return func() { c.spend(time.Since(began)) }
 }
 
-// spend adds to the cost of the count, which has lasted until now.
+// spend adds d to the time that the count has taken, and makes now the end of the count, from which its pause is measured.
 func (c *counted) spend(d time.Duration) { c.at, c.took = time.Now(), c.took+d }
 
-// fail adds an error, which may be nil, to those of the present round.
+// fail adds err to the errors that this outbox has had in the present round. It does nothing if err is nil.
 func (c *counted) fail(err error) {
 	if err != nil {
 		c.err = errors.Join(c.err, err)

@@ -11,12 +11,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// deletedRows holds the ids of deleted rows, by outbox. Their keys are not known any more.
+// deletedRows holds the ids of deleted rows, by outbox. The rows' created_at is gone with them, so messages are matched by the id
+// alone, and not by the whole key.
 type deletedRows map[*source.Outbox]map[string]bool
 
-// dropPublished removes the ids that have a message or a parked row. It reads each stream once, and only if an id may be in it.
+// dropPublished takes those ids out of deleted that have a message in their stream, or an entry among the parked rows. The ids that
+// are left are lost events. It reads each stream once, and only if an id is still to be looked for in it.
 func dropPublished(ctx context.Context, src *source.Source, conn *publish.Conn, deleted deletedRows) error {
-	byStream := map[string]map[string]map[string]bool{} // and then by table
+	byStream := map[string]map[string]map[string]bool{} // the ids, by stream and then by table
 	for o, ids := range deleted {
 		if len(ids) == 0 {
 			continue
@@ -47,7 +49,8 @@ func dropPublished(ctx context.Context, src *source.Source, conn *publish.Conn, 
 	return nil
 }
 
-// dropStoredIDs removes the ids that have a message in a stream. It may read all of it. A stream that is gone has no message, and is no error.
+// dropStoredIDs takes those ids out of byTable that have a message in the named stream. It reads the stream from its beginning, until
+// no id is left. A stream that is gone has no message, and is no error.
 func dropStoredIDs(ctx context.Context, src *source.Source, conn *publish.Conn, name string, byTable map[string]map[string]bool) error {
 	stream, err := conn.OpenStream(ctx, name, src.Subjects(name))
 	if errors.As(err, new(*publish.LostError)) {
@@ -71,7 +74,8 @@ func dropStoredIDs(ctx context.Context, src *source.Source, conn *publish.Conn, 
 	return nil
 }
 
-// dropID removes the id in a key from those of a table, and then the table if it has no other.
+// dropID takes the id of a key out of a table's ids in byTable. It removes the table's entry with its last id, so byTable is empty
+// when all are found.
 func dropID(byTable map[string]map[string]bool, table, key string) {
 	delete(byTable[table], event.KeyID(key))
 	if len(byTable[table]) == 0 {

@@ -19,11 +19,13 @@ func (r *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 	}
 	for _, o := range outboxes {
 		if t := described.Fitting(o); t != nil {
-			if err := r.doubtTable(ctx, o, t); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
+			if err := r.doubtTable(ctx, o, t); kvrecord.UnlessDamaged(err) != nil {
+				// A damaged boundary is no error: its replacement makes every row unproven anyway.
 				return err
 			}
 		}
-		// A restore may have undone a watched row, which is no loss.
+		// Forget the watched rows. A restore may have undone the insert of one, and that must not be reported as a row that was deleted before
+		// it was published.
 		if err := records.Of(r.Source, r.NATS).Watch(ctx, o.Table.Name, records.Watched{}); err != nil {
 			return err
 		}
@@ -31,7 +33,9 @@ func (r *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 	return nil
 }
 
-// RestartVerification begins the record of verification anew if it is damaged. The present rows then stay until they are found in the stream.
+// RestartVerification replaces the outbox's record of verification if it is damaged, and otherwise does nothing. That record may have
+// listed missing rows. So it first marks all unfinished rows as unproven, and tidegate maintain keeps them until their messages are
+// found.
 func (r *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) error {
 	return records.Of(r.Source, r.NATS).RestartVerified(ctx, o, func() error {
 		t, err := outboxsql.Open(ctx, r.SQL, o.Spec())
@@ -42,7 +46,8 @@ func (r *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) er
 	})
 }
 
-// doubtTable replaces the unproven rows of a stored boundary with all rows that are not known to be done. It does not create a boundary.
+// doubtTable marks as unproven all rows of a table that are not known to be done, in place of the boundary's former unproven rows. If
+// the outbox has no stored boundary, it does nothing.
 func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	now, err := outboxsql.OldRows(ctx, r.SQL)
 	if err != nil {
@@ -57,10 +62,11 @@ func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
 	}
 	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
-		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
+		if b.Of != (outboxsql.Identity{}) { // without a boundary, the next start makes one in which these rows are unproven
 			b.Unproven = sets[0]
 			b.Skipped = outboxsql.Skipped{}
-			// After a restore, transaction ids are used again.
+			// After a restore, the server gives out the same transaction ids again. Lower each bound to the present id, so that new rows do not
+			// fall into these sets of old ones.
 			b.Withheld.XID = min(b.Withheld.XID, now.XID)
 			b.AddedOutbox.XID = min(b.AddedOutbox.XID, now.XID)
 			b.BeforeStart.XID = min(b.BeforeStart.XID, now.XID)

@@ -15,7 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// examination compares the rows of a boundary with their stream.
+// examination looks in the stream for the messages of the rows that one outbox's boundary calls unsent.
 type examination struct {
 	*round
 	outbox   *source.Outbox
@@ -25,8 +25,9 @@ type examination struct {
 	last     *counted
 }
 
-// compared takes the result of a comparison: how many rows it has read, and those that are neither stored nor parked. If the table cannot be read,
-// the keys are nil. If NATS cannot, they hold the rows that were not found so far, and come with the error.
+// compared is the callback that gets the result of a comparison. read is the number of rows that were read from the table, and lacking
+// holds those that are neither stored nor parked. If the table could not be read, lacking is nil. If NATS could not be read, lacking
+// holds the rows that were not found until then. In both cases err is set.
 type compared func(read int, lacking *missing.Keys, err error) error
 
 // compare reads the rows that the boundary calls unsent, and queues a search for their messages. then gets the result, at the latest when
@@ -38,7 +39,8 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 	keys := &missing.Keys{}
 	stop := e.last.timed()
 	err := e.read(ctx, e.sql, func(tx pgx.Tx) (err error) {
-		if e.boundary, err = e.table.Applicable(ctx, tx, e.boundary); err != nil { // with the rewrites that this snapshot sees
+		// Check the boundary against this very snapshot, in case the table was rewritten.
+		if e.boundary, err = e.table.Applicable(ctx, tx, e.boundary); err != nil {
 			return err
 		}
 		if e.access == indexed {
@@ -69,7 +71,7 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 	})
 }
 
-// readKeys reads the rows of a rule, and labels them with its reason.
+// readKeys adds to keys the keys of the rows that a rule selects, each labelled with the rule's reason, such as "requeued".
 func (e *examination) readKeys(ctx context.Context, tx pgx.Tx, rule rowstate.Rule, keys *missing.Keys) error {
 	parts := rule.Indexed
 	if parts == nil {
@@ -141,7 +143,8 @@ func (e *examination) settle(ctx context.Context, searchUnproven bool) {
 	})
 }
 
-// recordSettled completes a settlement with the unproven rows that the stream lacks, and stores it.
+// recordSettled stores the settlement s, which clears the boundary's unsent rows. If the unproven rows were searched for completely,
+// it also clears those that have a message. The ones in lacking stay unproven.
 func (e *examination) recordSettled(ctx context.Context, s outboxsql.Settlement, lacking *missing.Keys, searchUnproven bool) error {
 	defer e.last.timed()()
 	t := e.table

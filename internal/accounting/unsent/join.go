@@ -20,23 +20,26 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Recorder makes the boundaries of a source with a slot.
+// Recorder writes the boundary of each outbox, which describes the rows that the slot has not sent or may not have sent. It is for a
+// source with a slot, mostly at its start.
 type Recorder struct {
 	Source *source.Source
 	NATS   *publish.Conn
 	SQL    *pgx.Conn
-	// Checkpoint is the one on which the start was decided. It is nil at a first start.
+	// Checkpoint is the checkpoint that this start has read, and from which it goes on. It is nil at a first start.
 	Checkpoint *publish.Checkpoint
-	// Snapshot is the exported snapshot in which a first start copies rows, or "".
+	// Snapshot is the name of the exported snapshot in which a first start copies the existing rows. The boundary must describe the same
+	// rows, so it is read in that snapshot too. It is "" without such a copy.
 	Snapshot string
 	// Replay is set if the start replaces a lost slot.
 	Replay bool
 	// Replaced is set if the database was upgraded, or restored from a dump. Both attach every partition anew.
 	Replaced bool
 
-	// recorded holds the selection with which RecordBoundaries has found each outbox.
+	// recorded holds the selection (outboxes[].only and outboxes[].published) that RecordBoundaries has stored for each outbox.
+	// KeepSelections restores it if another instance overwrites it.
 	recorded map[*source.Outbox]outboxsql.Selection
-	// metLock is set once describe has waited for a lock in vain.
+	// metLock is set once describe has run into a lock timeout. It then hardly waits for the locks of further outboxes.
 	metLock bool
 }
 
@@ -76,7 +79,7 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 		} else {
 			err = r.update(ctx, o, t)
 		}
-		if damaged := kvrecord.Damage(err); damaged != nil { // it stays, and tidegate maintain keeps every row
+		if damaged := kvrecord.Damage(err); damaged != nil { // the damaged record stays, and tidegate maintain deletes no row meanwhile
 			r.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
 			continue
 		}
@@ -107,7 +110,7 @@ func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if err == nil && r.Checkpoint != nil {
 		err = r.rejoin(ctx, o, &b)
 	}
-	if err == nil && r.Checkpoint != nil { // another relay may have had the rows since the last round
+	if err == nil && r.Checkpoint != nil { // another relay may have published its rows meanwhile, so do not call those missing
 		err = records.Of(r.Source, r.NATS).BeginVerifiedAnew(ctx, t.Name)
 	}
 	if err == nil && r.Checkpoint == nil && r.Source.Config.Slot.Snapshot == "skip" {
@@ -119,7 +122,8 @@ func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 }
 
-// noteSkipped adds to a boundary the pending rows that a first start leaves out.
+// noteSkipped records in b the pending rows that a first start does not publish, because of slot.snapshot: skip. It sets b.BeforeStart
+// to these rows, and b.Skipped to their number.
 func (r *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outboxsql.Boundary) error {
 	now, err := outboxsql.OldRows(ctx, r.SQL)
 	if err != nil {
@@ -196,7 +200,7 @@ func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	if b, err = r.Derive(ctx, o, t, stored); err == nil {
 		err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
-	if err != nil { // while no boundary applies, every row is kept
+	if err != nil { // safe to go on: while no boundary applies, tidegate maintain keeps every row
 		r.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
 	}
 	return nil
@@ -213,7 +217,8 @@ func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 			return b, err
 		}
 	}
-	// With a stored boundary, every pending row becomes unproven, also those of attached partitions.
+	// If a boundary is stored, all pending rows are in unproven already, also those of attached partitions. Otherwise the pending rows
+	// that a partition had when it was attached are added, because no slot has sent those.
 	examined := stored.Of != outboxsql.Identity{}
 	if !examined {
 		var attached string
@@ -223,7 +228,7 @@ func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	b, unknown, err := r.read(ctx, t, unproven, !examined)
 	b.Unproven = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
-	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
+	if stored.Of == b.Of { // it is still the same table, so what was known about its rows still holds
 		b.Parts = stored.Parts
 		b.BeforeStart = stored.BeforeStart
 		if t.HasBound(stored.AddedOutbox) {
@@ -266,7 +271,8 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	if err != nil {
 		return all, k, err
 	}
-	// A publication that was created with this table alone cannot have served a first start without it.
+	// Find out whether the publication was created with this table, and has no other. The outbox was then there at the first start, and
+	// cannot have been added later.
 	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
 		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
 	var isOnlyTable bool
@@ -303,8 +309,8 @@ func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 	return b, sets[1], err
 }
 
-// attachments returns the attached partitions of a table. With a first copy, these are the ones in its snapshot, because the copy may not
-// see the rows of a later one.
+// attachments returns the partitions that are attached to a table. During a first copy, it returns those of the copy's snapshot. The
+// copy does not see a partition that was attached later, so the boundary must not list that as sent.
 func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outboxsql.Attachment, error) {
 	if r.Snapshot == "" {
 		return t.Attachments(ctx, r.SQL)
@@ -317,7 +323,8 @@ func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outbo
 	return t.Attachments(ctx, tx)
 }
 
-// describeFor is how long a start may read a table.
+// describeFor is the timeout of each statement with which a start reads the rows of an outbox. After it, the start assumes the worst,
+// and goes on: see describe.
 const describeFor = 10 * time.Second
 
 // describe returns one set of rows for each SQL condition, all read in one snapshot. The result has that length even with an error. The set
@@ -368,7 +375,8 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 	return sets, err
 }
 
-// beginRead opens a transaction whose statements end after a time, and hardly wait for locks.
+// beginRead opens a read-only transaction in which each statement ends after limit, and waits for a lock for at most a second. If
+// snapshot is not "", the transaction reads in that exported snapshot.
 func beginRead(ctx context.Context, sql *pgx.Conn, snapshot string, limit time.Duration) (tx pgx.Tx, err error) {
 	if snapshot == "" {
 		tx, err = outboxsql.BeginRead(ctx, sql)

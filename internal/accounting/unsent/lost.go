@@ -28,7 +28,7 @@ type Losses struct {
 	NATS   *publish.Conn
 	Outbox *source.Outbox
 
-	// limits holds further settings for the statements that read rows.
+	// limits holds settings for the statements that read the table, such as a timeout. It may be nil.
 	limits []string
 }
 
@@ -73,10 +73,12 @@ func (l Losses) update(ctx context.Context, v records.Verified, present map[stri
 	return l.withGone(ctx, v, gone, save)
 }
 
-// reportedIDs returns the ids of the rows that a record lists as not published.
+// reportedIDs returns the ids of the rows that a record of verification lists as missing or watched. Both kinds have no message, so
+// deleting one loses its event.
 func reportedIDs(v records.Verified) []string { return slices.Concat(v.Missing.IDs, v.Watched.IDs) }
 
-// withGone returns the losses in v, with a result of findGone. With save, it records them.
+// withGone returns the lost rows of v, together with gone, the ids that findGone has returned. With save, it also stores them in the
+// record, and logs them.
 func (l Losses) withGone(ctx context.Context, v records.Verified, gone []string, save bool) (records.Lost, error) {
 	if len(gone) == 0 || !save {
 		return v.WithDeleted(gone).Lost, nil
@@ -98,7 +100,8 @@ func (l Losses) Add(ctx context.Context, ids []string, more bool) error {
 	return kvrecord.UnlessDamaged(err)
 }
 
-// record stores a change of the record, and logs the ids, of which the record keeps only a few.
+// record applies change to the stored record of verification, and returns the lost rows that it has afterwards. It also logs all ids
+// in gone, because the record keeps only the first few.
 func (l Losses) record(ctx context.Context, gone []string, change func(records.Verified) records.Verified) (all records.Lost, err error) {
 	table := l.Outbox.Table.Name
 	l.Source.Log.Warn("rows were deleted before they were published", "table", table, "rows", len(gone), "ids", gone, "hint", "tidegate status shows what to do")
@@ -126,7 +129,8 @@ func (l Losses) findGone(ctx context.Context, ids []string, listedAs outboxsql.K
 	return slices.Sorted(maps.Keys(gone)), nil
 }
 
-// findDeleted is the part of findGone that asks the table.
+// findDeleted returns those of the ids that have no row in the table. It is the first step of findGone, and is empty in the same cases
+// of doubt. It does not look in NATS, so these rows may have been published.
 func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsql.KeyForm) (map[string]bool, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -140,7 +144,8 @@ func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsq
 		return nil, err
 	}
 	form, err := t.KeyForm()
-	if err != nil || form.MovesID(listedAs) || form.RetypesID(listedAs) { // the rows have other ids now
+	if err != nil || form.MovesID(listedAs) || form.RetypesID(listedAs) {
+		// The ids are from another column or type, so they would all seem deleted.
 		return nil, err
 	}
 
@@ -160,14 +165,14 @@ func (c *Counter) noteLost(ctx context.Context, l Losses, v records.Verified, la
 		id := event.KeyID(key)
 		present[id] = true
 		switch {
-		case reason == rowstate.Attached: // to detach an archive again loses no event
+		case reason == rowstate.Attached: // not watched: detaching such a partition again removes its rows, but loses no event
 		case outboxsql.IsListable(id):
 			watched.IDs = append(watched.IDs, id)
 		default:
 			watched.More = true
 		}
 	}
-	l.limits = c.limits(c.Timeout * 2 / 3) // a statement that ctx ends would take the connection from the other outboxes
+	l.limits = c.limits(c.Timeout * 2 / 3) // let the server end a slow statement first: ctx would close the shared connection
 	lost, err := l.update(ctx, v, present, c.MayRecord)
 	c.patience.Note(err)
 	if err != nil {
@@ -200,7 +205,8 @@ func DescribeLost(table string, lost records.Lost) string {
 	return text + strings.Join(ids, ", ") + ")"
 }
 
-// deleted describes the lost rows of a table.
+// deleted returns the report of a table's rows that were deleted before they were published, with advice. It is empty if there are
+// none.
 func deleted(table string, lost records.Lost) []slotmonitor.Unsent {
 	if lost.IsZero() {
 		return nil

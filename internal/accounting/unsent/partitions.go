@@ -62,11 +62,11 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 			var empty bool
 			empty, err = a.IsEmpty(ctx, tx)
 			sendsNewRows := !ignoresAttach || a.Fresh
-			if err == nil && !empty && sendsNewRows { // tidegate maintain examines it
+			if err == nil && !empty && sendsNewRows { // it gets no entry, so tidegate maintain examines it before it drops it
 				continue
 			}
 			part = outboxsql.Attached{Token: a.Token, Unsent: !empty, PassedOver: !empty}
-		case part.StaleUntil != 0 && part.StaleUntil <= began: // the present walsender knows of the ATTACH
+		case part.StaleUntil != 0 && part.StaleUntil <= began: // a new walsender has begun since the ATTACH, and sends the partition's new rows
 			part.StaleUntil = 0
 			if mayRead {
 				part.Unsent, err = t.Examine(ctx, tx, a, true)
@@ -88,7 +88,8 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	return parts, nil
 }
 
-// withParts returns a change that replaces the partitions of a boundary, unless another process has changed them since they were read.
+// withParts returns a function for ChangeBoundary that replaces the boundary's partitions by parts. read is the boundary from which
+// parts was worked out. If the stored one has another table or other partitions by now, the function changes nothing.
 func withParts(read outboxsql.Boundary, parts map[uint32]outboxsql.Attached) func(outboxsql.Boundary) outboxsql.Boundary {
 	return func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of == read.Of && maps.Equal(b.Parts, read.Parts) {
@@ -98,8 +99,9 @@ func withParts(read outboxsql.Boundary, parts map[uint32]outboxsql.Attached) fun
 	}
 }
 
-// attachedRows returns the condition for the pending rows of the partitions that were attached with rows. If that cannot be read in time,
-// examined is false, and tidegate maintain examines the partitions.
+// attachedRows returns an SQL condition for the pending rows of the partitions that already had rows when they were attached. A slot
+// never sends those. examined is false if there is no partition, or if not all could be examined. tidegate maintain then examines them
+// itself.
 func (r *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where string, examined bool) {
 	attached, err := t.Attachments(ctx, r.SQL)
 	if err != nil || len(attached) == 0 {
@@ -112,7 +114,7 @@ func (r *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where 
 	each := Counter{Timeout: max(time.Millisecond, describeFor/time.Duration(len(attached)))}
 	err = each.read(ctx, r.SQL, func(tx pgx.Tx) error {
 		for _, a := range attached {
-			a.Updated = false // another relay may have updated its rows, before the first start
+			a.Updated = false // ignore updates: another relay may have made them before the first start
 			unsent, err := t.Examine(ctx, tx, a, false)
 			if err != nil {
 				return err

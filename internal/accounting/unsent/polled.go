@@ -26,7 +26,7 @@ const mostPolled = 1000
 // The result goes to last.found. That keeps its value while counting is throttled, and while no takeover says which rows are from before
 // the first start.
 func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
-	if len(t.Published.Pending) == 0 || last.isThrottled() { // without such values, every row is one or the other
+	if len(t.Published.Pending) == 0 || last.isThrottled() { // without a status column, every row is either pending or done
 		return nil
 	}
 	takeover, err := records.Of(c.Source, conn).Takeover(ctx, o)
@@ -41,7 +41,8 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		ranges := []string{"true"}
 		if err == nil && activity.Bytes > outboxsql.SmallTable {
 			ranges[0], err = t.NewestRows(ctx, tx)
-			// No row has the ctid (0,0). It keeps the array valid if last.seen is empty.
+			// Also read the rows that the last count found, by their ctids. (0,0) is added so that the array is valid if there are none. No row
+			// has that ctid.
 			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
 		}
 		if err == nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
-// notPublished returns the beginning of a sentence about some rows.
+// notPublished returns a text such as "3 rows of public.outbox are not published". With more, it begins with "at least", or says that
+// rows may not be published if their number is 0.
 func notPublished(t *outboxsql.Table, rows int, more bool) string {
 	text := fmt.Sprintf("%s of %s %s", units.Rows(rows), t.Name, units.Agree(rows, "is not published", "are not published"))
 	if more && rows == 0 {
@@ -45,10 +46,11 @@ func notSent(t *outboxsql.Table, b outboxsql.Boundary) rowstate.Rules {
 	return rowstate.Of(t, rowstate.Records{Boundary: b}).Only(rowstate.NotSent)
 }
 
-// skippedFor is how long skipped rows are mentioned.
+// skippedFor is how long after a first start the rows that it has left out are still reported.
 const skippedFor = 30 * 24 * time.Hour
 
-// skipped describes the rows that a recent first start has left out.
+// skipped returns the report of the rows that a first start has left out because of slot.snapshot: skip. It is empty if there were
+// none, or if that start is more than skippedFor ago.
 func skipped(t *outboxsql.Table, s outboxsql.Skipped) []slotmonitor.Unsent {
 	if time.Since(s.At) > skippedFor {
 		return nil
@@ -98,8 +100,9 @@ func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slo
 	}
 }
 
-// unknownValue describes the rows that outboxes[].only passes over because its column can no longer hold the value, as after a rename in an enum.
-// err is why the table does not fit.
+// unknownValue returns a report if a table does not fit the configuration because of a column that outboxes[].only names. For example,
+// the filter names a value of an enum, and a migration has renamed it. The filter then selects none of those rows, so they may not be
+// published. err is why the table does not fit. For any other error, the result is empty.
 func unknownValue(o *source.Outbox, err error) []slotmonitor.Unsent {
 	wrong, unfit := errors.AsType[*event.SchemaError](err)
 	if !unfit || o.Table.Only[wrong.Column] == nil {

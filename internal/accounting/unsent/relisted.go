@@ -45,7 +45,7 @@ func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 		return err
 	}
 	left := stored.Left
-	if stored.Of != b.Of { // after a restore from a dump, transaction ids say nothing
+	if stored.Of != b.Of { // the table was recreated, as by a restore from a dump, so the transaction id is not valid
 		left.XID = 0
 	}
 	if err := records.Of(r.Source, r.NATS).ReadingOn(r.SQL).RecordReturn(ctx, o, left); err != nil {
@@ -54,7 +54,7 @@ func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 
 	var traces earlier.Traces
 	switch {
-	case !stored.AddedOutbox.IsZero(): // the rows of an earlier absence are still unsent
+	case !stored.AddedOutbox.IsZero(): // it was away before, and those rows are still unsent, so count from that earlier leaving
 		left = stored.AddedOutbox.After
 		traces.Records = !left.At.IsZero()
 	case !left.At.IsZero():

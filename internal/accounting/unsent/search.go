@@ -18,22 +18,23 @@ import (
 type Search struct {
 	Source *source.Source
 	NATS   *publish.Conn
-	// Timeout bounds the reading of the records, and that of each stream. 0 is unlimited.
+	// Timeout limits the reading of the parked rows and id records, and separately the reading of each stream. 0 means no limit.
 	Timeout time.Duration
 
 	waiting []wanted
-	// rows counts the keys in waiting.
+	// rows is the number of keys in all entries of waiting.
 	rows int
-	// took is how long the stream was read for the outbox whose result is being passed on.
+	// took is how long the stream of an outbox was read. It is set just before that outbox's callback, which adds it to the cost of its
+	// count.
 	took time.Duration
 }
 
-// wanted is a call of DropStored that waits for its result.
+// wanted holds the arguments of one call of DropStored, until the streams are read.
 type wanted struct {
 	outbox *source.Outbox
 	keys   *missing.Keys
 	then   func(error)
-	// err is that of the outbox's own record.
+	// err is set if the outbox's id record is damaged. Its rows are then not searched for.
 	err error
 }
 
@@ -81,7 +82,7 @@ func (s *Search) readStreams(ctx context.Context) {
 
 	for _, w := range all {
 		err := cmp.Or(unread, w.err)
-		if len(w.keys.Labels) > 0 { // otherwise the stream has failed only after all of these rows were found
+		if len(w.keys.Labels) > 0 { // if all its rows were found, a later failure of the stream does not concern this outbox
 			err = cmp.Or(err, failed[w.outbox.StreamName])
 		}
 		s.took = took[w.outbox.StreamName]

@@ -6,7 +6,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// verification returns what the record of continuous verification shows about an outbox. err is the error of reading it.
+// verification turns an outbox's record of verification into what tidegate status shows: how many rows were found, or why they are not
+// verified. err is the error of reading the record.
 func (c *Counter) verification(o *source.Outbox, record records.Verified, err error) records.Verification {
 	shown := records.Verification{Table: o.Table.Name}
 	switch {
@@ -23,7 +24,7 @@ func (c *Counter) verification(o *source.Outbox, record records.Verified, err er
 		shown.Why = "the result cannot be read: " + records.VerifyFailure(err)
 		return shown
 	case record.Obstacle != "":
-		shown.UpTo = record.UpTo // an alert needs to know that verification has worked
+		shown.UpTo = record.UpTo // lets an alert tell an outbox that was verified once from one that never was
 		return shown.Because(record.Obstacle)
 	case record.Since.IsZero() || !coversFilter:
 		return shown.Because(records.VerifyNotBegun)

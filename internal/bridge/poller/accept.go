@@ -25,10 +25,12 @@ type LostRecords struct {
 	Streams []*publish.LostError
 	// Purged names those of the streams that were purged.
 	Purged []string
-	// keys holds the new value of each batch record, by its key. Remove writes only those whose stream is in Streams.
+	// keys holds, for each batch record, the value that Remove will write: the record with its stream sequences lowered. Remove writes
+	// only those whose stream is in Streams.
 	keys          map[kvrecord.Record[batchRecord]]savedRecord
 	streamRecords []lostStreamRecord
-	// parked holds the bucket's entries of unresolved rows, for the outboxes that publish to one of Streams.
+	// parked holds the entries of the rows that are parked or being retried, for the outboxes that publish to one of Streams. Remove
+	// releases them: see forgetParked.
 	parked []*parking.Row
 }
 
@@ -50,13 +52,13 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 		for part := range partitions {
 			key := batchKey(parking.PollKey(src.Config.Source.Name, o.Table.Name, part), o)
 			n, version, err := readKey(ctx, conn, key)
-			if errors.Is(err, jetstream.ErrStreamNotFound) { // the source has never run
+			if errors.Is(err, jetstream.ErrStreamNotFound) { // the bucket is missing, so there is no record to compare
 				return found, nil
 			}
 			if err != nil {
 				return nil, err
 			}
-			if n.Stream != o.StreamName { // there is no record; or the outbox was moved, and its former stream may be deleted
+			if n.Stream != o.StreamName { // there is no record, or it is from when the outbox had another stream
 				continue
 			}
 			end, known := ends[n.Stream]
@@ -67,8 +69,9 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 				}
 				ends[n.Stream] = end
 			}
-			// An interrupted batch may have stored messages in the restored stream, so the records go back to before its end. All batches
-			// that can run at once send at most this many messages: a moved feature has two, one of them for the place that it has left.
+			// An interrupted batch may have stored messages in the restored stream, and the next batch must find them. So the new record points to
+			// before the stream's end, by as many messages as all batches that can run at once may send. A row can have two messages: a moved
+			// feature also sends one to the place that it has left.
 			recent := uint64(2 * partitions * src.Config.Poll.Batch)
 			found.keys[key] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), Version: version}
 			if n.After <= end {
@@ -130,8 +133,8 @@ func (r *batchRecord) rewound(to uint64) batchRecord {
 	return next
 }
 
-// checkStreamRecord compares a stream with the record of what it has acknowledged, and adds any loss to l. That replaces a loss found
-// through batch records, which know only where the stream ended before each batch.
+// checkStreamRecord compares a stream with its stream record, and adds any loss to l. That loss replaces one that was found through
+// batch records. Those know only where the stream ended before each batch, so their range of lost messages may be too short.
 func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
 	key, subjects := streamKey(src.Config.Source.Name, name), src.Subjects(name)
 	r, version, err := key.Read(ctx, conn)
@@ -144,7 +147,7 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 	}
 	var lost *publish.LostError
 	switch {
-	case errorpolicy.IsNotCovered(err): // run adds the subjects, or reports them
+	case errorpolicy.IsNotCovered(err): // the stream lacks the source's subjects, which is no loss: a start adds or reports them
 		return nil
 	case !errors.As(err, &lost):
 		return err

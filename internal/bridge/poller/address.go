@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// followEvery is the interval of followAddress.
+// followEvery is how often followAddress looks for a switchover.
 const followEvery = 10 * time.Second
 
 // followAddress returns errorpolicy.ErrMoved if postgres.url has begun to lead to another server, so that the next session connects there.

@@ -19,7 +19,8 @@ func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error)
 		return done, err
 	}
 
-	// A table that has failed, or was never opened, must first pass the checks of a start.
+	// A table that has failed, or was never opened, must pass the checks of a start again before it is polled. One that was only locked
+	// need not.
 	var open, closed []*table
 	for _, t := range due {
 		if b, _ := c.setbacks.of(t); b.reopens || t.described == nil {

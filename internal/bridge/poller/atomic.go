@@ -22,8 +22,8 @@ func endsEarly(err error) bool {
 	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused) || errors.Is(err, errTimeIsUp)
 }
 
-// allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch. A change replaces the
-// publisher, so it must be idle.
+// allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch. To change that, it
+// replaces the publisher. So call it only while the publisher has no rows.
 func (w *worker) allowAtomic(allowed bool) {
 	if w.single == allowed {
 		w.single = !allowed
@@ -35,11 +35,12 @@ func (w *worker) allowAtomic(allowed bool) {
 // although no further answer will come. With the count, drain knows when to stop waiting.
 type atomicSender struct {
 	ordered.Sender
-	// staged counts the messages since the last one with a reply subject. Such a message ends an atomic batch.
+	// staged counts the messages that were sent of the present atomic batch. Only the last message of such a batch has a reply subject,
+	// and it ends the count.
 	staged int
 	// sizes holds the number of messages in each unanswered atomic batch, by its reply subject.
 	sizes map[string]int
-	// refused counts the messages of all atomic batches that were answered, but not as stored. Only resetPublisher clears it.
+	// refused counts the messages of all atomic batches that the stream has refused. It starts at 0 with each new publisher.
 	refused int
 }
 

@@ -27,7 +27,7 @@ func (c *chores) showBacklog(ctx context.Context) error {
 // countBacklog adds up the unpublished rows of all outboxes. An outbox that is locked or has failed is not read. It is reported as
 // uncounted, so that it does not look empty.
 func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
-	if err := c.setPolling(ctx, true); err != nil { // a count that waited for a locked outbox would stop the chores
+	if err := c.setPolling(ctx, true); err != nil { // with the short lock_timeout, a locked outbox cannot stop the chores
 		return all, err
 	}
 	var sum polled.Sum
@@ -53,8 +53,8 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 	return c.counter.Total(ctx, c.sql, &sum)
 }
 
-// timeBehind returns for how many seconds the table has had rows that batches left unpublished, or has had its oldest parked row, if that
-// is longer.
+// timeBehind returns the lag of an outbox in seconds. That is the longer of two times: since when its batches have left rows
+// unpublished, and since when its oldest parked row is parked. It is 0 if neither applies.
 func (c *chores) timeBehind(t *table) slotmonitor.Number {
 	var longest time.Duration
 	if since := t.behindSince.Load(); since != nil {

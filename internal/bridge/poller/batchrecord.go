@@ -38,10 +38,11 @@ import (
 type batchRecord struct {
 	Stream string `json:"stream"`
 	span
-	// FirstID is a hash of the first row's id, which tells it from other rows with its order value; 0: unknown.
+	// FirstID is a hash of the id of the batch's first row. Several rows may have the order value First, and this tells them apart. It is
+	// 0 if it is not known.
 	FirstID int64 `json:"first_id,omitempty"`
-	// LastSecondOrderValue is the second order value of the last row. Last alone does not show where the batch ended, because very many
-	// rows may have the same due time, or none.
+	// LastSecondOrderValue is the second order value of the batch's last row, such as its seq in a table that is ordered by a due time
+	// first. Last alone does not show where the batch ended, because very many rows may have the same due time, or none.
 	LastSecondOrderValue int64 `json:"last_tie,omitempty"`
 	// TopSecondOrderValue is the highest second order value of all batches so far. InterruptedSecondOrderValue is what it was at the
 	// last interruption. For example, if that is seq 50, no interrupted batch has sent a row with seq 51. The order value
@@ -57,7 +58,8 @@ type batchRecord struct {
 	IDs []byte `json:"ids,omitempty"`
 	// Interrupted spans the rows of all interrupted batches. It is carried from record to record until a batch has got past those rows.
 	Interrupted *span `json:"interrupted,omitempty"`
-	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See classifyOvertaken.
+	// Seen lists the rows of the interrupted batches, in the form of IDs. Each stands once, in the order in which they were first read.
+	// That order shows which of two rows of an aggregate was sent first: see classifyOvertaken.
 	Seen []byte `json:"seen,omitempty"`
 	// Rows and Open are used only if rows are recognized by id (outboxsql.Polling.ByID). They hold all eight bytes of the hash of each
 	// id: Rows for the rows of this batch, and Open for the rows of interrupted batches that were still due.
@@ -71,7 +73,8 @@ type batchRecord struct {
 	At     time.Time `json:"at"`
 }
 
-// lostCommits is how many of its last commits, measured in time, the database is assumed to lose at most when a standby is promoted.
+// lostCommits bounds what a failover is assumed to lose: the commits of at most this much time. If it loses older marks, their rows
+// may be stored twice.
 const lostCommits = time.Minute
 
 // span describes the rows of one or more batches by their lowest and highest order value, and tells where their messages begin.
@@ -110,7 +113,7 @@ func (r *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 
 	if interrupted {
 		all := r.span
-		if next.First < all.First { // these rows may have been published by earlier batches, whose commits were lost
+		if next.First < all.First { // earlier batches may have published these rows, and a failover has lost their marks
 			all.After, all.First = r.Former, next.First
 		}
 		if earlier := r.Interrupted; earlier != nil {
@@ -230,14 +233,16 @@ func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRec
 	if len(n.IDs) > w.res.Conn.MaxPayload()/3 {
 		n.IDs = nil
 	}
-	if i := n.Interrupted; i != nil && len(n.Open) > w.res.Conn.MaxPayload()/4 { // then any row may be one of them
+	if i := n.Interrupted; i != nil && len(n.Open) > w.res.Conn.MaxPayload()/4 {
+		// The list is too long, so the span is widened to cover every later row.
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
 	return batchKey(key, t.Outbox).Write(ctx, w.res.Conn, n, over)
 }
 
-// withMessages returns the rows of a partition that are finished, or whose departure is stored. It always sets full, because the
-// partition has other unpublished rows. So a record of these rows is not Whole.
+// withMessages returns the batch's rows of one partition that must stay in its batch record: those that are finished, and those whose
+// departure is stored. The result has full set, because the partition still has unpublished rows. So a record that is made from it is
+// not Whole.
 func (b *batch) withMessages(part int32) *unpublished {
 	stored := &unpublished{full: true}
 	for _, r := range b.rows {
@@ -287,13 +292,15 @@ func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 type savedRecord struct {
 	batchRecord
 	kvrecord.Version
-	// replaced is the partition's previous record.
+	// replaced is the record that this one has overwritten. It is kept in memory only, for coverPreviousBatch.
 	replaced batchRecord
-	// lastText is an orderText that no row of the record exceeds, or "".
+	// lastText is the highest orderText among the rows of the record's batch. It is "" if that is not known, or if the table is not
+	// ordered by a text or a UUID. It is kept in memory only: see endsAfterText.
 	lastText string
 }
 
-// coverPreviousBatch makes the record describe the rows of the previous batch again, because its own batch has stored nothing.
+// coverPreviousBatch makes the record describe the rows of the previous batch again. It is for a batch that has stored none of its own
+// rows, as when the stream is full. An earlier interruption stays recorded.
 func (r *savedRecord) coverPreviousBatch() {
 	r.span = r.replaced.span
 	r.FirstID = r.replaced.FirstID
@@ -359,7 +366,7 @@ type unpublished struct {
 	orderValues []int64
 	// ids holds row.id, which is a hash.
 	ids []int64
-	// released holds row.releasedAt.
+	// released holds the row.releasedAt of each row, which is 0 unless it has waited for a retry or a discard.
 	released []uint64
 	// secondOrderValues holds the order column that follows the due column, such as seq. All are 0 in a table without a due column.
 	secondOrderValues []int64
@@ -374,7 +381,8 @@ func (u *unpublished) add(r *row) {
 	u.secondOrderValues = append(u.secondOrderValues, r.secondOrderValue)
 }
 
-// endsAfter reports whether the last row comes after all rows of a batch record's batch.
+// endsAfter reports whether the last of these rows sorts after the last row of the batch that n describes. The read has then passed
+// all of that batch's rows, so any that is still due is among these.
 func (u *unpublished) endsAfter(n *batchRecord) bool {
 	last := len(u.orderValues) - 1
 	if u.orderValues[last] != n.Last {
@@ -394,14 +402,15 @@ func (u *unpublished) endsAfterText(known *savedRecord, revision uint64) bool {
 	return isASCII && u.lastText > known.lastText
 }
 
-// earliest returns the order values of the first row that may have lost its mark in a failover. revision is that of the partition's batch
-// record.
+// earliest returns the two order values of the first row that may have lost its mark in a failover. revision is that of the
+// partition's batch record.
 //
-// An old row that is unpublished suggests such a loss, unless it has been waiting: it was parked, or behind a parked row. So earliest skips
-// rows that were released after the record was written. If it skips all rows, both results are math.MaxInt64.
+// An unpublished row that sorts before the last batch suggests such a loss. But a row that was parked, or waited behind a parked row,
+// is old for another reason. So earliest skips the rows that were released after the record was written. If it skips all rows, both
+// results are math.MaxInt64.
 func (u *unpublished) earliest(revision uint64) (first, second int64) {
 	for i, orderValue := range u.orderValues {
-		// If the read was cut short, its last row stands for those that were not read.
+		// A read that was cut short may be followed by rows that have not waited. So its last row is never skipped.
 		precedesUnread := u.full && i == len(u.orderValues)-1
 		if u.released[i] < revision || precedesUnread {
 			return orderValue, u.secondOrderValues[i]
@@ -431,7 +440,7 @@ func (w *worker) isFirstRowUnpublished(ctx context.Context, t *table, part int32
 // another instance has written one since, the write fails. It then reads that record, and decides again.
 func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream := t.Stream.Name
-	// Before the first batch that this session has of the partition, the database may have lost commits.
+	// fresh means that this is the worker's first batch of the partition. A failover may have come since the last one, and lost marks.
 	fresh := known.Revision == 0
 	for {
 		before, interrupted := known.batchRecord, false
@@ -447,7 +456,8 @@ func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord,
 			if err != nil {
 				return known, 0, err
 			}
-			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
+			// No row of the previous batch is unpublished, but a failover may have lost those rows altogether, and the marks of earlier ones. So a
+			// row that does not sort after that batch also counts as a sign of an interruption.
 			if !interrupted && fresh {
 				earliest, _ := rows.earliest(known.Revision)
 				interrupted = earliest <= before.Last
@@ -463,12 +473,12 @@ func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord,
 			return known, 0, errorpolicy.FromNATS(err)
 		}
 
-		// known is out of date. Read the current record, and decide again.
+		// Another worker or instance has written the record, so known is out of date. Read the current record, and decide again.
 		other, err := w.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err
 		}
-		// If the locks are lost, this is the batch record of a later batch, and must not be replaced.
+		// If this worker has lost its locks, other may be the record of a batch that is running elsewhere. That must not be overwritten.
 		if err := w.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}

@@ -31,7 +31,8 @@ func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	for _, r := range b.rows {
 		due[r.id] = r.orderValue
 	}
-	// beyond holds the listed ids whose rows may be due although this batch has not read them.
+	// beyond holds the ids that the records list, for the partitions whose read was cut short. Those rows may be due although this batch
+	// has not reached them, so readListed looks them up.
 	var beyond []int64
 	for part, n := range records {
 		rows, known := b.read[part], w.batchRecords[w.recordKey(b.table, part)]
@@ -76,7 +77,7 @@ func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	// stillDue returns the ids of a packed list whose rows are due, and widens s to their order values.
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
-			if orderValue, is := due[id]; is { // the application may have changed the order value
+			if orderValue, is := due[id]; is { // it may lie outside s, if the application has changed its order column
 				ids = append(ids, id)
 				s.First = min(s.First, orderValue)
 				s.Last = max(s.Last, orderValue)
@@ -97,7 +98,8 @@ func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 		}
 	}
 
-	if interrupted && !slices.Contains(open, rows.ids[0]) { // an earlier batch may have published it, whose commit was lost
+	if interrupted && !slices.Contains(open, rows.ids[0]) {
+		// The first row is not listed, so an earlier batch may have published it and lost its mark.
 		before.After = r.Former
 	}
 
@@ -137,7 +139,7 @@ func (r *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 func (r *batchRecord) areNew(rows *unpublished) bool {
 	open := unpack(r.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
-	listed := r.Interrupted.Last != math.MaxInt64 // see putRecord
+	listed := r.Interrupted.Last != math.MaxInt64 // putRecord sets this value when it leaves out an Open that is too long
 	return listed && slices.Min(rows.secondOrderValues) > r.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
@@ -169,12 +171,12 @@ func (w *worker) readRecords(ctx context.Context, t *table, parts []int32) (map[
 	if err != nil {
 		return nil, err
 	}
-	// If the locks are lost, these may be the batch records of a later batch.
+	// If this worker has lost its locks, these may be the records of a batch that is running elsewhere. They must not be overwritten.
 	return records, w.confirmLocks(ctx, time.Now().Add(maxLease))
 }
 
-// putRecords writes batch records that readRecords has returned, and updates their revisions. After an error, some may be written, and records
-// must not be used any more.
+// putRecords writes batch records that readRecords has returned, and puts their new revisions into records. After an error, only some
+// of them may have been written, and the caller must not use records any more.
 func (w *worker) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]

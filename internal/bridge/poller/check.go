@@ -7,7 +7,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// lockEvery is how often a table without rows is checked as a batch would check it: for its privileges, locks and columns.
+// lockEvery is how often the first worker takes the locks of a table even if it has no rows. That shows a missing privilege, a lock or
+// a changed column before a row needs the table.
 const lockEvery = 5 * time.Second
 
 // poll makes the checks of a table that are due (see checkTable), and then polls it as any worker does.

@@ -21,9 +21,10 @@ type chores struct {
 	counter polled.Counter
 	// countedAt is when the backlog was last counted.
 	countedAt time.Time
-	// retriedAt is when dueSetbacks last looked, and triedLockedAt when it last chose an outbox that may still be locked.
+	// retriedAt is when dueSetbacks last looked for outboxes to try again. triedLockedAt is when it last chose one that may still be
+	// locked.
 	retriedAt, triedLockedAt time.Time
-	// followedAt is when followAddress last looked, or when the chores were opened.
+	// followedAt is when followAddress last looked for a switchover. At first it is the start of the session.
 	followedAt time.Time
 }
 
@@ -50,8 +51,8 @@ func (c *chores) open(ctx context.Context, found survey, strict bool) error {
 	return c.renewClaim(ctx, &here)
 }
 
-// prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket. It also records that the
-// source is polled, and sets presence.me for all workers.
+// prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
+// presence.me, by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
 func (c *chores) prepareBucket(ctx context.Context) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
@@ -124,7 +125,8 @@ func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
 	return done, c.checkClashes(ctx)
 }
 
-// afterPass does the chores that report.
+// afterPass does the chores that follow a pass. It reports health, parked rows and the backlog, and looks for a switchover of
+// PostgreSQL.
 func (c *chores) afterPass(ctx context.Context) error {
 	c.res.Health.Beat()
 	c.showParked()
@@ -137,8 +139,9 @@ func (c *chores) afterPass(ctx context.Context) error {
 	return nil
 }
 
-// pollInPass is the pollFunc of the first worker. Each poll extends a lull, in which the other workers rest. Otherwise they would take a long
-// pass over many outboxes for a sign that this worker is stuck, and poll too.
+// pollInPass is the pollFunc of the first worker. While the source is idle, the other workers rest as long as this one keeps polling:
+// see lull. So it extends the lull before each outbox. Otherwise a pass over many outboxes would outlast the lull, and they would all
+// poll too.
 func (c *chores) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
 	if !c.mayPoll(t) {
 		return 0, false, nil

@@ -23,7 +23,7 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 	if err == nil || ctx.Err() != nil || w.sql.IsClosed() {
 		return err
 	}
-	if kvrecord.StopsOneOutbox(err) { // the outbox waits until the key is written: see table.paused
+	if kvrecord.StopsOneOutbox(err) { // a record of this outbox is damaged, and it waits until that is repaired: see table.paused
 		w.res.ReportDamage(err)
 		return w.rollback(ctx)
 	}
@@ -53,9 +53,9 @@ func concernsOneOutbox(err error) bool {
 	}
 
 	switch code[:2] {
-	case "08", "25", "28", "53", "58": // the connection, a read-only server, the login, resources, the operating system
+	case "08", "25", "28", "53", "58": // these classes concern the whole server: connection, read-only, login, resources, system
 		return false
-	case "57": // the server stops
+	case "57": // the server is stopping, unless only this statement was cancelled
 		return code == pgerr.QueryCanceled
 	}
 	return true
@@ -76,8 +76,8 @@ func (w *worker) stop(t *table, err error, final bool) error {
 	return nil
 }
 
-// setBackLocked sets an outbox back after a lock timeout, and with it all others that are locked. One migration often locks many, and finding
-// each by a try would cost a lock_timeout for each.
+// setBackLocked sets an outbox back after a lock timeout. It also sets back every other outbox that pg_locks shows as locked. One
+// migration often locks many, and finding each by a try would cost one lock_timeout each.
 func (w *worker) setBackLocked(ctx context.Context, t *table) error {
 	locked, err := findLocked(ctx, w.sql, w.res.Source)
 	if err != nil {
@@ -91,7 +91,7 @@ func (w *worker) setBackLocked(ctx context.Context, t *table) error {
 	return nil
 }
 
-// findLocked is outboxsql.Locked for the outboxes of a source.
+// findLocked returns the names of the source's outboxes that another database session has locked: see outboxsql.Locked.
 func findLocked(ctx context.Context, sql *pgx.Conn, src *source.Source) (map[string]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

@@ -29,7 +29,8 @@ func (w *worker) finish(ctx context.Context, b *batch) (int, error) {
 	return len(rows), err
 }
 
-// finishArgs returns the arrays of the statement Finish for some rows, as text. pgx would allocate for each element. rows must not be empty.
+// finishArgs returns the arguments of the statement Finish: the relations, ctids and xmins of the rows, as three array literals. It
+// builds the text itself, because pgx would allocate for each element. rows must not be empty.
 func finishArgs(rows []*row) []any {
 	text := make([]byte, 0, 24*len(rows))
 	array := func(element func(*row) []byte) string {
@@ -72,7 +73,7 @@ func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.sql.Exec(ctx, prepareFinish); err != nil { // a further wait for a lock must not undo the marks so far
+	if _, err := w.sql.Exec(ctx, prepareFinish); err != nil { // set a new savepoint, so that a lock timeout does not undo the marks so far
 		return err
 	}
 	done, err := w.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)

@@ -16,12 +16,13 @@ import (
 // search is, the sooner the next one follows (see searched).
 type floor struct {
 	mu sync.Mutex
-	// orderValue is that of the oldest due row that the last search has found, or newest if the outbox is quiet.
+	// orderValue is the floor itself: the order value of the oldest due row that the last search has found. If the outbox is quiet (see
+	// quietAfter), it is newest.
 	orderValue int64
-	// until is the time from which the next search ignores the floor.
+	// until is when the floor stops applying. The first search after that begins at the lowest order value.
 	until time.Time
 
-	// newest is the highest order value that was read since the outbox was last quiet.
+	// newest is the highest order value that a batch has read since the outbox was last quiet. readAt is when a batch last had rows.
 	newest int64
 	readAt time.Time
 
@@ -31,12 +32,14 @@ type floor struct {
 
 const (
 	lowest = outboxsql.Lowest
-	// After a search without the floor, it applies for floorFactor times as long as that took, and at most for floorAtMost.
+	// After a search from the beginning, later searches use the floor for floorFactor times as long as that search took, but for at most
+	// floorAtMost. So the slow searches take about a tenth of the time.
 	floorFactor = 10
 	floorAtMost = 5 * time.Second
-	// An outbox without a row for quietAfter is quiet. The floor then applies longer: for quietFactor times the time that dead entries add to
-	// a search, but for at most half of the time since the last row. So a row that commits late is delayed by less than its transaction has
-	// been open.
+	// An outbox is quiet if it has had no row for quietAfter. Searches from the beginning are then rarer still. The floor applies for
+	// quietFactor times the time that dead index entries add to such a search, but for at most half of the time since the last row. The
+	// second limit bounds the delay of a row that commits late, below the floor: it is less than the time for which its transaction was
+	// open.
 	quietAfter  = time.Second
 	quietFactor = 2000
 )
@@ -53,9 +56,11 @@ func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
 	return lowest, false
 }
 
-// searched records a search. heads holds the first order value of each partition that it has found, the lowest first.
-// applied says whether it has used the floor. A search without it decides how long the floor applies next: for example for 300 ms,
-// if it took 30 ms and found rows.
+// searched updates the floor after a search. heads holds the first order value of each partition that was found, the lowest first, and
+// that lowest value becomes the floor.
+//
+// applied says whether the search has used the floor. If it has not, its duration decides how long the next ones may. For example,
+// after a search that took 30 ms and found rows, they use the floor for 300 ms.
 func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +72,7 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	if len(heads) > 0 {
 		f.orderValue = heads[0]
 	} else if quiet >= quietAfter {
-		deadEntriesCost := min(took, f.lastFull) - 3*f.quickest // one slow search may only have waited for a core
+		deadEntriesCost := min(took, f.lastFull) - 3*f.quickest // the quicker of two, because one may only have waited for a core
 		f.orderValue = f.newest
 		appliesFor = max(appliesFor, min(quietFactor*deadEntriesCost, quiet/2))
 	}
@@ -75,7 +80,7 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 		return
 	}
 	f.lastFull = took
-	if !f.until.IsZero() { // else it was reset meanwhile
+	if !f.until.IsZero() { // zero means that reset was called during the search, and the next one must ignore the floor too
 		f.until = now.Add(min(appliesFor, floorAtMost))
 	}
 }
@@ -85,13 +90,14 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 func (f *floor) read(orderValue int64, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now.Sub(f.readAt) >= quietAfter { // its neighbours may be below the floor
+	if now.Sub(f.readAt) >= quietAfter {
 		f.newest, f.until = orderValue, time.Time{}
 	}
 	f.newest, f.readAt = max(f.newest, orderValue), now
 }
 
-// reset makes the next search ignore the floor, for example because parked rows were released.
+// reset makes the next search begin at the lowest order value. Call it if rows below the floor may have become due, as after the
+// release of a parked row.
 func (f *floor) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

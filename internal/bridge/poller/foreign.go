@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
-// clashEvery is how often the clash of a stopped outbox is checked again.
+// clashEvery is how often the chores check whether an outbox that a clash has stopped may go on.
 const clashEvery = 2 * time.Second
 
 // clash describes rows of a foreign table that cannot be marked or deleted without hitting others. It stops their outbox, and no other.
@@ -20,7 +20,7 @@ const clashEvery = 2 * time.Second
 // postgres_fdw finds a remote row by its ctid alone. If the remote table is partitioned, each of its partitions can have a row with that ctid.
 // Marking one published row would then also mark the others, which would never be published.
 type clash struct {
-	// rows holds their relations and ctids, as the arguments of SharedCtid.
+	// rows holds the relations and the ctids of the rows that could not be marked. They are the two arguments of the statement SharedCtid.
 	rows   []any
 	seenAt time.Time
 }
@@ -60,7 +60,8 @@ func (w *worker) showClash(t *table, why string) {
 	w.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
 }
 
-// checkClashes lets each stopped outbox go on whose clash is gone. Only the first worker calls it.
+// checkClashes looks at each outbox that a clash has stopped, and lets it be polled again if its rows no longer share a ctid with
+// others. Only the first worker calls it.
 func (c *chores) checkClashes(ctx context.Context) error {
 	for _, t := range c.tables {
 		was := t.clash.Load()
@@ -75,14 +76,15 @@ func (c *chores) checkClashes(ctx context.Context) error {
 			t.clash.Store(&clash{rows: was.rows, seenAt: time.Now()})
 			continue
 		}
-		c.showClash(t, "") // first, so that the report of a new clash stays
+		c.showClash(t, "") // before the workers go on, or it could erase their report of a new clash
 		t.clash.Store(nil)
 		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
 	}
 	return nil
 }
 
-// isGone reports whether the rows of a clash are seen to share no ctid any more. It uses a transaction of its own.
+// isGone reports whether a clash is over, because none of its rows shares its ctid with another row any more. It is false after an
+// error. It uses a transaction of its own.
 func (c *chores) isGone(ctx context.Context, t *table, was *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()

@@ -17,7 +17,7 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 	entries := map[*table][]*parking.Row{}
 	for i, ref := range r.Rows {
 		entry := c.parked.rows[ref.Name]
-		if entry == nil || entry.State != parking.Discarded { // it is gone, or bucket.Forget refuses it
+		if entry == nil || entry.State != parking.Discarded { // it is removed already, or is not discarded, which bucket.Forget refuses
 			continue
 		}
 		if t := c.tableOf(entry); t != nil {
@@ -64,7 +64,8 @@ func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	if locked, err := c.lockTable(ctx, t); !locked {
 		return false, err
 	}
-	// If the marks were lost, one new mark on a discarded row would look as if they were back, and all old rows would be published again.
+	// Mark no row if a migration has lost the table's marks. checkMarks would take one new mark as proof that they are intact, and all old
+	// rows would be published again.
 	if intact, err := c.checkMarks(ctx, t); !intact {
 		return false, err
 	}

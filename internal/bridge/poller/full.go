@@ -35,22 +35,26 @@ type fullStreams struct {
 
 type outboxStream struct{ table, stream string }
 
-// waits reports whether it is too early for the next batch of a table.
+// waits reports whether the table's stream has refused a whole batch less than retryFull ago. No batch begins until that time has
+// passed.
 func (f *fullStreams) waits(t *table) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return time.Since(f.refused[outboxStream{t.Table.Name, t.StreamName}]) < retryFull
 }
 
-// any reports whether a stream is full.
+// any reports whether the stream of any outbox counts as full.
 func (f *fullStreams) any() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.refused) > 0
 }
 
-// record records the result of a batch, and updates readiness. stored counts its finished rows, and full means that it ended with errStreamFull.
-// A stream counts as full from a batch of which it took nothing, until it takes a row or f.forget has passed.
+// record notes the result of a batch, and makes the instance not ready while any stream is full. stored is the number of the batch's
+// finished rows, and full means that it ended with errStreamFull.
+//
+// A stream begins to count as full when it takes no row of a batch. That ends when it takes a row, or when f.forget has passed since
+// its last refusal.
 func (f *fullStreams) record(t *table, stored int, full bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

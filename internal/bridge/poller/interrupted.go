@@ -31,7 +31,7 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 
 	isRecorded := after != noneSent
 	after = min(after, w.unrecordedFrom(b, state.Last))
-	w.preparer.SetTail(b.Stream, nil) // the Preparer would skip a row because of its id alone: see claims
+	w.preparer.SetTail(b.Stream, nil) // with a tail, the Preparer would skip a row for its id alone: see claims
 	w.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil
@@ -43,13 +43,15 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 	if isRecorded || tail.Count > 0 {
 		w.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
 	}
-	if !b.replaces() { // else this batch may remove what was found
+	if !b.replaces() { // a stream with a limit for each subject may lose the found messages to this very batch
 		b.tail = tail
 	}
 	for _, r := range b.rows {
-		// A missing row that is rejected as a duplicate of a removed message waits for the end of the duplicate window.
+		// A stream with a limit for each subject may have removed the row's message, and still reject its id as a duplicate. With Missing,
+		// that answer does not count as stored, and the row waits for the end of the duplicate window.
 		r.Pub.Missing = b.replaces()
-		// The server may still store messages of an instance that was killed, so what was looked up holds only for a while.
+		// The server may still store delayed messages of an instance that was killed. So "not found" holds only for a while. With the time of
+		// the search, the publisher knows when to ask for another: see lookUpAgain.
 		if !b.replaces() && !b.isQuiet() {
 			r.Pub.SetLookedUp(b.lookedUp)
 		}
@@ -79,7 +81,7 @@ func (w *worker) unrecordedFrom(b *batch, end uint64) uint64 {
 	return noneSent
 }
 
-// lookUp returns the state of the stream, and records when that was.
+// lookUp asks the stream for its state. It sets b.readUpTo to the stream's last sequence, and b.lookedUp to the present time.
 func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 	b.lookedUp = time.Now()
 	state, err := b.Stream.Info(ctx)
@@ -95,13 +97,13 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
 	source, ids := w.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
-		if r.Row != nil { // not freed yet
+		if r.Row != nil { // a row that is freed was sent already
 			ids[string(r.Event.ID)] = true
 			b.newest[r.aggregateName()] = nil
 		}
 	}
 
-	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
+	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // a repeated search adds to what the earlier ones have found
 	for {
 		known, found := tail.Count, claims{}
 		for m, err := range b.Stream.Read(ctx, after, b.readUpTo) {

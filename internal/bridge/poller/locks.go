@@ -67,7 +67,7 @@ func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first strin
 	done := make(chan struct{})
 	lockErr := make(chan error, 1)
 
-	// This watchdog stops the sending as soon as the locks cannot be confirmed.
+	// This goroutine pings PostgreSQL while send runs. If a ping fails or comes too late, the locks may be lost, and it stops the sending.
 	go func() {
 		defer close(lockErr)
 		for {
@@ -94,7 +94,8 @@ func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first strin
 	}
 	close(done)
 
-	// The acknowledgements before an error still count, unless the stream has lost messages.
+	// Note the highest acknowledged message in the stream record, also after an error: those rows will be marked. After a loss, the record
+	// must stay as it is, because it is the evidence.
 	if !publish.IsLoss(err) {
 		w.streams.byName[s.Name].acknowledged(w.publisher.Highest(s))
 	}
@@ -103,7 +104,8 @@ func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first strin
 		w.resetPublisher()
 	}
 
-	// Doubtful locks explain any error of send, except lost messages.
+	// If the watchdog has stopped the sending, its error is the real cause, and replaces that of send. A loss of messages is never
+	// replaced.
 	doubt := <-lockErr
 	if doubt != nil && !publish.IsLoss(err) {
 		return doubt

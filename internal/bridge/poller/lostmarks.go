@@ -20,7 +20,8 @@ import (
 const (
 	// searchTimeout limits the search for a marked row, which may read the whole table.
 	searchTimeout = "statement_timeout = '10s'"
-	// A stopped outbox is searched again after searchEvery, or after searchPause times as long as the last search took, if that is later.
+	// While an outbox is stopped for lost marks, the search for a marked row is repeated after searchEvery. A slow search is repeated less
+	// often: after searchPause times as long as it took.
 	searchEvery = 2 * time.Second
 	searchPause = 10
 )
@@ -74,7 +75,8 @@ func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err err
 	return true, nil
 }
 
-// endMarkStop lets an outbox go on whose marks were just found intact. The caller still holds the table's lock.
+// endMarkStop ends the stop of an outbox and its report, after checkMarks has found the marks intact. The caller still holds the
+// table's lock.
 func (c *chores) endMarkStop(t *table) {
 	c.showLostMarks(t, "")
 	if t.markStop.Swap(nil) != nil {
@@ -82,12 +84,15 @@ func (c *chores) endMarkStop(t *table) {
 	}
 }
 
-// hasRecordedMark reports whether checkMarks has nothing to do, as far as the last lock of the table has shown.
+// hasRecordedMark reports whether the table's mark was the column in the mapping record when the table was last locked, and the outbox
+// is not stopped for lost marks. checkMarks then has nothing to do.
 func (t *table) hasRecordedMark() bool {
 	return t.layout.Mark == t.seenMark.MarkIdentity && t.markStop.Load() == nil
 }
 
-// searchMarks is polled.CheckMarks with a time limit. The transaction keeps its locks and its settings.
+// searchMarks looks for a marked row, and returns nil if the marks are intact: see polled.CheckMarks. If that takes longer than
+// searchTimeout, the result says that they could not be checked, which stops the outbox too. It runs under a savepoint, so a timeout
+// does not end the transaction or release its locks.
 func (w *worker) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
 	if err := w.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
 		return nil, err
@@ -123,13 +128,15 @@ func (w *worker) stopIfGrantWasDropped(ctx context.Context, t *table, denial err
 	return nil
 }
 
-// replacesRecordedMark reports whether mark has replaced the column in the mapping record. It is false if the record cannot be read.
+// replacesRecordedMark reports whether mark is a new column with the name of the one in the mapping record, as after a migration that
+// has dropped and added it. It is false if the record cannot be read.
 func (w *worker) replacesRecordedMark(ctx context.Context, o *source.Outbox, mark outboxsql.MarkIdentity) bool {
 	r, _, err := readKey(ctx, w.res.Conn, w.mappingKey(&table{Outbox: o}))
 	return err == nil && mark.Replaces(r.Mark.MarkIdentity)
 }
 
-// stopForMarks stops an outbox and reports why. The first worker looks at it again after a pause.
+// stopForMarks stops an outbox because the column of its mark was replaced. It reports what was seen and the hint, and logs them
+// unless the hint is that of the last time. The first worker checks the table again after pause.
 func (w *worker) stopForMarks(t *table, seen, hint string, pause time.Duration) {
 	w.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+hint)
 	if was := t.markStop.Swap(&markStop{hint: hint, until: time.Now().Add(pause)}); was == nil || was.hint != hint {
@@ -163,7 +170,8 @@ func (w *worker) recordMarking(ctx context.Context, t *table) {
 // A failure is only logged, and the next batch tries again. The bucket may be full, and it gets room only if batches go on.
 func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
 	err := w.mappingKey(t).Change(ctx, w.res.Conn, func(r mappingRecord) mappingRecord {
-		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone // another poller has begun to mark rows
+		// Another poller has recorded that this column marks rows, and that must stay.
+		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone
 		if r.Mapping == t.mapping && !saysMore {
 			r.Mark = seen
 		}

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// lullAfter is how long no batch must have had a row before a lull begins.
+	// lullAfter is how long all outboxes must have had no rows before a lull begins.
 	lullAfter = 2 * time.Second
-	// lullSlack is how long the first worker may be late with a poll before the others poll too.
+	// lullSlack is how much later than announced the first worker may poll. After that the lull ends, and the other workers poll too.
 	lullSlack = 200 * time.Millisecond
 	// keepAliveEvery is how often a waiting worker uses its connection, so that no server or proxy closes it as idle.
 	keepAliveEvery = 4 * time.Second
-	// keepAliveLead lets a waiting worker take the next call of listen, by asking this much earlier than the first worker does. That
-	// query has to be sent anyway, and so keeps the waiting worker's connection alive at no cost.
+	// keepAliveLead is how much earlier than the first worker a waiting worker may call listen. So a waiting worker that needs to use its
+	// connection gets that turn. The query has to be sent anyway, so the connection stays alive without an extra statement.
 	keepAliveLead = listenEvery / 20
 )
 
@@ -25,7 +25,7 @@ const (
 // A short lull spreads the polls evenly while rows arrive one by one. When a worker begins a pass, those whose last pass was empty wait
 // briefly. A poll right after another one would find little, and leave a longer gap afterwards.
 type lull struct {
-	// short is how long a short lull lasts.
+	// short is how long a short lull lasts: twice poll.min_delay, but at most poll.max_delay.
 	short time.Duration
 
 	mu sync.Mutex
@@ -35,11 +35,12 @@ type lull struct {
 	until time.Time
 	// shortUntil is when the short lull ends.
 	shortUntil time.Time
-	// ended is closed and replaced when a batch has rows.
+	// ended wakes the waiting workers. It is closed, and replaced by a new channel, whenever a batch has rows.
 	ended chan struct{}
 }
 
-// extend records that the first worker begins its next poll after delay.
+// extend records that the first worker will poll again after delay, so that the other workers may wait until then. It does nothing if
+// a batch has had rows within lullAfter.
 func (l *lull) extend(now time.Time, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,7 +49,8 @@ func (l *lull) extend(now time.Time, delay time.Duration) {
 	}
 }
 
-// end records that a batch has rows, and wakes the waiting workers. Several rows end a short lull too.
+// end ends the lull because a batch has rows, and wakes the waiting workers. If the batch has more than one row, it also ends a short
+// lull.
 func (l *lull) end(now time.Time, rows int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,15 +63,17 @@ func (l *lull) end(now time.Time, rows int) {
 	l.ended = make(chan struct{})
 }
 
-// beginShort begins a short lull, because the first worker begins a pass. The other workers do that through enter.
+// beginShort begins a short lull. The first worker calls it before each pass that follows a rest. For the other workers, enter does
+// the same.
 func (l *lull) beginShort(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shortUntil = now.Add(l.short)
 }
 
-// enter returns how long a worker must still wait, and a channel that is closed if that may end earlier. published is the result of the
-// worker's last pass. If the worker need not wait, its next pass begins a short lull.
+// enter is called by a worker other than the first, before a pass. It returns how long that worker must still wait, and a channel that
+// is closed if rows arrive sooner. published says whether the worker's last pass had rows. Such a worker does not wait for a short
+// lull. If the worker may go on at once, enter begins a short lull for the others.
 func (l *lull) enter(now time.Time, published bool) (left time.Duration, ended <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

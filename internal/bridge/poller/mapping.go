@@ -23,7 +23,8 @@ import (
 // A poller with another mapping sets Asked, and any poller with the recorded mapping clears it. If Asked stays set, those pollers
 // have stopped, and the mapping may be replaced. In a rolling restart, the new instances therefore wait until the last old one has ended.
 type mappingRecord struct {
-	// Mapping is "" if there is none yet, or if its replacement is incomplete.
+	// Mapping is "" if none was recorded yet, and while replaceMapping is at work or was interrupted. No instance publishes the table
+	// then.
 	Mapping string `json:"mapping"`
 	Asked   bool   `json:"asked,omitempty"`
 	// Mark identifies the column that marks rows: see checkMarks. It is kept when Mapping changes. It is a field of its own, because pollers
@@ -38,14 +39,16 @@ type agreement struct {
 	// refused is set once it has logged that other instances still use another mapping.
 	agreed, refused bool
 	checkedAt       time.Time
-	// asked is the last revision at which this worker has found Asked set, or has set it.
+	// asked is the revision of the record when this worker last set Asked, or found it set. askedAt is that time. If the revision stays,
+	// no instance has answered.
 	asked   uint64
 	askedAt time.Time
-	// seenMark is the record's Mark, as last read or written.
+	// seenMark is the Mark of the mapping record, as this worker has last read or written it.
 	seenMark polled.SeenMark
 }
 
-// answerWithin, plus twice poll.max_delay, is how long Asked must stay set before the mapping is replaced.
+// answerWithin, plus twice poll.max_delay, is how long instances with the recorded mapping have to clear Asked. After that they count
+// as stopped, and the mapping is replaced.
 const answerWithin = 3 * time.Second
 
 // agreeEvery is how often a poller with the recorded mapping looks whether Asked is set.
@@ -64,7 +67,9 @@ func (w *worker) getMapping(ctx context.Context, t *table) (mappingRecord, error
 	return r, err
 }
 
-// putMapping writes r if the key is still at r.Version, and updates that and t.agreed. After publish.ErrChanged, t.agreed stays as it was.
+// putMapping writes the mapping record r, provided that the stored one is still at r.Version. It then updates r.Version, and sets
+// t.agreed to whether r has this worker's mapping. If another instance has written first, the error is publish.ErrChanged, and
+// t.agreed stays as it was.
 func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (err error) {
 	r.Version, err = w.mappingKey(t).Write(ctx, w.res.Conn, *r, r.Version)
 	if errors.Is(err, publish.ErrChanged) {
@@ -74,8 +79,8 @@ func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (er
 	return errorpolicy.FromNATS(err)
 }
 
-// followMapping checks whether the recorded mapping of a table is this worker's: see agree. It never asks for a change, which only the
-// chores do.
+// followMapping is the check of the mapping that any worker may make: see agree. If another mapping is recorded, it leaves the table
+// unpublished. Only the chores ask for a change.
 func (w *worker) followMapping(ctx context.Context, t *table) error {
 	return w.unlessPaused(t, func() error { return w.agree(ctx, t) })
 }
@@ -88,7 +93,7 @@ func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) erro
 			return err
 		}
 
-		// No instance publishes under the former ids any more.
+		// The mapping is agreed, so no instance with another id column still publishes. Only now may the id record be changed to this one's.
 		all, err := ids()
 		if err != nil {
 			return err
@@ -107,7 +112,8 @@ func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) erro
 // idsReader returns the id records of all outboxes.
 type idsReader func() (records.IDs, error)
 
-// idsOnce returns an idsReader for one round over the outboxes. It reads the records when they are first needed.
+// idsOnce returns an idsReader that reads the id records from NATS at its first call, and returns the same result afterwards. It
+// serves one pass over the outboxes, which then costs at most one read.
 func (c *chores) idsOnce(ctx context.Context) idsReader {
 	return sync.OnceValues(func() (records.IDs, error) { return c.res.Records().ReadIDs(ctx) })
 }
@@ -183,7 +189,9 @@ func (c *chores) negotiate(ctx context.Context, t *table) error {
 	return nil
 }
 
-// askForMapping sets Asked in r, the record of a table, or replaces its mapping if no instance has answered.
+// askForMapping takes the next step towards replacing another mapping by this instance's. r is the table's mapping record. The first
+// step sets Asked. If no instance clears that in time, or if r has no mapping, it replaces the mapping. If an instance does clear it,
+// it logs that once, and asks again.
 func (c *chores) askForMapping(ctx context.Context, t *table, r mappingRecord) (err error) {
 	othersHaveAnswered := t.asked != 0 && t.asked != r.Revision && r.Mapping != ""
 	if othersHaveAnswered && !t.refused {
@@ -205,7 +213,8 @@ func (c *chores) askForMapping(ctx context.Context, t *table, r mappingRecord) (
 	return err
 }
 
-// unlessChanged drops the error that another instance has written a record first. The next check reads it again.
+// unlessChanged returns err, unless that only says that another instance has written the record first. That is no fault, because the
+// next check reads the record again.
 func unlessChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
@@ -217,7 +226,8 @@ func unlessChanged(err error) error {
 // records and parked rows then need no change, and such a release may go on running beside this one.
 func (t *table) hasOriginalMapping() bool { return !t.sql.ByID && len(t.Table.Fields) == 0 }
 
-// isUnanswered reports whether Asked has stayed set for longer than timeout. revision is that of the record at the last check.
+// isUnanswered reports whether the mapping record has stayed unchanged for longer than timeout since Asked was set. The instances with
+// the recorded mapping then count as stopped. revision is that of the record at the last check.
 func (a *agreement) isUnanswered(revision uint64, timeout time.Duration) bool {
 	return revision == a.asked && a.checkedAt.Sub(a.askedAt) > timeout
 }

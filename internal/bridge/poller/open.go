@@ -40,7 +40,8 @@ func readSurvey(ctx context.Context, sql *pgx.Conn, outboxes []*source.Outbox) (
 	for i, o := range outboxes {
 		specs[i] = o.Spec()
 	}
-	// The layouts come first, so that takeLocks notices a column that is changed in between.
+	// Read the layouts before the definitions. If a column changes in between, the layout is then the outdated one, and takeLocks notices
+	// that and has the table read again.
 	if s.layouts, err = outboxsql.ReadLayouts(ctx, sql, specs); err != nil {
 		return s, err
 	}
@@ -53,7 +54,7 @@ func readSurvey(ctx context.Context, sql *pgx.Conn, outboxes []*source.Outbox) (
 	return s, err
 }
 
-// readable returns the outboxes that were not locked.
+// readable returns those of the outboxes that no other session had locked during the start.
 func (s survey) readable(all []*source.Outbox) []*source.Outbox {
 	return slices.DeleteFunc(slices.Clone(all), func(o *source.Outbox) bool { return s.locked[o.Table.Name] })
 }
@@ -88,7 +89,7 @@ func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 			return err
 		}
 		_, err := polled.TableOf(s.described, t.Outbox)
-		lockedSince := !s.neverPolled && c.setbacks.has(t) // the wait for an earlier table has shown it
+		lockedSince := !s.neverPolled && c.setbacks.has(t) // a lock timeout at an earlier table has set back all locked ones
 		isLocked := s.locked[t.Table.Name] || lockedSince
 		if err == nil && isLocked {
 			c.setbacks.lock(t.Table.Name, true, false)
@@ -121,7 +122,8 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	if err != nil {
 		return nil, err
 	}
-	// passing returns the tables that pass a step.
+	// passing runs step for each table, and returns those for which it succeeds. The others are set back. An error that concerns all
+	// outboxes is left in err, and no further step runs.
 	passing := func(tables []*table, step func(*table) error) (passed []*table) {
 		for _, t := range tables {
 			if err == nil {
@@ -139,7 +141,8 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 		return passed
 	}
 
-	// 1. Examine each table, and make sure that it is not locked: the later steps would wait.
+	// 1. Examine each table, and take its locks once. A table that is still locked is left out here, because the later steps have no short
+	// lock_timeout, and would wait for it.
 	openings := map[*table]*opening{}
 	err = c.setPolling(ctx, true)
 	tables = passing(tables, func(t *table) (err error) {
@@ -149,13 +152,14 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 		if _, _, err := openings[t].Described.TakeLocks(ctx, c.sql, "", outboxsql.ClaimNone); pgsession.IsLockTimeout(err) || c.sql.IsClosed() {
 			return err
 		}
-		return c.rollback(ctx) // the first batch explains any other refusal
+		return c.rollback(ctx) // any refusal other than a lock is left to the first batch, which explains it
 	})
 	if err != nil || len(tables) == 0 {
 		return nil, err
 	}
 
-	// 2. Check their ids together. Only if that fails, find out whose fault it is.
+	// 2. Check that their rows keep their message ids. One check covers all tables. Only if it fails is each table checked alone, to find
+	// the one to set back.
 	if err := c.setPolling(ctx, false); err != nil {
 		return nil, err
 	}
@@ -183,7 +187,7 @@ func outboxesOf(tables []*table) (all []*source.Outbox) {
 func (c *chores) containUnopened(ctx context.Context, t *table, err error) error {
 	isWrongSetUp := errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
 	isRefused := errorpolicy.IsDrift(err) || isWrongSetUp
-	wasDropped := errors.Is(err, pgx.ErrNoRows) // since the survey
+	wasDropped := errors.Is(err, pgx.ErrNoRows) // the table was dropped since the survey
 	if isRefused || wasDropped || errorpolicy.IsSchema(err) {
 		return c.stop(t, err, false)
 	}
@@ -194,7 +198,8 @@ func (c *chores) containUnopened(ctx context.Context, t *table, err error) error
 func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, error) {
 	layout := s.layouts[t.Table.Name]
 	opened, mild, err := polled.Open(ctx, c.sql, s.described, t.Outbox)
-	if errorpolicy.IsCoded(err) && c.replacesRecordedMark(ctx, t.Outbox, layout.Mark) { // lockTable reports a privilege that went with the former column
+	if errorpolicy.IsCoded(err) && c.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
+		// The new column lacks its grant: go on, so that lockTable reports that and stops only this outbox.
 		opened, mild, err = polled.OpenReadOnly(ctx, c.sql, s.described, t.Outbox)
 	}
 	if err != nil {
@@ -213,7 +218,7 @@ func (c *chores) admit(t *table, o *opening) {
 	c.res.Source.LogUnnamed(t.Outbox, o.Described.Binding)
 	c.logDoubt(o.Described)
 
-	t.clash.Store(nil) // a batch finds a clash that has lasted
+	t.clash.Store(nil) // if the clash is still there, the next batch finds it again
 	c.showClash(t, "")
 	t.floor.reset()
 	t.opened.Store(o)
@@ -222,7 +227,7 @@ func (c *chores) admit(t *table, o *opening) {
 
 // logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
 func (c *chores) logDoubt(t *outboxsql.Table) {
-	order, _ := t.Order() // Examine has required one
+	order, _ := t.Order() // no error, because examine refuses a table without an order
 	if doubt := order.Doubt(); doubt != "" {
 		c.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
 	}

@@ -8,9 +8,10 @@ type outcome struct {
 	moreRows bool
 	// morePartitions is set if the batch has locked as many partitions as it may, so that others may have rows too.
 	morePartitions bool
-	// outrun is set if other workers have taken all partitions between the search and the batch.
+	// outrun is set if the search had found partitions with rows, but other workers have locked all of them before this batch could.
 	outrun bool
-	// released is set if parked rows have stopped blocking their aggregates since the batch chose its partitions.
+	// released is set if a parked row was retried or discarded after the search that chose the batch's partitions. Rows that waited behind
+	// it may be due now.
 	released bool
 	// These tell why sending ended early, if it did: see errStreamFull, errAtomicRefused and errTimeIsUp.
 	streamFull, atomicRefused, timeIsUp bool
@@ -20,19 +21,20 @@ type outcome struct {
 func (o outcome) pollAgainAtOnce() bool {
 	switch {
 	case o.atomicRefused || o.timeIsUp:
-		// The batch was cut short, and nothing keeps the next one from sending the rest.
+		// The batch has stopped before its last row, but no obstacle remains. The next one can send the rest.
 		return true
 	case o.outrun:
-		// The next search leaves those partitions out, and may find others.
+		// The next search leaves out the partitions that other workers have locked, and may find others with rows.
 		return true
 	case o.released:
-		// The partitions were chosen without the rows that have waited until now.
+		// The search did not count the rows that were waiting behind the released one, so their partitions may have been passed over.
 		return true
 	case o.read == 0 && o.moreRows:
-		// The read has found only blocked rows, or a skipped page has changed. The next one reads further, or reads again from that page.
+		// This is a paged read that has delivered no row: see readPaged. It has met only rows that wait behind parked ones, and the next read
+		// goes further. Or a page that it wanted to skip has changed, and the next read fetches that page.
 		return true
 	case o.finished == 0 || o.streamFull:
-		// There is nothing to do, or the next batch would meet the same obstacle.
+		// The batch has finished no row, or the stream is full. Another batch at once would do no better.
 		return false
 	default:
 		return o.moreRows || o.morePartitions

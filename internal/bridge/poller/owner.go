@@ -23,7 +23,8 @@ const (
 	// A starting instance asks through PostgreSQL who else polls its tables, and running ones answer (see CheckNoOtherSource). listenEvery is
 	// how often the workers check for such a question. They check between outboxes, and while they rest. If all are busy, standIn does it.
 	listenEvery = askFor / 2
-	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
+	// askFor is how long a starting instance waits for such answers. Releases up to 0.5.0 wait for only 750 ms. listenEvery must stay
+	// below that, or they could miss a running instance.
 	askFor = 900 * time.Millisecond
 )
 
@@ -40,7 +41,8 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 	if err != nil || len(peers) == 0 {
 		return err
 	}
-	if me, err = records.Of(src, conn).AsPoller(ctx); err != nil { // an instance of this source may have begun meanwhile
+	// Read the token again: another instance of this source may have stored it meanwhile.
+	if me, err = records.Of(src, conn).AsPoller(ctx); err != nil {
 		return err
 	}
 	for _, peer := range peers {
@@ -61,11 +63,12 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 	return nil
 }
 
-// isRival reports whether a peer belongs to another source, and will not give way to this one.
+// isRival reports whether a peer belongs to another source, which would go on polling beside this one. A peer that has never polled is
+// no rival of a source that has: it is the peer's start that fails.
 func isRival(me *owner.Poller, peer *owner.Peer) bool {
 	sameName := strings.HasPrefix(me.Source, peer.Source) // PostgreSQL may have cut the peer's name short
 	sameSource := peer.Token == me.Token && sameName
-	givesWay := peer.Token == "" && me.Token != "" // it has never polled, and this source has
+	givesWay := peer.Token == "" && me.Token != "" // the peer has never polled, and this source has
 	return !sameSource && !givesWay
 }
 
@@ -74,13 +77,14 @@ type presence struct {
 	// me identifies this source to starting instances that ask who polls their tables. Its token is empty until the first start of the
 	// source has stored one in NATS.
 	me atomic.Pointer[owner.Poller]
-	// claimed is set once the session may record in NATS that its server owns the source. Until then, listen does not renew that claim.
+	// claimed is set once the first worker has passed the checks of the start. Only from then on does listen renew the record in NATS that
+	// says which PostgreSQL server owns the source.
 	claimed atomic.Bool
 	// listenAt is when the workers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
 }
 
-// newPresence returns the presence of an instance that has just asked for other sources.
+// newPresence returns the presence of a new session, whose workers first listen after listenEvery.
 func newPresence(me *owner.Poller) *presence {
 	p := &presence{}
 	p.me.Store(me)
@@ -91,10 +95,11 @@ func newPresence(me *owner.Poller) *presence {
 // isSibling reports whether the peer with this token and source name is another instance of this source.
 func (p *presence) isSibling(token, name string, now time.Time) bool {
 	me := p.me.Load()
-	if token == me.Token || me.Token == "" { // without a token of its own, this instance cannot tell
+	if token == me.Token || me.Token == "" { // before its first start is recorded, this source has no token to compare
 		return true
 	}
-	// An instance has no token if it has asked before the source's first start was recorded.
+	// A peer without a token may be an instance of this source that began to ask before the first start was recorded. That can be so only
+	// shortly after that start.
 	justStarted := now.Sub(me.Since) < time.Minute
 	return token == "" && name == me.Source && justStarted
 }
@@ -102,8 +107,8 @@ func (p *presence) isSibling(token, name string, now time.Time) bool {
 // untilListening returns the time until the workers next check whether a starting instance asks.
 func (p *presence) untilListening() time.Duration { return time.Until(time.Unix(0, p.listenAt.Load())) }
 
-// takeTurn reports whether the caller is to call listen now. Only one caller in each listenEvery gets true. With early, a caller can take
-// the turn that much before it is due.
+// takeTurn reports whether the caller is to call listen now. It gives true to only one worker in each period of listenEvery, so the
+// workers do not all send the same query. early lets the caller take the turn that much before it is due.
 func (p *presence) takeTurn(early time.Duration) bool {
 	now, due := time.Now(), p.listenAt.Load()
 	return now.Add(early).UnixNano() >= due && p.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano())
@@ -124,7 +129,8 @@ func (p *presence) answer(ctx context.Context, r *instance.Resources, sql *pgx.C
 	return here, err
 }
 
-// showPresence calls listen if that is due.
+// showPresence answers starting instances that ask who polls these tables, if listenEvery has passed since any worker last did. Call
+// it often, as between two outboxes.
 func (w *worker) showPresence(ctx context.Context) error {
 	if !w.presence.takeTurn(0) {
 		return nil
@@ -132,7 +138,8 @@ func (w *worker) showPresence(ctx context.Context) error {
 	return w.listen(ctx)
 }
 
-// listen answers instances that are starting, and renews the claim if that is due.
+// listen answers starting instances that ask who polls these tables. If it is due, it also renews the record that says which
+// PostgreSQL server owns the source: see renewClaim.
 func (w *worker) listen(ctx context.Context) error {
 	here, err := w.presence.answer(ctx, w.res, w.sql)
 	if err != nil || !w.presence.claimed.Load() || !w.res.Guard.Due(listenEvery) {
@@ -141,7 +148,8 @@ func (w *worker) listen(ctx context.Context) error {
 	return w.renewClaim(ctx, &here)
 }
 
-// rest waits for a time. Meanwhile it keeps calling showPresence, and returns its error.
+// rest makes the first worker sleep between two passes. It wakes up to call showPresence whenever that is due, so that a starting
+// instance still gets its answer. It returns early only with an error.
 func (c *chores) rest(ctx context.Context, lasts time.Duration) error {
 	end := time.Now().Add(lasts)
 	for {

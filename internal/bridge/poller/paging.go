@@ -16,17 +16,18 @@ import (
 // would overtake it. So PostgreSQL still scans them, but returns only a running checksum for each page of pageRows rows. The pages
 // from the first changed checksum on are fetched again.
 type skippedPages struct {
-	// sums holds the running checksum after each page.
+	// sums holds one checksum for each page that can be skipped. Each covers all blocked rows up to the end of its page.
 	sums []int64
-	// aggregates holds those of the skipped rows. If one of them is unblocked, all pages are fetched again.
+	// aggregates holds the aggregates of the skipped rows. If one of them stops being blocked, its rows are due, and so all pages are
+	// fetched again.
 	aggregates map[int64]bool
-	// ahead is the number of further blocked rows that the next read has room for.
+	// ahead is how many rows the next read asks for beyond the known pages and a batch, in case they are blocked too.
 	ahead int
 }
 
 const (
 	pageRows = 256
-	// quickRead is the time within which a read must end for the next one to be longer.
+	// quickRead limits the growth of ahead. It doubles only after a read that took less time than this.
 	quickRead = 2 * time.Second
 )
 
@@ -58,7 +59,7 @@ func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 	err = w.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
 		lastRank = r.rank
 		switch {
-		case unchanged < known: // the row stands for a whole page
+		case unchanged < known: // for a known page, PostgreSQL returns only one row, with the checksum
 			defer w.res.Pool.Put(r.Row)
 			if r.sum != pages.sums[unchanged] {
 				return false
@@ -72,7 +73,7 @@ func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 			skipped++
 			sum += r.version
 			if skipped%pageRows == 0 {
-				pages.sums = append(pages.sums, sum) // the rows that are taken will be gone
+				pages.sums = append(pages.sums, sum) // taken rows are in no checksum, because they will be marked by the next read
 			}
 		default:
 			taken++
@@ -89,7 +90,7 @@ func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 	switch {
 	case more || lastRank < limit: // the read was long enough to fill the batch, or to reach the last row
 		pages.ahead = min(skipped, 4*t.limit+pageRows)
-	case time.Since(began) < quickRead: // blocked rows have used it up, so the next one goes further
+	case time.Since(began) < quickRead: // the read ended among blocked rows, so the next one goes further
 		pages.ahead = 2*pages.ahead + 4*pageRows
 	default:
 		pages.ahead = max(pages.ahead, pageRows)

@@ -48,7 +48,7 @@ type passResult struct {
 	published, more bool
 }
 
-// add adds the results of a poll.
+// add merges the results of one poll into r: n is the number of its finished rows, and again whether the outbox has more to do.
 func (r *passResult) add(n int, again bool) {
 	r.published, r.more = r.published || n > 0, r.more || again
 }
@@ -64,7 +64,8 @@ func (w *worker) newPace() *pace {
 	return &pace{backoff: retry.Backoff{First: poll.MinDelay, Max: poll.MaxDelay}, delay: poll.MinDelay}
 }
 
-// after returns whether a rest follows a pass, and how long it is.
+// after returns whether the worker rests after a pass, and for how long. It does not rest if more is to do. After a pass with rows it
+// rests for poll.min_delay, and after each empty one for longer.
 func (p *pace) after(done passResult) (delay time.Duration, rests bool) {
 	if done.more || done.published {
 		p.delay = p.backoff.First
@@ -74,8 +75,8 @@ func (p *pace) after(done passResult) (delay time.Duration, rests bool) {
 	return delay, true
 }
 
-// beginPass checks the streams, and then the mapping of each table, before a pass over the outboxes. It calls checkMapping for each table
-// that has passed the checks of a start, and is not set back. One that is set back gets followMapping instead, if its mapping is agreed.
+// beginPass runs before each pass over the outboxes. It checks the streams for lost messages, and calls checkMapping for each table
+// that can be polled. For a table that is set back, it only defends the agreed mapping against other instances: see followMapping.
 func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Context, *table) error) error {
 	if err := w.checkStreams(ctx); err != nil {
 		return err
@@ -89,7 +90,8 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Contex
 		switch isSetBack := w.setbacks.has(t); {
 		case t.described == nil, isSetBack && !t.agreed:
 			continue
-		case isSetBack: // Without an answer, an instance with another mapping would take this one for stopped, and replace its mapping.
+		case isSetBack:
+			// Keep answering instances that ask for another mapping. Otherwise they would take this one for stopped, and replace its mapping.
 			check = w.followMapping
 		}
 		if err := w.contain(ctx, t, check(ctx, t)); err != nil {
@@ -137,7 +139,7 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 		}
 		w.adopt(t)
 		if w.setbacks.has(t) {
-			w.full.record(t, 0, false) // no batch can show any more that its stream has room
+			w.full.record(t, 0, false) // lets a report of a full stream expire, since no batch of this outbox runs to end it
 			continue
 		}
 
@@ -159,9 +161,11 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 // waitsForParking reports whether no batch may begin, because too many rows are parked and none of them is to be retried.
 func (w *worker) waitsForParking() bool { return w.isFull() && !w.parked.retries() }
 
-// prove records that this worker has completed a pass, unless a stream is full. Once every worker has, it tells Health that
-// the session works. If a session counted as working earlier, an error that ends every session would look new each time, and
-// health would never show how long it has lasted.
+// prove records that this worker has completed a pass, unless a stream is full. Once every worker has, it tells Health that the
+// session works, which ends the report of the last session's error.
+//
+// That must not happen sooner. If the same error ends every session, each new session would end its report, and health would never
+// show how long the error has lasted.
 func (w *worker) prove() {
 	if w.proven || w.full.any() {
 		return

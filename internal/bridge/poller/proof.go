@@ -26,7 +26,8 @@ const comparisons = 16
 // because of its id alone could lose an event, so matchMessages compares the content too.
 type claims map[string][]*publish.Message
 
-// claimedKey returns the key (event.AppendKey) in the id of a message.
+// claimedKey returns the key of the row that a message names in its Nats-Msg-Id. A key is the row's id, often with its created_at: see
+// event.AppendKey.
 func claimedKey(m *publish.Message) string {
 	id, _ := event.ParseMsgID(m.MsgID())
 	return id.Key
@@ -86,13 +87,13 @@ func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found
 func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
 	for _, m := range messages {
 		left := strings.HasSuffix(m.MsgID(), event.LeftMark)
-		// Begun selects which of the row's messages Outgoing returns: the departure, or the event itself.
+		// Begun selects which of the row's two messages Outgoing returns: the departure if it is false, and the event itself if it is true.
 		own.Begun = !left
 		lacksDeparture := left && own.First == nil
 		if lacksDeparture || len(own.Outgoing().Headers) == 0 {
 			continue
 		}
-		own.Outgoing().SetID(m.MsgID()) // it may have been renamed
+		own.Outgoing().SetID(m.MsgID()) // m may have a suffix in its id, because the plain id was taken, and that is no difference
 		same, err := own.Stream.VerifyDuplicate(ctx, m.Seq, own)
 		if err == nil && !same {
 			same, err = isRemapped(ctx, conn, own, m)
@@ -144,7 +145,7 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 			}
 		}
 	}
-	// Messages that rows of this batch may account for need no search.
+	// Leave out the ids whose messages may all belong to a row of this batch. Only the others can be those of later rows.
 	for _, r := range b.rows {
 		if id := string(r.Event.ID); len(found.of(b.table, r)) == len(found[id]) {
 			delete(found, id)
@@ -206,7 +207,8 @@ func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
 		highest, overtaken := reached[r.aggregate]
 		switch {
 		case r.message != nil:
-			// A message proves nothing about earlier rows if it is from before an accepted loss, or was itself sent out of order.
+			// This message is no proof that the earlier rows of its aggregate are stored, in two cases. It is from before an accepted loss, which
+			// may have taken theirs. Or it was itself sent out of order. Rank 0 proves nothing.
 			if r.message.Seq <= lost || r.message.Header.Get(event.HeaderLate) != "" {
 				rank = 0
 			}
@@ -227,13 +229,13 @@ func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
 // interrupted batch has read. reused is row.reused.
 func wasStoredBefore(rank, storedRank int, reused bool) bool {
 	if reused {
-		// Ranks go by id, so this one may belong to the other event.
+		// Another event has had this id, and the interrupted batch may have read that one. So the rank proves nothing about this row.
 		return false
 	}
 	return 0 < rank && rank < storedRank
 }
 
-// replaces reports whether the stream keeps only the last messages of a subject.
+// replaces reports whether the stream has a limit for each subject, so that a new message can remove an older one of its subject.
 func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 
 // skipStored keeps rows that an interrupted batch has stored from being sent again, by setting their Pub.Done.

@@ -64,7 +64,7 @@ func (w *worker) query(ctx context.Context, t *table, query string, args []any, 
 		}
 
 		if r.Event.ID == nil {
-			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // no key begins like this
+			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // a name for a row without an id; no real key begins with a semicolon
 		}
 		if t.sql.Paged && r.hasAggregate() {
 			sum := sha256.Sum256([]byte(string(r.Event.AggregateType) + "\x00" + string(r.Event.AggregateID)))
@@ -135,7 +135,7 @@ func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 		return "", err
 	}
 	row, err := outboxsql.One(ctx, c.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
-	if outboxsql.NotOfType(err) { // the id's column has changed
+	if outboxsql.NotOfType(err) { // the id's column has another type now, so no row has this id
 		return "", nil
 	}
 	return row.NotBefore, err

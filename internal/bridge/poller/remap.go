@@ -132,7 +132,9 @@ func (c *chores) remapRecords(ctx context.Context, t *table) error {
 	}
 
 	var moved [partitions]batchRecord
-	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see classifyOvertaken
+	// Seen gets the rows in reverse order. The order in which they were sent is not known, so a stored row must not count as proof
+	// that an earlier one is stored: see classifyOvertaken.
+	for _, r := range slices.Backward(due) {
 		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
 		if n.Interrupted == nil {
 			n.Interrupted = &span{After: after, Last: r.orderValue}
@@ -143,7 +145,8 @@ func (c *chores) remapRecords(ctx context.Context, t *table) error {
 		n.Open = append(n.Open, pack([]int64{r.id})...)
 	}
 
-	// 3. Add them to the records of those partitions. The old records still list them, in case this is interrupted.
+	// 3. Add these rows to the records of their new partitions. The old partitions keep them for now, so no row is unlisted if this is
+	// interrupted.
 	for part, n := range records {
 		if m := moved[part]; m.Interrupted != nil {
 			all := *m.Interrupted

@@ -22,10 +22,10 @@ import (
 //   - To publish rows, an instance takes an advisory lock, so that only one sends them at a time.
 type requests struct {
 	open []*request
-	// seen is the revision up to which requests were read.
+	// seen is the bucket's revision of the last request that was read. The next read asks for those after it.
 	seen   uint64
 	readAt time.Time
-	// storedRows finds the requested rows that need not be published any more.
+	// storedRows finds the requested rows that the stream has stored since the command looked, so that they are not stored twice.
 	storedRows bucket.StoredRows
 }
 
@@ -36,13 +36,16 @@ type request struct {
 
 const (
 	requestEvery = 250 * time.Millisecond
-	// readTimeout ends the reading of requested rows while there is still time to publish those that were read.
+	// readTimeout limits the reading of the rows that a command wants published. It is half of batchTimeout, which leaves time to publish
+	// those that were read.
 	readTimeout = 15 * time.Second
-	// searchTime is how long the search for stored rows may keep the poller from its other work. The next pass continues it.
+	// searchTime is how long findStoredRows may search the stream in one turn. The first worker then returns to its batches, and the next
+	// pass continues the search.
 	searchTime = 5 * time.Second
 )
 
-// carryOutRequests carries out requests as far as possible. It reports whether it has changed anything.
+// carryOutRequests reads the new requests of commands, and takes the next step of each open one. It does that once in requestEvery, or
+// at once if the last call has changed anything. It reports whether this call has.
 func (c *chores) carryOutRequests(ctx context.Context) (changed bool, err error) {
 	if time.Since(c.requests.readAt) < requestEvery {
 		return false, nil
@@ -60,7 +63,7 @@ func (c *chores) carryOutRequests(ctx context.Context) (changed bool, err error)
 		var did, done bool
 		did, done, err = c.carryOutRequest(ctx, r)
 		changed = changed || did
-		if err != nil { // it ends the session
+		if err != nil { // the error ends the session, and the next one reads the open requests again
 			break
 		}
 		finished[r] = done
@@ -76,7 +79,7 @@ func (c *chores) carryOutRequests(ctx context.Context) (changed bool, err error)
 func (c *chores) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
 	switch {
 	case r.Action == parking.Publish && c.awaitsMapping(r.Table):
-		return false, false, nil // it is left to an instance with the recorded mapping
+		return false, false, nil // it stays open, for a later call or for another instance
 	case r.Action == parking.Publish:
 		if complete, err := c.findStoredRows(ctx, r); !complete {
 			return true, false, err
@@ -134,13 +137,15 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 			}
 		case entry.IsAsSeen(ref) && r.Action == parking.Retry && c.tableOf(entry) == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
-		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed: // this mapping may not find the row
+		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed:
+			// This instance's mapping is not the recorded one, and may not find the row.
 			answer.Done = false
 		case c.needsTable(r, entry, ref) && c.setbacks.has(c.tableOf(entry)):
 			answer.Done = false
 		case entry.IsAsSeen(ref):
 			answer.Done = false
-			// A row that is being retried is not discarded.
+			// A row whose retry is under way is not discarded, because a batch may be publishing it. The exception is a row of a table that is not
+			// configured, which no batch reads.
 			discard := r.Action == parking.Discard && (entry.State == parking.Parked || c.tableOf(entry) == nil)
 			if err := c.retryOrDiscardRow(ctx, entry, discard); err != nil {
 				return changed, false, c.containFor(ctx, entry, err)
@@ -152,7 +157,7 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 				return changed, false, c.containFor(ctx, entry, err)
 			}
 			if due == "" {
-				// A batch has yet to try the row.
+				// The retry was requested, but no batch has tried the row yet. A later call looks again.
 				answer.Done = false
 			} else {
 				answer.Refused[i] = "it is not due until " + due + ", and will be tried again then"
@@ -177,8 +182,8 @@ func (c *chores) needsTable(r *request, entry *parking.Row, ref parking.Ref) boo
 	return c.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
 }
 
-// containFor keeps an error with the table of a parked row, so that the other outboxes go on: see contain. If that table is
-// not configured, or the error concerns the whole session, it returns the error.
+// containFor is contain for an error in handling a parked row: it sets back only the outbox of that row, and returns nil. If that
+// outbox is not configured, or if the error concerns the whole session, it returns the error.
 func (c *chores) containFor(ctx context.Context, entry *parking.Row, err error) error {
 	if t := c.tableOf(entry); t != nil && concernsOneOutbox(err) {
 		return c.contain(ctx, t, err)
@@ -335,7 +340,8 @@ func (c *chores) publishNext(ctx context.Context, r *request) (changed, done boo
 		}
 	}
 
-	// The answer counts rows from the first of the request, so it ends before the first row without a result.
+	// Record the results in the answer. Finished counts the rows from the first of the request, without gaps. So the count stops at the
+	// first row that has no result yet, and the next call goes on from there.
 	before := answer.Finished
 	if answer.Refused == nil {
 		answer.Refused = map[int]string{}
@@ -381,7 +387,7 @@ func (c *chores) publishLate(ctx context.Context, items []inflight.Item, stream 
 		}
 		items = items[n:]
 
-		if len(c.waiting) > 0 { // a row was taken back, and the later ones of its aggregate must not overtake it
+		if len(c.waiting) > 0 { // a row could not be sent yet, and the later ones of its aggregate must not overtake it
 			break
 		}
 	}
@@ -404,8 +410,8 @@ func (c *chores) sendLate(ctx context.Context, items []inflight.Item) error {
 	return c.send(ctx)
 }
 
-// answer writes the answer to a request over the given revision. If another instance has written first, that answer stays,
-// and this is no error.
+// answer writes the answer to a request, provided that the stored answer is still at revision, which is 0 if there was none. If
+// another instance has written first, that answer stays, and this is no error.
 func (c *chores) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
 	_, err := c.putAnswer(ctx, r, a, revision)
 	if errors.Is(err, publish.ErrChanged) {

@@ -53,7 +53,7 @@ func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) 
 		query, args = t.sql.Search(true, t.layout), append(args, from)
 	}
 
-	rows, _ := w.sql.Query(ctx, query, args...) // ForEachRow returns its error
+	rows, _ := w.sql.Query(ctx, query, args...) // ForEachRow returns the error of the query too
 	var (
 		heads []int64
 		part  int32

@@ -17,7 +17,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
-// errUnknownOutcome means that it is not known which messages of a batch are stored. The next batch with these rows reads the stream.
+// errUnknownOutcome ends a session in which it is not known which messages of a batch are stored. Rows without an acknowledgement stay
+// unmarked, and the next batch that has them searches the stream before it sends.
 var errUnknownOutcome = fmt.Errorf("batch interrupted; its rows will be read again: %w", nats.ErrTimeout)
 
 // errTimeIsUp ends a batch early, after sendTime. Unlike a timeout it leaves no outcome unknown, so the next batch does not have to
@@ -51,7 +52,7 @@ func (w *worker) send(ctx context.Context) error {
 	}
 
 	checked, begun := time.Now(), make(chan struct{}, 1)
-	begun <- struct{}{} // rows that the publisher has gathered wait for a Tick
+	begun <- struct{}{} // makes the loop call Tick at once, which sends the rows that the publisher has gathered
 	for !w.publisher.Idle() {
 		if ctx.Err() != nil {
 			return errorpolicy.FromNATS(context.Cause(ctx))
@@ -105,14 +106,14 @@ func (w *worker) send(ctx context.Context) error {
 		switch why, _, probing := w.publisher.Probing(); {
 		case probing && why == publish.ReasonStreamFull:
 			return errStreamFull
-		case probing && time.Since(checked) > checkEvery: // a deleted stream looks like one without a leader
+		case probing && time.Since(checked) > checkEvery: // a deleted stream gives no answer either, and retrying would never end
 			if err := w.checkStreams(ctx); publish.IsLoss(err) {
 				return err
 			}
 			checked = time.Now()
 		case timeIsUp && !probing && !unknown:
-			// This error says that nothing has failed, and the next batch follows at once. So it does not apply while the publisher retries after
-			// a failure, or waits for lookUpAgain. batchTimeout bounds those waits.
+			// errTimeIsUp tells the caller that nothing has failed, and that the next batch may follow at once. That is not so while the publisher
+			// retries after a failure, or waits for lookUpAgain. Those waits go on, and batchTimeout bounds them.
 			return errTimeIsUp
 		}
 		if sent, _ := w.publisher.InFlight(); unknown && sent == 0 {
@@ -134,13 +135,14 @@ func (w *worker) send(ctx context.Context) error {
 func (w *worker) drain(ctx context.Context, cause error) error {
 	w.publisher.Halt()
 	timeout := grace
-	if errors.Is(cause, errTimeIsUp) { // nothing has failed
+	if errors.Is(cause, errTimeIsUp) { // nothing has failed, so the answers may take as long as usual
 		timeout = max(grace, w.res.Config.Publish.AckTimeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 
-	// A new error replaces a cause that would end only the batch. A loss replaces any cause.
+	// fail replaces cause by a new error, if that is more serious. Any error is more serious than one that would end only the batch, and a
+	// loss of messages is the most serious.
 	fail := func(err error) {
 		if err != nil && (endsEarly(cause) || publish.IsLoss(err)) {
 			cause = err
@@ -152,7 +154,7 @@ func (w *worker) drain(ctx context.Context, cause error) error {
 			fail(w.answered(ctx, m))
 		case <-time.After(tick):
 			if len(w.acks.C) == 0 && (ctx.Err() != nil || w.res.Link.State().Drops != w.drops) {
-				w.res.Conn.Drop() // what the client has not sent yet must not arrive when the partitions are free
+				w.res.Conn.Drop() // unsent messages must not arrive after another poller has taken the partitions
 				fail(errorpolicy.FromNATS(errUnknownOutcome))
 				return cause
 			}
@@ -242,7 +244,8 @@ func (w *worker) showsLatency(r *inflight.Row) bool {
 func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
 	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
 	now := time.Now()
-	// A polled row has no WAL position, so a new id contains its row identity, which is the same for every instance.
+	// If another event has used the id, the row needs a new one. With a slot, its WAL position is added. A polled row has none, so its row
+	// identity is added instead. Every instance gets the same id from that, so a repeat is still seen as a duplicate.
 	owner, ok := inflight.Of(d.Row).Owner.(*row)
 	inBatch := ok && !owner.requested
 	switch {
@@ -255,7 +258,7 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 	case err == nil && inBatch && w.publisher.RenameAt(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
 		w.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 	default:
-		// A command shows this wait as its progress, and not once for each row.
+		// The mark InResult hides this warning while a command publishes by itself. The command shows the wait once, as its progress.
 		w.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
 		w.remove(d.Row)

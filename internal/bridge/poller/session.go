@@ -22,7 +22,8 @@ import (
 // two cores a fourth worker was no faster.
 const workers = 3
 
-// session is what the workers of an instance share, until one of them fails. Each field is safe for concurrent use.
+// session is what the workers of an instance share. It lasts until one of them fails, and the instance then begins a new one. Each
+// field is safe for concurrent use.
 type session struct {
 	// progress has an entry for each outbox, by its name.
 	progress map[string]*progress
@@ -32,14 +33,15 @@ type session struct {
 	full     *fullStreams
 	room     bucket.Room
 	setbacks *setbacks
-	// awaitingRows counts the workers that wait for the lock of a row.
+	// awaitingRows counts the workers that cannot mark their rows, because the application has locked one of them: see finishRows.
 	awaitingRows atomic.Int32
-	// counts is held while an event type is counted, which only one goroutine may do.
+	// counts must be held to call Metrics.CountStored, which is not safe for concurrent use.
 	counts sync.Mutex
-	// prepared is closed once the first worker has checked the mappings. The other workers wait for that. An earlier pass would
-	// skip every outbox, and still count as completed: see prove.
+	// prepared is closed once the first worker has checked the mapping of each outbox. The other workers wait for that. Before it, they
+	// may publish no outbox, so their pass would do nothing, and still show the session as working: see prove.
 	prepared chan struct{}
-	// unproven counts the workers that have yet to end a pass while no stream is full. At zero, the session counts as working: see prove.
+	// unproven counts the workers that have yet to complete a pass over the outboxes while no stream is full. When it reaches zero, the
+	// session is reported as working: see prove.
 	unproven atomic.Int32
 }
 

@@ -24,14 +24,14 @@ const (
 type setback struct {
 	why     string
 	retryAt time.Time
-	// pause is how long the next failure postpones retryAt.
+	// pause is how long the outbox will wait after its next failed try. It doubles with each try, up to retryMost.
 	pause time.Duration
 
 	// locked is set if another database session has locked the table: a try has timed out, or pg_locks has shown the lock.
 	// lockSeen is set in the latter case. pg_locks then also shows when the lock is gone.
 	locked, lockSeen bool
-	// failed is set if the last try has ended in an error other than a lock or an altered table. Those two usually pass without
-	// an operator.
+	// failed is set if the last try has ended in an error, but not for a lock or an altered table. Those two usually pass without an
+	// operator. If all outboxes have failed, the session ends: see stop.
 	failed bool
 	// reopens is set if the table must be described and checked again before its next batch.
 	reopens bool
@@ -61,7 +61,7 @@ func (s *setbacks) has(t *table) bool {
 	return has
 }
 
-// countFailed returns the number of outboxes with setback.failed.
+// countFailed returns how many outboxes have failed. Those that are only locked, or were altered, do not count.
 func (s *setbacks) countFailed() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +93,9 @@ func (s *setbacks) lock(name string, seen, tried bool) {
 	showLock(s.health, name, b.why)
 }
 
-// fail records an error of a table. The first try follows at once, because after most migrations the table only has to be described again.
+// fail sets an outbox back because of an error, and reports that to the log and to health. With final, it is not tried again in this
+// session. Otherwise the first try follows at once, because after most migrations the table only has to be described again. Later
+// tries wait longer and longer.
 func (s *setbacks) fail(name string, err error, final bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,11 +124,12 @@ func (s *setbacks) fail(name string, err error, final bool) {
 	s.health.Degrade(health.ProblemOutbox+" "+name, why)
 }
 
-// end lets the passes poll a table again. It also ends the reports that an earlier session has left.
+// end ends the setback of a table, so that all workers poll it again, unless the setback is final. It clears the table's reports in
+// health, also those that an earlier session has left.
 func (s *setbacks) end(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byTable[name].final { // another worker has met that error during this try
+	if s.byTable[name].final { // another worker has met a final error while this try ran
 		return
 	}
 	if s.byTable[name].reopens {
@@ -146,5 +149,5 @@ func whyLocked(name string) string {
 	return "rows of " + name + " are not published while another session locks the table"
 }
 
-// showLock reports that a table is locked, under the name health.LockOn. An empty reason ends the report.
+// showLock reports to health that a table is locked, and why. An empty reason ends the report.
 func showLock(h *health.Health, name, why string) { h.Degrade(health.ProblemLock+" on "+name, why) }

@@ -11,12 +11,14 @@ import (
 // pollingSettings are set for a worker's whole connection, and not for each transaction. So a search, which runs outside a
 // transaction, has them too.
 var pollingSettings = []pgsession.Setting{
-	// A poller stops waiting for a lock well before deadlock_timeout. Otherwise PostgreSQL might resolve a deadlock by
-	// cancelling the application's statement.
+	// A poller gives up waiting for a lock well before deadlock_timeout, which is 1 s by default. So if it deadlocks with the application,
+	// it is the poller that gives way. Otherwise PostgreSQL might cancel the application's statement.
 	{Name: "lock_timeout", Value: "250ms"},
-	// If this instance dies, the server ends its transaction and frees its locks.
+	// If this instance hangs or its host vanishes during a batch, the server ends the transaction after this time. That frees the
+	// partitions for other instances.
 	{Name: "idle_in_transaction_session_timeout", Value: "60s"},
-	// The planner follows the index of unpublished rows: see outboxsql.Polling.Settings.
+	// These two make the planner read the index of unpublished rows in order, even if the table's statistics are old: see
+	// outboxsql.Polling.Settings.
 	{Name: "enable_sort", Value: "off"},
 	{Name: "enable_bitmapscan", Value: "off"},
 }
@@ -30,12 +32,14 @@ var usualSettings = []pgsession.Setting{
 }
 
 const (
-	// Each statement of a transaction must see what other pollers have committed before it.
+	// The isolation level is named, because the role's default may be a higher one. With that, a batch would read in a snapshot from
+	// before it got its locks, and would not see the marks of the batch before it.
 	beginByIndex   = "BEGIN ISOLATION LEVEL READ COMMITTED"
 	beginAsPlanned = beginByIndex + "; " + outboxsql.UndoSettings
 )
 
-// setPolling gives the connection pollingSettings, or else usualSettings, unless it has them. Call it outside a transaction.
+// setPolling gives the connection pollingSettings if polling is true, and otherwise usualSettings. It sends nothing if the connection
+// has them already. Call it outside a transaction, whose rollback would undo it.
 func (w *worker) setPolling(ctx context.Context, polling bool) error {
 	if w.polling == polling {
 		return nil

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// standInAfter is how overdue the workers' listening may be before the stand-in takes over. A starting instance waits
-	// askFor for an answer, so the stand-in has the rest of that time to connect.
+	// standInAfter is how late the workers may be with answering starting instances, before the stand-in answers in their place. A
+	// starting instance waits askFor for an answer, so the stand-in has the rest of that time to connect.
 	standInAfter = 100 * time.Millisecond
 	// standInKeeps is how long the stand-in keeps a connection that it has not needed, and how long it pauses after an error.
 	standInKeeps = 2 * time.Second
@@ -34,7 +34,7 @@ func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop fun
 		for p.awaitLateness(ctx, nil) {
 			if err := p.answerWhileLate(ctx, r); err != nil && ctx.Err() == nil {
 				r.Log.Debug("cannot listen for other sources while the workers are busy", "error", err)
-				_ = retry.Sleep(ctx, standInKeeps) // awaitLateness notices the end of ctx
+				_ = retry.Sleep(ctx, standInKeeps) // if ctx has ended, the next awaitLateness ends the loop
 			}
 		}
 	})
@@ -44,7 +44,8 @@ func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop fun
 	}
 }
 
-// answerWhileLate opens a connection, and listens on it until the workers have been in time for standInKeeps.
+// answerWhileLate opens a connection, and answers starting instances on it whenever the workers are late with that. It closes the
+// connection and returns once they have not been late for standInKeeps.
 func (p *presence) answerWhileLate(ctx context.Context, r *instance.Resources) error {
 	connecting, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -64,7 +65,8 @@ func (p *presence) answerWhileLate(ctx context.Context, r *instance.Resources) e
 	}
 }
 
-// awaitLateness returns true as soon as the workers are late with listening. It returns false when ctx ends, or at giveUp, which may be nil.
+// awaitLateness waits until the workers are more than standInAfter late with answering starting instances, and then returns true. It
+// returns false when ctx ends, or when giveUp fires. giveUp may be nil.
 func (p *presence) awaitLateness(ctx context.Context, giveUp <-chan time.Time) bool {
 	for ctx.Err() == nil {
 		left := p.untilListening() + standInAfter

@@ -63,13 +63,14 @@ func (s *Starter) Run(ctx context.Context) error {
 	if errors.Is(err, context.Canceled) && s.res.Link.State().Up {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = s.res.Guard.Release(ctx, s.res.Conn) // otherwise the next start may wait for some seconds
+		_ = s.res.Guard.Release(ctx, s.res.Conn) // end the claim to the source; if that fails, the next start may only wait for some seconds
 	}
 	return adviseOnLostBucket(err)
 }
 
-// adviseOnLostBucket corrects the hint if a poller has lost its bucket. Its parked rows are still pending in their tables, and Save has
-// created the bucket again, so tidegate recover would find nothing.
+// adviseOnLostBucket replaces the hint of an error that says that the bucket of parked rows was lost. Other errors are returned
+// unchanged. The usual advice is tidegate recover, but that would find nothing to do here: a poller's parked rows are still
+// unpublished in their tables, and Save has created the bucket again. A restart is enough.
 func adviseOnLostBucket(err error) error {
 	lost, ok := errors.AsType[*publish.LostError](err)
 	if !ok || lost.Stream != publish.ParkedStream {
@@ -95,7 +96,7 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
 
-	s.stopStandIn() // its connection may be one that a worker needs
+	s.stopStandIn() // first close the stand-in's connection, which may be the last that the role is allowed
 	session := newSession(s.res, &s.streams, s.presence)
 	// A strict start fails if an outbox is faulty, instead of going on without it. The first start of a source is always
 	// strict, because only it can tell who has marked the rows of each outbox.
@@ -148,7 +149,8 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	return found, found.checkIDs(ctx, s.res, sql, found.readable(s.res.Source.Outboxes))
 }
 
-// checkOwner makes sure that the source and its rows have no other owner, and sets s.presence.
+// checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another
+// source polls its rows. Otherwise it sets s.presence.
 func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.FindServer(ctx, sql); err != nil {
 		return err
@@ -159,7 +161,8 @@ func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.Records().CheckKind(ctx); err != nil {
 		return err
 	}
-	// This is asked each time, because this instance does not answer other pollers between two sessions.
+	// Ask at the start of every session, and not only the first. Between two sessions this instance answers no one, so another source may
+	// have begun to poll meanwhile.
 	if err := CheckNoOtherSource(ctx, s.res.Source, sql, s.res.Conn); err != nil {
 		return err
 	}
@@ -169,7 +172,8 @@ func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	return err
 }
 
-// awaitReadable waits until no outbox is locked against readers, and reports those that are. locked and the result are those of findLocked.
+// awaitReadable waits until no outbox is locked against readers. Meanwhile it logs the locked ones, and reports them to health. locked
+// is the last result of findLocked, and it returns the new one, which names no outbox.
 func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[string]bool) (_ map[string]bool, err error) {
 	logged := map[string]bool{}
 	for {

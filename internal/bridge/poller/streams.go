@@ -23,7 +23,8 @@ type streamRecord struct {
 	// Disputed is set by an instance that has found a loss. The record may be the only evidence of it, so another instance must
 	// check the stream against the record before replacing it.
 	Disputed bool `json:"disputed,omitempty"`
-	// AcceptedAt is when an operator last accepted a loss, and LostUpTo was the stream's last sequence then.
+	// AcceptedAt is when an operator last accepted that the stream has lost messages. LostUpTo is the stream's last sequence at that time,
+	// so messages up to it may be missing.
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
 	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
 }
@@ -47,13 +48,15 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	return r.Fingerprint.Seq > other.Fingerprint.Seq
 }
 
-// isRemoved reports whether the stream began after the last acknowledged message at the last check.
+// isRemoved reports whether the last check saw that the stream had removed the last acknowledged message, together with all older
+// ones. A limit such as max_age does that.
 func (r *streamRecord) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
 
-// shouldReplace reports whether r is to be written over the stored record.
+// shouldReplace reports whether r is to be written over the stored record. It is if it reports a loss or knows more. But a record
+// without an acknowledgement is never written, and a disputed one is never overwritten.
 func (r *streamRecord) shouldReplace(stored *streamRecord) bool {
 	if stored.Disputed {
-		// It may be the only evidence of a loss, so checkFully must verify it first.
+		// The stored record may be the only evidence of a loss. It may be replaced only after checkFully has checked the stream against it.
 		return false
 	}
 	if r.Mark.Seq == 0 {
@@ -62,12 +65,14 @@ func (r *streamRecord) shouldReplace(stored *streamRecord) bool {
 	return r.Disputed || r.isAheadOf(stored)
 }
 
-// verification selects Verifier.Check or Verifier.QuickCheck.
+// verification selects how thoroughly a stream is checked for lost messages: fully with Verifier.Check, or quickly with
+// Verifier.QuickCheck.
 type verification bool
 
 const fully, quickly verification = true, false
 
-// verify returns a *publish.LostError if the stream has lost what the stream record records. Otherwise it updates the fingerprint.
+// verify checks a stream against the record. It returns a *publish.LostError if the stream has lost messages that it had acknowledged.
+// It also updates the fingerprint: see verifyWith.
 func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verification) error {
 	return r.verifyWith(ctx, s.NewVerifier(r.Fingerprint), how)
 }
@@ -94,23 +99,23 @@ func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how 
 // together with the messages. The zero value is ready for use.
 type Streams struct{ byName map[string]*watchedStream }
 
-// watchedStream holds the stream records of one stream. Pollers share it.
+// watchedStream holds two stream records of one stream: what this process knows, and what the bucket has. The workers share it.
 type watchedStream struct {
 	conn *publish.Conn
 	key  kvrecord.Record[streamRecord]
 
 	mu sync.Mutex
-	// own is what this process knows.
+	// own is the record as this process knows it. It is usually ahead of stored, until the next check saves it.
 	own streamRecord
 	// stored is the record in the bucket as it was last read or written, at version.
 	stored  streamRecord
 	version kvrecord.Version
-	// checkedAt is the time of the last full check. It is zero at the start of a session.
+	// checkedAt is the time of the last full check. Load sets it to zero, so each session begins with a full check.
 	checkedAt time.Time
-	// used is set if this process has checked the stream or loaded an acknowledgement of it, and no loss was accepted since.
-	// CheckWiped expects such a stream to exist.
+	// used is set if this process knows that the stream has existed: it has checked the stream, or has loaded a record with an
+	// acknowledgement. Accepting a loss clears it. CheckWiped takes a used stream that is missing as a sign that NATS has lost its data.
 	used bool
-	// verifier has made the last check of own. It is nil before the first.
+	// verifier has made the last check of own, and is kept for the next: see verifyOwn. It is nil before the first.
 	verifier *publish.Verifier
 	// lacksRecord is set if the bucket had no record of the stream when the session began. firstEnd is then the stream's last
 	// sequence as the session's first batch saw it.
@@ -169,7 +174,9 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 		}
 		w.lacksRecord, w.firstEnd = w.version.Revision == 0, nil
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
-		if w.own.Mark.Seq > 0 { // a batch has written its batch records, so a missing bucket was lost
+		if w.own.Mark.Seq > 0 {
+			// The stream has acknowledged a message, so a batch has written its batch records to the bucket before. This entry makes EnsureStreams
+			// report a missing bucket as lost, instead of creating it again.
 			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
 			w.used = true
 		}
@@ -202,8 +209,8 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 	}
 }
 
-// read reads the stored stream record. If a loss was accepted since, it replaces what this process knows. While pollers run, the caller holds
-// w.mu.
+// read reads the stream record from the bucket into w.stored. If an operator has accepted a loss since the last read, that record also
+// replaces w.own, whose acknowledgements may name lost messages. While workers run, the caller holds w.mu.
 func (w *watchedStream) read(ctx context.Context) error {
 	stored, version, err := w.key.Read(ctx, w.conn)
 	if err != nil {
@@ -217,8 +224,8 @@ func (w *watchedStream) read(ctx context.Context) error {
 	return nil
 }
 
-// save writes the stream record of this process, unless the stored one is disputed, or says as much. After a conflict it reads the stored one,
-// and decides again. While pollers run, the caller holds w.mu.
+// save writes w.own to the bucket, unless the stored record is disputed or knows as much: see shouldReplace. If another instance has
+// written meanwhile, it reads that record, and decides again. While workers run, the caller holds w.mu.
 func (w *watchedStream) save(ctx context.Context) error {
 	for w.own.shouldReplace(&w.stored) {
 		version, err := w.key.Write(ctx, w.conn, w.own, w.version)
@@ -235,7 +242,8 @@ func (w *watchedStream) save(ctx context.Context) error {
 	return nil
 }
 
-// lostUpTo returns the stream's last sequence when a loss was last accepted.
+// lostUpTo returns the stream sequence up to which messages may be missing because of an accepted loss. It is 0 if no loss was
+// accepted.
 func (w *watchedStream) lostUpTo() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -257,7 +265,8 @@ func (w *watchedStream) endWithoutRecord(end uint64) uint64 {
 	return *w.firstEnd
 }
 
-// acknowledged records that the stream has stored a message.
+// acknowledged notes in memory that the stream has stored the message m, unless a later one is known. The next check saves that to the
+// bucket.
 func (w *watchedStream) acknowledged(m publish.Mark) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -266,8 +275,10 @@ func (w *watchedStream) acknowledged(m publish.Mark) {
 	}
 }
 
-// check returns a *publish.LostError if the stream has lost what it has acknowledged to any instance. Otherwise it saves the
-// stream record. Between full checks it makes a quick one, or none if idle is set.
+// check returns a *publish.LostError if the stream has lost messages that it has acknowledged. Otherwise it saves the stream record.
+//
+// It makes a full check once in checkEvery, and whenever another instance has reported a loss. At other times it makes a quick check.
+// With idle, it leaves the quick check out.
 func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 
 const (
 	partitions = outboxsql.Partitions
-	// batchPartitions is the most partitions that one batch locks. The workers of four instances find work at the same time.
+	// batchPartitions is the most partitions that one batch locks. It is small enough that all workers of four instances can each run a
+	// batch of one outbox at the same time.
 	batchPartitions = partitions / (4 * workers)
 	// indexEvery is how often the chores check whether the index of unpublished rows was created or dropped.
 	indexEvery = 30 * time.Second
@@ -23,40 +24,43 @@ const (
 // table is an outbox with what one worker knows about it.
 type table struct {
 	*source.Outbox
-	// adopted is the result of the outbox's checks from which the other fields were copied: see adopt. It is nil, like
-	// described and sql, until the outbox has passed those checks.
+	// adopted is the opening from which the other fields were copied: see adopt. It is nil, and so are described and sql, until the outbox
+	// has passed the checks of a start.
 	adopted   *opening
 	described *outboxsql.Table
 	sql       *outboxsql.Polling
-	// indexAt is when sql was chosen, by whether the table has an index of unpublished rows.
+	// indexAt is when the table was last checked for an index of unpublished rows. The statements in sql depend on whether it has one.
 	indexAt time.Time
-	// mapping describes how this worker reads the table. All instances must agree on it: see mapping.go.
+	// mapping describes how this worker reads the table, such as the columns that give the aggregate and the order. All instances must
+	// agree on it: see mappingRecord.
 	mapping string
-	// layout describes the columns when the table was last locked or, before that, opened.
+	// layout describes the table's columns as they were when this worker last locked it. Before the first lock, it is that of the opening.
+	// A difference at the next lock shows a migration: see changeTo.
 	layout outboxsql.Layout
 	// lockedAt is when this worker last took the table's locks. It is zero if it never has, if the last attempt has failed, or if
 	// tryAgain has cleared it so that they are taken again.
 	lockedAt time.Time
-	// as tells which message ids the table's rows may have had when they were published. It is zero until the instances have
-	// agreed on the mapping.
+	// as tells how the message ids of the table's rows are made, now and under earlier configurations. A search of the stream needs it to
+	// recognize their messages. It is zero until the instances have agreed on the mapping.
 	as missing.PublishedAs
 	// paused is set while the mapping cannot be checked, as when a record of the table in the bucket is damaged. No row is
 	// published meanwhile.
 	paused bool
 	agreement
 	*progress
-	// skippedPages remembers the pages of blocked rows that a paged read can skip.
+	// skippedPages remembers the rows that wait behind parked rows, so that readPaged need not fetch them for each batch.
 	skippedPages skippedPages
 	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
 	limit int
-	// seed is for the digests of rows.
+	// seed is the seed of the hash in digestOf.
 	seed maphash.Seed
 
-	// lastRows is the number of rows that the last batch has read.
+	// lastRows is the number of rows that the last batch has read. It is only a guess at the capacity that the next batch's slices need.
 	lastRows int
-	// refusedAt is when the stream last refused an atomic batch: see singleFor.
+	// refusedAt is when the stream last refused an atomic batch of this table. For singleFor after that, its messages are sent singly.
 	refusedAt time.Time
-	// unkept holds the rows that wait for a consumer, by aggregate.
+	// unkept holds the rows that are not published because their stream would drop them for lack of a consumer: see unkeptRow. The key is
+	// the hash of the aggregate.
 	unkept map[int64]unkeptRow
 }
 
@@ -68,10 +72,11 @@ type opening struct {
 	layout outboxsql.Layout
 	// as is copied to table.as. It is zero until the mapping is agreed, and only the first worker polls the outbox until then.
 	as missing.PublishedAs
-	// newestRecords holds the last batch record that any worker knows of each partition: see shareRecords.
+	// newestRecords holds the newest batch record that any worker of this instance knows, for each partition. It saves reading that record
+	// from NATS: see shareRecords.
 	newestRecords *sync.Map
-	// agreedAt is when a worker last saw that the recorded mapping is this instance's, and that no instance has asked to change
-	// it.
+	// agreedAt is when a worker last read the mapping record, and found this instance's mapping and no request to change it. The other
+	// workers then need not read the record again: see agree.
 	agreedAt *atomic.Pointer[time.Time]
 }
 
@@ -99,7 +104,8 @@ func (w *worker) adopt(t *table) {
 	t.adopted, t.sql, t.as = o, o.SQL, o.as
 }
 
-// amendOpening replaces the opening of a table by a changed copy.
+// amendOpening changes the opening of a table for all workers. They may be reading the present one, so it applies change to a copy,
+// and stores that.
 func (c *chores) amendOpening(t *table, change func(*opening)) {
 	next := *t.adopted
 	change(&next)
@@ -107,7 +113,8 @@ func (c *chores) amendOpening(t *table, change func(*opening)) {
 	c.adopt(t)
 }
 
-// readStatement returns the statement and the arguments of readRows.
+// readStatement returns the query that reads the due rows of some partitions, and its arguments. limit is the total for all
+// partitions: see readRows.
 func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (string, []any) {
 	if !t.sql.Whole {
 		limit /= len(parts)
@@ -122,12 +129,14 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 
 // progress is what the workers of an instance know together about an outbox.
 type progress struct {
-	// opened is nil until the outbox has passed its checks.
+	// opened is the outbox's latest opening, which each worker copies: see adopt. It is nil until the outbox has passed the checks of a
+	// start.
 	opened atomic.Pointer[opening]
 	floor  floor
-	// behindSince is the time since which every batch has left rows unpublished. It is nil if the last batch has left none.
+	// behindSince is the time since which every batch has left rows unpublished. It is nil if the last batch has left none. It is reported
+	// as the lag of the outbox: see timeBehind.
 	behindSince atomic.Pointer[time.Time]
-	// clash is nil unless the outbox is stopped because of a foreign table.
+	// clash is nil unless the outbox is stopped because marking a row of a foreign table would mark other rows too.
 	clash atomic.Pointer[clash]
 	// markStop is nil unless the outbox is stopped because the column that marks its rows as published was replaced.
 	markStop atomic.Pointer[markStop]

@@ -82,15 +82,15 @@ func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox
 	namesMark := o.Spec().Published.Column != ""
 	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
 	switch {
-	case first == nil && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
+	case first == nil && was.Column == outboxsql.PublishedAt: // the source has polled with the default mark before, so the marks are its own
 		if namesMark {
 			err = store.RecordNoTakeover(ctx, o)
 		}
 	case before.PriorUse == earlier.Published && before.TakesOver:
 		err = store.RecordTakeover(ctx, o, before.Began, neverPolled)
-	case before.PriorUse == earlier.Published, ownEventsLost: // the marks are our own
+	case before.PriorUse == earlier.Published, ownEventsLost: // this source has made the marks
 		err = store.RecordNoTakeover(ctx, o)
-	case namesMark || before.TakesOver: // the record also tells new rows with an unknown status from old ones
+	case namesMark || before.TakesOver: // store it even without marked rows: it also shows which rows with an unknown status are new
 		err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 	}
 	return err

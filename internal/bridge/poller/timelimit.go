@@ -33,7 +33,7 @@ func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *ti
 		}
 		l.timer.Reset(sendTime)
 	})
-	l.timer.Reset(batchTimeout) // only now may the function read l.timer
+	l.timer.Reset(batchTimeout) // start the timer only now, because its function reads l.timer
 	return ctx, l
 }
 
@@ -65,8 +65,9 @@ func (l *timeLimit) end(ctx context.Context, err error) error {
 	return err
 }
 
-// whyOverdue returns the cause with which the limit ends a batch. It returns nil while PostGIS works on a look-up, which has time limits of its own.
-// It is safe for concurrent use.
+// whyOverdue returns the error with which a batch ends when its time is up. That names the look-up of geometries if the batch is stuck
+// there. It returns nil while PostGIS is working on a look-up, which has time limits of its own, so the batch gets more time. It is
+// safe for concurrent use.
 func (w *worker) whyOverdue() error {
 	if w.lookup == nil {
 		return errUnknownOutcome
@@ -84,8 +85,8 @@ func (w *worker) whyOverdue() error {
 	return errUnknownOutcome
 }
 
-// isOverdue reports whether the time limit has cancelled ctx for no known cause. A look-up that holds the batch up is a
-// known cause: see whyOverdue.
+// isOverdue reports whether the time limit has cancelled ctx, and whyOverdue has found no specific cause, such as a look-up of
+// geometries that waits.
 func isOverdue(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errUnknownOutcome) }
 
 // inPostgres corrects the error of a step that waits only for PostgreSQL. If the time limit has cancelled that step, it

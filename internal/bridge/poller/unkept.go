@@ -23,7 +23,8 @@ const (
 	rereadUnkept = time.Minute
 )
 
-// holdUnkept reports whether a row has to wait for a consumer, and if so records it.
+// holdUnkept reports whether the stream would drop a message of the row, because no consumer wants its subject. The row must then not
+// be sent. holdUnkept adds it to b.unkept, so that later batches leave out its aggregate.
 func (b *batch) holdUnkept(r *row, now time.Time) bool {
 	for _, subject := range [...]string{r.Pub.Outgoing().Subject, r.Pub.Msg.Subject} {
 		if b.Stream.Keeps(subject) {

@@ -21,21 +21,23 @@ type worker struct {
 	res    *instance.Resources
 	sql    *pgx.Conn
 	tables []*table
-	// polling is set while sql has pollingSettings instead of usualSettings.
+	// polling is set while the connection sql has pollingSettings, such as a short lock_timeout. Otherwise it has usualSettings.
 	polling bool
 	// sqlLock is a mutex for sql. It is a channel, so that a goroutine can stop waiting when its context ends: see withSQL.
 	sqlLock chan struct{}
-	// proven is set once the worker has completed a pass over all outboxes.
+	// proven is set once the worker has completed a pass over all outboxes while no stream was full: see prove.
 	proven bool
 
 	// batchRecords holds the last batch record that this worker knows of each partition, by its key.
 	batchRecords map[string]savedRecord
 	parked       parkedRows
-	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
+	// waiting holds the hashes of the aggregates that have a row which the present batch cannot publish. The batch must not send their
+	// later rows, which would overtake it.
 	waiting map[int64]bool
 	// batch is the one that is being published, or nil.
 	batch *batch
-	// sendUntil is when send stops with errTimeIsUp. It is zero unless the rows of a batch are being sent.
+	// sendUntil is the time at which the present batch stops sending, and marks what is stored: see errTimeIsUp. It is zero unless the
+	// rows of a batch are being sent.
 	sendUntil time.Time
 
 	budget   *inflight.Budget
@@ -45,14 +47,17 @@ type worker struct {
 	acks      *publish.Acks
 	publisher *ordered.Publisher
 	sender    *atomicSender
-	// openStreams holds the streams that the publisher knows, and allStreams those of all outboxes, by their names.
+	// openStreams holds the streams that the present publisher has been told of: see openStream. allStreams holds the streams of all
+	// outboxes, by their names.
 	openStreams map[*publish.Stream]bool
 	allStreams  map[string]*publish.Stream
-	// single is set while the publisher sends no atomic batches.
+	// single is set while the publisher must send each message by itself, and not in an atomic batch: see allowAtomic.
 	single bool
-	// retries holds how many retries of the publisher the metrics have counted already, by reason.
+	// retries holds, for each reason, how many of the publisher's retries were already added to the metrics. So countRetries adds only the
+	// new ones.
 	retries map[string]uint64
-	// drops is how often NATS had been disconnected when the worker was opened.
+	// drops is how often the connection to NATS had been lost when the worker was opened. A higher count later shows a new loss, which
+	// ends the session: NATS may have been restored meanwhile.
 	drops uint64
 }
 
@@ -74,7 +79,7 @@ func (w *worker) openFork(ctx context.Context) (err error) {
 	return w.openPublisher(ctx)
 }
 
-// listTables gives the worker a table for each outbox. None of them is open yet: see adopt.
+// listTables gives the worker a table for each outbox. None can be polled until adopt has filled it in.
 func (w *worker) listTables() {
 	w.allStreams = map[string]*publish.Stream{}
 	for _, o := range w.res.Source.Outboxes {
@@ -103,7 +108,8 @@ func (w *worker) openPublisher(ctx context.Context) (err error) {
 
 func (w *worker) maxInFlight() int { return max(1, w.res.Config.Publish.MaxInFlight/workers) }
 
-// resetPublisher replaces the publisher by one without rows.
+// resetPublisher replaces the publisher by a new one. The rows that the former still had are dropped, and stay unpublished in their
+// tables.
 func (w *worker) resetPublisher() {
 	c := w.res.Config.Publish
 	w.retries = map[string]uint64{}

@@ -53,7 +53,7 @@ func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim o
 	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
 		return nil, false, w.stopIfGrantWasDropped(ctx, t, err)
 	}
-	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the statement that locks may not fit a new type of the mark
+	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the locking statement may have failed because the mark has a new type
 		layout, _ = t.described.ReadLayout(ctx, w.sql, "")
 	}
 	if changed := t.changeTo(layout); changed != nil {

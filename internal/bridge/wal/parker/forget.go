@@ -12,15 +12,16 @@ import (
 // forgetRequest is a command's request to forget discarded rows, which means to remove their entries from the bucket.
 type forgetRequest struct {
 	*activeRequest
-	// upto was the bridge's newest revision in the bucket when the request was read.
+	// upto is the newest revision that the bridge had written to the bucket when it read the request. A checkpoint that covers it also
+	// covers every discard before the request.
 	upto uint64
-	// deadline ends the wait for a checkpoint that covers upto.
+	// deadline is when the request stops waiting for such a checkpoint. Rows whose discard is not covered by then are refused.
 	deadline time.Time
 	// retryAt is the earliest time for the next attempt after an error.
 	retryAt time.Time
 }
 
-// checkpointWait is how long a request to forget rows waits for a checkpoint, because rows may have been discarded just before.
+// checkpointWait is how long a request to forget rows waits for a checkpoint that covers their discard: see awaitsCheckpoint.
 const checkpointWait = 5 * time.Second
 
 // awaitsCheckpoint reports whether the request should wait for a later checkpoint than saved. A row can be forgotten only once a

@@ -48,13 +48,15 @@ func (p *Parker) Load(ctx context.Context) error {
 	p.room.Refresh(ctx, p.res, nil)
 	now := time.Now()
 	for _, kept := range p.rows {
-		// An earlier session may have published the row, and was killed before it recorded that.
+		// The stream has the row's message, so an earlier session has published the row, and was killed before it recorded that. Record it
+		// now, and do not publish the row again.
 		if kept.State.Unresolved() && p.isStored(kept.Row) {
 			p.resolve(kept, parking.Released, now)
 		}
 	}
 	for _, q := range p.queues {
-		// This outbox did not fit the configuration, which may have been corrected since. So retry its rows without a command.
+		// These rows were parked because their outbox did not fit the configuration. That may have been corrected since, so each session
+		// retries them once, without a command.
 		if q.ofUnreadableTable() {
 			q.rows[0].request = &activeRequest{}
 		}
@@ -86,7 +88,7 @@ func (p *Parker) Checkpoint() publish.Parked {
 	return parked
 }
 
-// reopen adds an unresolved row to its queue.
+// reopen puts an unresolved row that Load has read back into its queue, and creates the queue if this is its first row.
 func (p *Parker) reopen(kept *parkedRow) {
 	key := kept.Aggregate
 	if key == "" {

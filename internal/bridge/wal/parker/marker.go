@@ -23,13 +23,14 @@ func (p *Parker) HasParked(o *source.Outbox) bool {
 	return p.aggregates[o] > 0 || p.queues[o.TableQueueKey] != nil
 }
 
-// ofMarkers reports whether q is the queue of a whole published table.
+// ofMarkers reports whether q is the queue of a whole table of tables[], which a parked marker has begun.
 func (q *parkedQueue) ofMarkers() bool { return q.table && q.outbox.Changes != nil }
 
 // ofUnreadableTable reports whether q is the queue of a whole outbox that cannot be read as configured.
 func (q *parkedQueue) ofUnreadableTable() bool { return q.table && q.outbox.Changes == nil }
 
-// queueKey returns the key of the queue that r begins if it cannot be published.
+// queueKey returns the key of the queue that r belongs to: that of its whole table if r is a marker, and otherwise that of its
+// aggregate. It is "" if the aggregate is unknown.
 func queueKey(r *inflight.Row) string {
 	if r.IsMarker() {
 		return r.Outbox.TableQueueKey
@@ -52,7 +53,7 @@ func (p *Parker) mayLeave(r *parkedRow) bool {
 			return false
 		}
 		if q.table && p.aggregates[q.outbox] > 0 {
-			// Earlier changes of the table are parked in the queues of their aggregates.
+			// Earlier changes of the table are still parked in the queues of their aggregates, and the marker must not overtake them.
 			return false
 		}
 	}

@@ -53,16 +53,16 @@ type Parker struct {
 	resentUpTo event.Position
 	// queues holds every queue by its key.
 	queues map[string]*parkedQueue
-	// ready holds the queues whose first row may be published.
+	// ready holds the queues whose first row may be released now. startRelease takes them from here.
 	ready map[*parkedQueue]bool
-	// aggregates counts for each table how many of its aggregates have a queue.
+	// aggregates counts for each table how many of its aggregates have a queue. A marker of the table must wait until that is 0.
 	aggregates map[*source.Outbox]int
 	// count is the number of unresolved rows, including those that are being written to the bucket.
 	count int
-	// shown is cleared if a queue may have changed since the last Show.
+	// shown is set while metrics and health are up to date. advanceQueue clears it, and Show sets it again.
 	shown bool
 
-	// fetching is set while rows are being read from the bucket.
+	// fetching is set while a background job reads rows from the bucket to release them. Only one such job runs at a time.
 	fetching bool
 	// fetchAfter is the earliest time for the next read after a failed one. It applies both to reads of parked rows and to reads of the
 	// rows that a command wants published.
@@ -75,15 +75,17 @@ type Parker struct {
 // one queue in two cases: it is an outbox whose columns do not fit the configuration, so that the aggregates of its rows are unknown; or
 // a marker of the table is parked.
 type parkedQueue struct {
-	// key is the hash of the aggregate, the outbox's TableQueueKey for a whole table, or the name of a row whose aggregate is unknown.
+	// key is the queue's key in Parker.queues. It is the hash of the aggregate, or the outbox's TableQueueKey for a whole table. A row
+	// whose aggregate is unknown has a queue of its own, with the row's name as its key.
 	key string
 	// outbox is nil if the table is not configured.
 	outbox *source.Outbox
 	// table is set if this is the queue of a whole table.
 	table bool
-	// rows holds those that the bucket has stored, in the order in which they were parked.
+	// rows holds the queue's rows that the bucket has stored, in the order in which they were parked.
 	rows []*parkedRow
-	// writing counts the rows that are being written to the bucket.
+	// writing counts the rows that are on their way into the queue: their entries are being written to the bucket, and they are not in
+	// rows yet.
 	writing int
 	// releasing is true while rows of the queue are being published. New rows for the queue then wait in memory, and are not written to
 	// the bucket. Otherwise a busy aggregate could add rows as fast as they are released, and never leave the bucket.
@@ -93,7 +95,8 @@ type parkedQueue struct {
 	// blocked is set if a row that is being released turns out to be unpublishable. The rows behind it may have been read already. They
 	// must stay parked too, or they would overtake it.
 	blocked bool
-	// waiting holds the rows that wait in memory while releasing is set.
+	// waiting holds the rows that have arrived for this queue while releasing is set. They are only in memory, and stay reserved, so after
+	// a crash the slot sends them again.
 	waiting []*inflight.Row
 }
 
@@ -147,7 +150,8 @@ func (p *Parker) IsFull() bool {
 // Park parks a reserved row that cannot be published or has to wait.
 func (p *Parker) Park(r *inflight.Row, now time.Time) { p.park(r, p.queueOf(r), now) }
 
-// Step starts to release rows, and to carry out requests of commands.
+// Step starts the background work that is due: releasing rows, carrying out requests of commands, and reading how full the bucket is.
+// The loop calls it in each turn, and it does not wait.
 func (p *Parker) Step(now time.Time) {
 	p.startRelease(now)
 	p.startRequest(now)
@@ -167,7 +171,8 @@ func (p *Parker) queueOf(r *inflight.Row) *parkedQueue {
 	return p.ownQueue(r)
 }
 
-// ownQueue returns the queue of r's aggregate; nil if there is none.
+// ownQueue returns the queue that r would begin if it were parked: that of its aggregate, or of its whole table if r is a marker. It
+// is nil if that queue does not exist.
 func (p *Parker) ownQueue(r *inflight.Row) *parkedQueue {
 	return p.queues[queueKey(r)]
 }
@@ -212,7 +217,7 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	p.refuseRequested(r, now)
 	name := bucket.NameOf(r)
 	switch at := p.rows[name]; {
-	case at != nil && at.State.Unresolved(): // a command has requested a row that is parked already
+	case at != nil && at.State.Unresolved(): // a command has asked to publish a row that is in the bucket already
 		p.finishReserved(r)
 		return
 	case q == nil:
@@ -227,9 +232,11 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
 	kept := &parkedRow{Row: p.describe(r, q), queue: q}
-	// The bucket's order is the order of release after a restart. So rows that must stay in order are written in one lane.
+	// After a restart, rows are released in the order in which the bucket has stored them. So the rows of one queue are written in one
+	// lane, which keeps them in order.
 	lane := r.Pub.Aggregate
-	// The queue of a marker needs no common lane, because the session parks no other row of the table while a marker is being written.
+	// The rows of an unreadable outbox have no known aggregate, so they all share one lane. The queue of a marker needs no common lane,
+	// because the session parks no other row of the table while a marker is being written.
 	if q.ofUnreadableTable() {
 		lane = r.Outbox.UnreadableAggregate
 	}
@@ -261,7 +268,8 @@ func (q *parkedQueue) placeFor(seq uint64) int {
 	return at
 }
 
-// finishReserved tells the publisher that a reserved row is done, and frees it.
+// finishReserved tells the publisher that a reserved row is done, so that a checkpoint may pass it. It then frees the row, which must
+// not be used afterwards.
 func (p *Parker) finishReserved(r *inflight.Row) {
 	p.session.Publisher.MarkDone(&r.Pub)
 	p.session.FinishRow(r)
@@ -277,7 +285,7 @@ func (p *Parker) finishReserved(r *inflight.Row) {
 func (p *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	p.shown = false
 	switch {
-	case q.busy > 0: // the last busy row calls this again
+	case q.busy > 0: // clearBusy calls this again when a row is finished
 		return
 	case len(q.rows) > 0 && p.mayLeave(q.rows[0]): // release the first row
 		q.releasing = true
@@ -305,7 +313,7 @@ func (p *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	}
 
 	for _, r := range waiting {
-		next := p.queues[q.key] // q, or a queue that an earlier waiting row has begun
+		next := p.queues[q.key] // q if it still exists, or a new queue that an earlier row of this loop has begun
 		if next == nil && q.table {
 			next = p.ownQueue(r)
 		}
@@ -328,13 +336,14 @@ func (p *Parker) Refused(refused *inflight.Row, now time.Time) {
 		case r.Parked:
 			p.session.Publisher.MarkDone(pub)
 			p.parkAgain(r, now)
-		default: // a queue of the whole table holds only later rows, so this row does not join it
+		default: // use its aggregate's queue: one of the whole table holds only later rows
 			p.park(r, p.ownQueue(r), now)
 		}
 	}
 }
 
-// describe returns the bucket's entry for a row. It must be called before r is counted in q.writing, and before r.Shed.
+// describe returns the bucket's entry for a row that is being parked in q. Call it before r is counted in q.writing, because it checks
+// whether r is the queue's first row. Also call it before r.Shed, which drops the values that it copies.
 func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	entry := bucket.EntryOf(p.res.Config.Source.Name, r, time.Now())
 	entry.Position = r.Pub.Position
@@ -347,7 +356,8 @@ func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if q.key != entry.Name {
 		entry.Aggregate = q.key
 	}
-	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
+	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair {
+		// Later events of its aggregate may be stored already, so it keeps its own mark as late.
 		entry.Late = r.Event.Late
 	}
 
@@ -362,7 +372,7 @@ func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	large := isOversize(r.Unpublishable)
 	isChange := r.Outbox.Changes != nil
 	if large && !isChange {
-		// The values are left out, and a retry reads the row from its outbox.
+		// The outbox row is too large to be read, so its entry has no values. A retry reads the row from its outbox.
 		return entry
 	}
 	_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
@@ -401,7 +411,8 @@ func (p *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 	p.session.Send(r, now)
 }
 
-// Show updates metrics and health. It does nothing unless advanceQueue has run since the last call.
+// Show reports the number and the age of the parked rows to metrics and health. It does nothing unless a queue may have changed since
+// the last call.
 func (p *Parker) Show() {
 	if p.shown {
 		return

@@ -30,21 +30,22 @@ const (
 	loadBytes = 24 << 20
 )
 
-// fetched is a parked row that is read to be published.
+// fetched is one row of a batch that is read from the bucket in order to be released.
 type fetched struct {
 	kept *parkedRow
 	row  *inflight.Row
-	// err is why the row cannot be published. If it is nil and row is too, the row was not read.
+	// err is the reason why the row cannot be published. If both err and row are nil, fetch has stopped before this row.
 	err error
 
 	// requested is set if a command has asked for the row's retry.
 	requested bool
-	// tooLarge is a copy of parkedRow.tooLarge.
+	// tooLarge is a copy of parkedRow.tooLarge, because fetch runs outside the loop, and must not read the original.
 	tooLarge bool
-	// together is set if the row may be loaded at the same time as others.
+	// together is set if the row's entry may be requested from the bucket in parallel with those before it: see load.
 	together bool
 	loaded   *parking.Row
-	// readAt is where the WAL ended when the row was read from a published table, or 0.
+	// readAt is set if a repair has read the row's present state from its table. It is the end of the WAL at that time, which must be
+	// saved before the row is published: see repair. Otherwise it is 0.
 	readAt decoder.LSN
 }
 
@@ -89,7 +90,8 @@ func (p *Parker) takeBatch(now time.Time) []*fetched {
 		if len(batch) >= releaseRows {
 			break
 		}
-		// Rows in memory may be from before the table became unreadable. The rows of this queue must not overtake them.
+		// Rows that wait in memory for the queue of their aggregate may be older than the rows of this queue, which came after the table
+		// became unreadable. So this queue waits until there are none.
 		if q.ofUnreadableTable() && p.hasWaitingRows() {
 			continue
 		}
@@ -148,7 +150,7 @@ func (p *Parker) hasWaitingRows() bool {
 	return false
 }
 
-// setBusy records that a row is being released or discarded. clearBusy ends that.
+// setBusy records that a row is being released or discarded. Its queue does not advance until clearBusy is called for the row.
 func (p *Parker) setBusy(kept *parkedRow) {
 	kept.busy = true
 	kept.queue.busy++
@@ -190,7 +192,7 @@ func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
 			return item.err
 		}
 		incomplete := item.kept.Content.Incomplete()
-		if item.kept.Parts > 0 { // the values stay in their parts, so a later write of the entry need not repeat them
+		if item.kept.Parts > 0 { // the bucket keeps the values in separate parts, so a later write of the entry need not repeat them
 			item.kept.Content = parking.Content{CommittedAt: item.kept.Content.CommittedAt}
 		}
 
@@ -316,7 +318,7 @@ func (p *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 	}
 
 	kept.State = as
-	kept.Content = parking.Content{CommittedAt: kept.Content.CommittedAt} // the entry of a resolved row has no values
+	kept.Content = parking.Content{CommittedAt: kept.Content.CommittedAt} // drop the values, which the entry of a resolved row does not need
 	p.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) { p.finishResolve(kept, now) })
 }
 
@@ -344,7 +346,7 @@ func (p *Parker) finishResolve(kept *parkedRow, now time.Time) {
 	p.clearBusy(kept, now)
 }
 
-// remove removes a row from its queue.
+// remove takes a row out of the list of its queue. It changes neither p.rows nor the bucket.
 func (p *Parker) remove(kept *parkedRow) {
 	q := kept.queue
 	at := slices.Index(q.rows, kept)
@@ -362,13 +364,13 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	why := r.Unpublishable
 	own := p.ownQueue(r)
 	hasLeft := why != nil && r.HasLeft()
-	if hasLeft { // the next retry must not repeat the message for the previous place
+	if hasLeft { // record that its first message is stored, so that the next retry does not repeat it
 		kept.Content.Columns, kept.Content.Values = r.Content()
 		kept.Late, kept.HasLeft = r.Event.Late, true
 	}
 
 	switch q := kept.queue; {
-	case kept.needsRepair(r): // the next read of the queue repairs it, and the rows behind it stay until then
+	case kept.needsRepair(r): // too large: the next read replaces it by the table row's present state, and later rows wait
 		kept.tooLarge = true
 		q.blocked = true
 		if !hasLeft {
@@ -387,7 +389,7 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 			own = p.newQueue(r.Outbox, kept.Aggregate, kept.Name)
 		}
 		p.regroup(kept, own, why, now)
-	case q.table && q.blocked: // it stays behind an earlier row, and its own reason is not recorded
+	case q.table && q.blocked: // an earlier row of the table's queue stays, so this one does too, with its entry unchanged
 		p.cancelRelease(kept, nil, now)
 	case q.blocked || why != nil:
 		p.cancelRelease(kept, why, now)
@@ -404,13 +406,14 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
 	switch {
 	case p.queue.blocked || p.Marker:
-		// The row stays behind an earlier one, or it has no aggregate.
+		// The row does not move if an earlier row of its present queue stays, because it must remain behind that one. A marker has no
+		// aggregate to move to.
 		return false
 	case own != nil && own != p.queue:
-		// It must not overtake the parked rows of its aggregate.
+		// Its aggregate has parked rows in another queue. It must join them, or it would overtake them.
 		return true
 	default:
-		// A fault of one row must not hold up its whole table.
+		// A row that cannot be published leaves the queue of its whole table. Otherwise the fault of one row would hold up all others.
 		return p.queue.table && unpublishable
 	}
 }
@@ -434,7 +437,7 @@ func (p *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 // without it. why is the reason for which the row cannot be published, or nil if it only has to wait.
 func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
 	to.writing++
-	if kept.Aggregate != "" { // writes for one aggregate are stored in order
+	if kept.Aggregate != "" { // use the aggregate's lane, so that the bucket stores this entry in order with its others
 		kept.stateWrite.Pub.Aggregate = append(kept.stateWrite.Pub.Aggregate[:0], kept.Aggregate...)
 	}
 	p.rewrite(kept, why, now, func(now time.Time) {

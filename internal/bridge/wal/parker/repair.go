@@ -31,7 +31,7 @@ func (p *parkedRow) needsRepair(r *inflight.Row) bool {
 	if !isFailedChange {
 		return false
 	}
-	// Only a command's retry repairs a change, and it does so only once.
+	// A change is repaired only if a command has asked for its retry. And if the repair was too large as well, there is no second one.
 	if p.tooLarge || !p.isRequested() {
 		return false
 	}
@@ -92,7 +92,8 @@ func (f fetcher) repair(ctx context.Context, sql *source.LazySQL, item *fetched,
 	item.row.Pub.OutOfOrder = true
 }
 
-// flushedEnd returns the end of the WAL, once it is flushed.
+// flushedEnd returns the present end of the WAL. It first waits until the WAL is flushed up to there, so that a crash of PostgreSQL
+// cannot lose that position.
 func flushedEnd(ctx context.Context, sql *source.LazySQL) (decoder.LSN, error) {
 	conn, err := sql.Conn(ctx)
 	if err != nil {
@@ -124,7 +125,8 @@ func (f fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflig
 		return nil, nil, err
 	case chunk.Rewritten:
 		return nil, nil, fmt.Errorf("table %s was being rewritten: retry again", shape.Name)
-	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key): // 1.0 finds the row 1.00, but that is another aggregate
+	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key):
+		// The row is gone; key 1.0 also finds the row 1.00, but that is another aggregate.
 		return key, nil, nil
 	case chunk.TooLarge[0] != nil:
 		return nil, nil, chunk.TooLarge[0]

@@ -24,13 +24,14 @@ type requests struct {
 	forgets []*forgetRequest
 	// asking is set while the next request is being read.
 	asking bool
-	// after is the revision of the last request that was begun or passed over.
+	// after is the bucket's revision of the last request that was begun, or found to be finished. The next read asks for the request after
+	// it.
 	after uint64
 	// askAt is when to look for the next request.
 	askAt time.Time
-	// foundAt is when a request was last found.
+	// foundAt is when a request was last found. For attentiveFor after that, the session looks for requests more often.
 	foundAt time.Time
-	// awaitsNext is the time until which the session looks for requests very often, because a command has announced another one.
+	// awaitsNext is set when a command has announced a further request. Until that time, the session looks for it every nextRequestEvery.
 	awaitsNext time.Time
 	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
 	spareSQL chan source.LazySQL
@@ -59,7 +60,8 @@ type activeRequest struct {
 	ahead   *readAhead
 }
 
-// readAhead is the result of bucket.Reader.ReadRequested.
+// readAhead is a batch of requested rows that was read from the table, and is not published yet. A nil in rows stands for a row that
+// cannot be sent, and refused has its reason at the same index.
 type readAhead struct {
 	rows    []*inflight.Row
 	refused []string
@@ -116,7 +118,7 @@ func (p *Parker) startRequest(now time.Time) {
 				return nil
 			}
 			p.foundAt = now
-			// A request that has to wait is read again soon.
+			// If the request has to wait for another, p.after stays, so the next look finds it again.
 			if p.begin(next, now) {
 				p.after = next.Revision
 				p.askAt = time.Time{}
@@ -182,7 +184,7 @@ func (p *Parker) beginCopy(a *activeRequest) {
 // already counts as a success if that is what the request asks for: a session may have done the work, and crashed before it answered. A
 // row that is not in p.rows counts as released, because released rows are dropped from there.
 func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
-	a.open = len(a.Rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
+	a.open = len(a.Rows) + 1 // one extra, which the last line takes off, so no answer is written before all rows are started
 	retried := map[*parkedQueue]bool{}
 	for i, ref := range a.Rows {
 		kept := p.rows[ref.Name]
@@ -214,7 +216,7 @@ func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 
 	for q := range retried {
 		q.extendRetry()
-		q.releasing = true // so that advanceQueue refuses the retry of a row whose predecessor stays
+		q.releasing = true // otherwise advanceQueue would not refuse the retry of a row behind one that stays parked
 		p.advanceQueue(q, now)
 	}
 	p.answerRows(a, now)
@@ -237,7 +239,7 @@ func (p *Parker) recordResult(kept *parkedRow, refused string) {
 	p.answerRows(a, time.Now())
 }
 
-// answerRows counts one result, and answers the request after the last one.
+// answerRows counts one result of a request to retry or discard rows. After the last one, it writes the answer.
 func (p *Parker) answerRows(a *activeRequest, now time.Time) {
 	a.open--
 	if a.open == 0 {
@@ -246,7 +248,8 @@ func (p *Parker) answerRows(a *activeRequest, now time.Time) {
 	}
 }
 
-// reserveAnswer reserves the row that writes an answer.
+// reserveAnswer reserves the write that will store the answer to a request in the bucket. No checkpoint passes later messages until
+// that write is done.
 func (p *Parker) reserveAnswer(a *activeRequest) *inflight.Row {
 	return p.session.ReserveBucketWrite([]byte(parking.AnswerKey(p.res.Config.Source.Name, a.revision)))
 }
@@ -321,7 +324,8 @@ func (p *Parker) publishNext(now time.Time) {
 
 	a.reading = true
 	p.session.Spawn(func(ctx context.Context) {
-		if err := p.storedRows.Find(ctx, p.res, &a.Request); err != nil { // the check of the streams decides whether that is a loss
+		if err := p.storedRows.Find(ctx, p.res, &a.Request); err != nil {
+			// It is retried; if the stream has lost messages, the session's own check reports that.
 			p.session.Post(ctx, func(now time.Time) error {
 				p.readAgainLater(a, err, now)
 				return nil
@@ -356,15 +360,15 @@ func (p *Parker) publishNext(now time.Time) {
 	})
 }
 
-// readAgainLater ends a read of requested rows that has failed.
+// readAgainLater logs that a read of requested rows has failed, and lets publishNext repeat it after a second.
 func (p *Parker) readAgainLater(a *activeRequest, err error, now time.Time) {
 	p.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
 	a.reading = false
 	p.fetchAfter = now.Add(time.Second)
 }
 
-// offerSQL hands a connection to the next read of requested rows, or closes it if none comes soon. A new backend would have to map
-// every page of the table's index again.
+// offerSQL hands a database connection to the next read of requested rows, or closes it if none begins soon. A new connection for each
+// batch would be slower, because its server process would have to map the pages of the table's index again.
 func (p *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
 	select {
 	case p.spareSQL <- sql:
@@ -382,7 +386,7 @@ func (p *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 	if a.answer == nil {
 		a.answer = p.reserveAnswer(a)
 	}
-	a.open = len(rows) + 1 // the extra one, which the last line counts, delays the answer until all rows are started
+	a.open = len(rows) + 1 // one extra, which the last line takes off, so no answer is written before all rows are started
 	first := a.Finished
 	a.Finished += len(rows)
 	for i, r := range rows {

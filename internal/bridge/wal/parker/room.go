@@ -9,14 +9,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// space is what a session knows about the room in the bucket.
+// space is what a session knows about how full the bucket is.
 type space struct {
 	room bucket.Room
-	// refreshing is set while the room is being read, or entries are being removed.
+	// refreshing is set while a background job reads how full the bucket is, or removes entries from it. Only one such job runs at a time.
 	refreshing bool
-	// unstored is the size in bytes of the rows that are being written.
+	// unstored is the size in bytes of the entries that were sent to the bucket, and are not acknowledged yet. IsFull counts them too.
 	unstored int64
-	// storedUpTo is the bucket's highest revision from just before the current writes began. Entries up to it belong to finished writes.
+	// storedUpTo is the bucket's highest revision from the last moment at which no write was under way. So no entry up to it is a part of
+	// a row that is still being written: see removable.
 	storedUpTo uint64
 }
 
@@ -25,7 +26,7 @@ type space struct {
 // leftovers of a crash, and removing them would lose the row's content.
 func (p *Parker) removable() publish.Checkpoint {
 	saved := p.session.Saved()
-	if p.unstored > 0 { // parts are stored before their row, and look abandoned until then
+	if p.unstored > 0 {
 		saved.Parked.Upto = min(saved.Parked.Upto, p.storedUpTo)
 	}
 	return saved
