@@ -44,9 +44,12 @@ func TestASlowFirstStartKeepsTheLock(t *testing.T) {
 			if now := holder(); now != first || strings.Contains(bridge.Log(), "session failed") {
 				t.Errorf("the lock is with pid %d, want %d", now, first)
 			}
-			_, readiness := bridge.Get(t, "/readyz")
-			if cannotTell := strings.Contains(readiness, `"what":"postgres"`); cannotTell != (name == "pooled and full") {
-				t.Errorf("/readyz answers %s", readiness)
+			want := "the start is waiting for a lock: public.outbox"
+			if name == "pooled and full" { // no connection is left to ask the server
+				want = "whether PostgreSQL is working on it is unknown"
+			}
+			if _, readiness := bridge.Get(t, "/readyz"); !strings.Contains(readiness, want) {
+				t.Errorf("/readyz answers %s, want %q", readiness, want)
 			}
 			run("COMMIT")
 			bridge.WaitLog(t, time.Minute, "created the slot")
