@@ -63,7 +63,8 @@ test_postgres() {
 	run internal/pg/pgcatalog
 	run internal/pg/slotlock
 	run internal/pg/pgsession -test.run TestBalancer
-	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree|LeavesAStartAlone|OrphanedHolder'
+	run internal/bridge/wal/tablecopy -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
+	run internal/bridge/wal/start -test.run 'LeavesAStartAlone|OrphanedHolder'
 	run internal/accounting/unsent
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable

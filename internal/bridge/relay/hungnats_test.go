@@ -17,7 +17,7 @@ func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*inprocess.Bridge, *testk
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	b := inprocess.Start(t, inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config))
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	js := nats.JetStream(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	nats.Signal(t, syscall.SIGSTOP)

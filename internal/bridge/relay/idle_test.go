@@ -58,7 +58,7 @@ func TestAnIdleSourceSendsFewRequests(t *testing.T) {
 				return requests
 			}
 			testkit.Eventually(t, 40*time.Second, func() bool { return count() <= c.most }, "the source sends few requests")
-			testkit.Exec(t, url, insertRow)
+			testkit.Exec(t, url, inprocess.InsertRow)
 			js := nats.JetStream(t)
 			testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the next row is stored")
 		})

@@ -91,6 +91,14 @@ func (b *Bridge) End(t *testing.T) error {
 	return b.Wait(t, 20*time.Second)
 }
 
+// Stop ends the bridge, and fails the test unless that is a clean stop.
+func (b *Bridge) Stop(t *testing.T) {
+	t.Helper()
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // Wait waits until the bridge ends, and returns its error.
 func (b *Bridge) Wait(t *testing.T, timeout time.Duration) error {
 	t.Helper()
@@ -145,4 +153,28 @@ func WantExit(t *testing.T, b *Bridge, within time.Duration, code int, wantText 
 			t.Fatalf("the error does not contain %q", text)
 		}
 	}
+}
+
+// StartPaused starts a bridge, and returns when it is about to log a message for the first time. It goes on when resume is called.
+func StartPaused(t *testing.T, cfg *config.Config, at string) (b *Bridge, resume func()) {
+	t.Helper()
+	reached := make(chan struct{})
+	resumed := make(chan struct{})
+	pause := sync.OnceFunc(func() {
+		close(reached)
+		<-resumed
+	})
+	b = StartWithLogHook(t, cfg, func(message string) {
+		if message == at {
+			pause()
+		}
+	})
+	select {
+	case <-reached:
+	case err := <-b.Done:
+		t.Fatalf("the bridge has ended before %q: %v", at, err)
+	case <-time.After(testkit.Patience(time.Minute)):
+		t.Fatalf("the bridge does not log %q", at)
+	}
+	return b, func() { close(resumed) }
 }

@@ -60,3 +60,14 @@ func WantAsStored(t *testing.T, e *Parking, x *explain.Explanation) {
 		t.Errorf("%+v, stored is %s %v %s", x.Message, m.Subject, m.Header, m.Data)
 	}
 }
+
+// ExplainNewest returns what tidegate explain finds out about the newest row of a table.
+func ExplainNewest(t *testing.T, src *source.Source, table string) (*explain.Explanation, error) {
+	t.Helper()
+	sql, err := explain.Connect(t.Context(), src)
+	if err != nil {
+		return nil, err
+	}
+	defer source.CloseSQL(t.Context(), sql)
+	return explain.Newest(t.Context(), src, sql, table)
+}

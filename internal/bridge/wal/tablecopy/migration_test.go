@@ -1,4 +1,4 @@
-package relay_test
+package tablecopy_test
 
 import (
 	"fmt"
@@ -45,9 +45,9 @@ func TestLockedTableHoldsUpNoOther(t *testing.T) {
 			s.exec(partedPiers + "; CREATE TABLE other (id int);" + prepare)
 			s.run(lifeOutbox + lifeBoth)()
 			s.exec("CREATE TABLE p3 PARTITION OF piers DEFAULT")
-			commit := openTransaction(t, s.URL, "ALTER TABLE piers ADD remark text; LOCK other")
+			commit := inprocess.OpenTransaction(t, s.URL, "ALTER TABLE piers ADD remark text; LOCK other")
 			s.run(lifeOutbox + lifeBoth)
-			s.exec("INSERT INTO buoys VALUES (1, 'a');" + insertRow)
+			s.exec("INSERT INTO buoys VALUES (1, 'a');" + inprocess.InsertRow)
 			s.await("buoys", "created 1")
 			testkit.Eventually(t, time.Minute, func() bool { return len(inprocess.Stored(t, s.JS, "outbox.>")) == 1 }, "the outbox is published")
 			commit()
@@ -105,7 +105,7 @@ func TestPublicationsThatDisagreeStopNoOutbox(t *testing.T) {
 	s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox, piers WITH (publish = 'insert')")
 	s.run(lifeOutbox + lifeBoth)
 	s.exec(disagree)
-	s.exec("INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a');" + insertRow)
+	s.exec("INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a');" + inprocess.InsertRow)
 	testkit.Eventually(t, time.Minute, func() bool { return len(inprocess.Stored(t, s.JS, "outbox.>")) == 1 }, "the outbox is published")
 	s.awaitDegraded("public.piers: publication tidegate has it too")
 	s.exec("ALTER PUBLICATION tidegate DROP TABLE piers")

@@ -1,4 +1,4 @@
-package relay_test
+package start_test
 
 import (
 	"fmt"
@@ -33,14 +33,14 @@ func testRenamed(t *testing.T, prepare string) {
 	js := nats.JetStream(t)
 	b := inprocess.Start(t, cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, before, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-	testkit.Exec(t, before, insertRow)
+	testkit.Exec(t, before, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 
 	former, after := pg.Rename(t, before)
-	testkit.Exec(t, after, insertRow)
+	testkit.Exec(t, after, inprocess.InsertRow)
 	values := map[string]string{"PG": strings.Replace(cfg.Postgres.URL, "/"+former, "/"+former+"_renamed", 1), "NATS": nats.BridgeURL()}
 	permitted := func(text string) *config.Config { // the permissions contain the source name
 		leastprivilege.Permit(t, testkit.ConfigText(t, text, values), nil, nats)

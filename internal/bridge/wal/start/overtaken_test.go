@@ -1,4 +1,4 @@
-package relay_test
+package start_test
 
 import (
 	"bytes"
@@ -85,7 +85,7 @@ func TestAnOvertakenStartTakesNothingOfTheOtherInstanceForALoss(t *testing.T) {
 			resume()
 			stored := func() []string { return storedIDs(t, s.JS, "outbox.order.1") }
 			testkit.Eventually(t, time.Minute, func() bool { return late.Ended() || slices.Contains(stored(), "3") }, "the last row is stored")
-			endCleanly(t, late)
+			late.Stop(t)
 
 			if got := stored(); !slices.Equal(got, []string{"1", "2", "3"}) {
 				t.Errorf("the rows %v are stored, want 1 to 3", got)

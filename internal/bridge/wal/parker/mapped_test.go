@@ -1,4 +1,4 @@
-package relay_test
+package parker_test
 
 import (
 	"errors"
@@ -282,7 +282,7 @@ func TestExplainFindsTheOutboxOfAnID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if x, err := explainNewest(t, src, "public.sent"); err != nil || x.ID != "urn:2" || string(x.Message.Body) != `["xx"]` {
+	if x, err := inprocess.ExplainNewest(t, src, "public.sent"); err != nil || x.ID != "urn:2" || string(x.Message.Body) != `["xx"]` {
 		t.Errorf("the newest row: %+v, %v", x, err)
 	}
 }

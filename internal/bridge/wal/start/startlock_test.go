@@ -1,4 +1,4 @@
-package relay_test
+package start_test
 
 import (
 	"bytes"
@@ -46,7 +46,7 @@ func awaitRows(t *testing.T, s *env.System, want []string, bridges ...*inprocess
 		return slices.ContainsFunc(bridges, (*inprocess.Bridge).Ended) || slices.Contains(stored(), want[len(want)-1])
 	}, "the last row is stored")
 	for _, b := range bridges {
-		endCleanly(t, b)
+		b.Stop(t)
 	}
 	if got := stored(); !slices.Equal(got, want) {
 		t.Errorf("the rows %v are stored, want %v", got, want)

@@ -1,11 +1,10 @@
-package relay_test
+package tablecopy_test
 
 import (
 	"log/slog"
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
@@ -20,7 +19,7 @@ func TestFilterHoldsInExplainAndFollowsItsEnum(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if x, err := explainNewest(t, src, "public.piers"); err != nil || !strings.Contains(string(x.Message.Body), `"properties":{"name":"shown"}`) {
+	if x, err := inprocess.ExplainNewest(t, src, "public.piers"); err != nil || !strings.Contains(string(x.Message.Body), `"properties":{"name":"shown"}`) {
 		t.Fatalf("the sample is %+v: %v", x, err)
 	}
 	stop := s.run(config)
@@ -39,13 +38,4 @@ func TestFilterHoldsInExplainAndFollowsItsEnum(t *testing.T) {
 	stop()
 	s.run(strings.Replace(config, "listed", "public", 1))
 	s.await("piers", "snapshot_begin, existing 1, existing 2, snapshot_end")
-}
-
-func explainNewest(t *testing.T, src *source.Source, table string) (*explain.Explanation, error) {
-	sql, err := explain.Connect(t.Context(), src)
-	if err != nil {
-		return nil, err
-	}
-	defer source.CloseSQL(t.Context(), sql)
-	return explain.Newest(t.Context(), src, sql, table)
 }

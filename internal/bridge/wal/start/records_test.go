@@ -1,4 +1,4 @@
-package relay_test
+package start_test
 
 import (
 	"errors"
@@ -77,7 +77,7 @@ func TestInstanceThatLosesTheSlotRecordsNothing(t *testing.T) {
 	for _, key := range added {
 		testkit.Eventually(t, time.Minute, func() bool { return storedRecord(t, s.JS, key) != "" }, "the takeover writes %s", key)
 	}
-	endCleanly(t, loser)
+	loser.Stop(t)
 }
 
 // Release 0.5.0 writes its selection before it tries to get the slot.

@@ -1,4 +1,4 @@
-package relay_test
+package service_test
 
 import (
 	"context"
@@ -24,6 +24,8 @@ const monitoredConfig = inprocess.Config + `
 slot: {heartbeat_interval: 1s}
 publish: {max_in_flight_bytes: 4MiB, max_row: 1MiB}
 `
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // startMonitored starts a bridge whose status the test can read.
 func startMonitored(t *testing.T, cfg *config.Config) *service.Service {
@@ -108,7 +110,7 @@ func TestStatusRequestCountsTheBacklog(t *testing.T) {
 		}, "the backlog is %v rows", rows)
 	}
 	nats.Stop(t)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	await(1)
 	nats.Start(t)
 	await(0)
@@ -117,7 +119,7 @@ func TestStatusRequestCountsTheBacklog(t *testing.T) {
 func TestStatusNamesTheTransactionThatBlocksSlotCreation(t *testing.T) {
 	cfg, url, _ := monitoredSource(t, "monitor: {interval: 1s}")
 	writer := testkit.Connect(t, url)
-	if _, err := writer.Exec(t.Context(), "BEGIN; "+insertRow); err != nil {
+	if _, err := writer.Exec(t.Context(), "BEGIN; "+inprocess.InsertRow); err != nil {
 		t.Fatal(err)
 	}
 	b := startMonitored(t, cfg)
@@ -138,7 +140,7 @@ func TestStatusReportsThatNATSIsDown(t *testing.T) {
 	b := startMonitored(t, cfg)
 	awaitStatus(t, b, "that it streams", isStreaming)
 	nats.Stop(t)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	st := awaitStatus(t, b, "that NATS is down", func(st bridgestatus.Status) bool {
 		return cause(st).Kind == slotmonitor.CauseNATSDown && st.Slot.Backlog != nil && st.Slot.Backlog.Rows > 0
 	})
@@ -181,10 +183,10 @@ func TestStandbyOfAnInterruptedReplayCallsTheBacklogUnknown(t *testing.T) {
 	first.WaitLog(t, time.Minute, "initial copy complete")
 	env.Stop(t, first)
 	s.LoseSlot(t)
-	replay, resume := startPaused(t, inprocess.Load(t, s.Config+"slot: {on_lost: replay}\n", nil), "created the slot")
+	replay, resume := inprocess.StartPaused(t, inprocess.Load(t, s.Config+"slot: {on_lost: replay}\n", nil), "created the slot")
 	replay.Cancel()
 	resume()
-	endCleanly(t, replay)
+	replay.Stop(t)
 	standby := startMonitored(t, inprocess.Load(t, s.Config, nil))
 	st := awaitStatus(t, standby, "a standby with a backlog", func(st bridgestatus.Status) bool {
 		return st.Bridge.Role == string(health.RoleStandby) && st.Slot != nil && st.Slot.Backlog != nil

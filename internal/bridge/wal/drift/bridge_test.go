@@ -1,4 +1,4 @@
-package relay_test
+package drift_test
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func newDriftEnv(t *testing.T, table string, expect ...string) *driftEnv {
 	name := testkit.Value[string](t, d.url, "SELECT current_database()::text")
 	d.cfg = inprocess.LeastPrivilegeConfig(t, pg, d.url, d.nats, inprocess.Config+"slot: {snapshot: publish, name: "+name+"}\n", expect...)
 	d.run(t)
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 1 }, "the row is stored")
 	return d
 }
@@ -117,7 +117,7 @@ func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 	}
 	d.run(t)
 	stored := inprocess.Messages(t, d.js, "OUTBOX")
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > stored }, "a row is stored after the repair")
 	if err := d.End(t); err != nil {
 		t.Fatal(err)
@@ -153,7 +153,7 @@ func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
 			d := newDriftEnv(t, tc.table, "permission denied for table outbox") // a recreated table has no grants
 			before := d.execInTx(t, tc.sql)
 			if name != "publication dropped" { // the slot cannot get past a row that was written without the publication
-				testkit.Exec(t, d.url, insertRow)
+				testkit.Exec(t, d.url, inprocess.InsertRow)
 			}
 			err := d.wantDrift(t, before, tc.wantText)
 			for _, part := range []string{"committed between", "nothing after", "public.outbox"} {
@@ -199,8 +199,8 @@ func TestRowsOnAnotherServerStopTheBridge(t *testing.T) {
 func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	t.Parallel()
 	d := newDriftEnv(t, inprocess.OutboxTable)
-	before := d.execInTx(t, "DROP PUBLICATION tidegate; "+insertRow)
-	testkit.Exec(t, d.url, insertRow)
+	before := d.execInTx(t, "DROP PUBLICATION tidegate; "+inprocess.InsertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	_ = d.wantDrift(t, before, "publication tidegate")
 	d.Bridge = inprocess.Start(t, d.cfg) // a running bridge may meet the row before it sees the catalog, and then advises otherwise
 	err := d.wantDrift(t, before, "publication tidegate")
@@ -232,7 +232,7 @@ func TestDriftHintFindsEveryMissingRowUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	d := newDriftEnv(t, inprocess.OutboxTable)
-	end := insertConcurrently(t, d.url)
+	end := inprocess.InsertConcurrently(t, d.url)
 	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > 200 }, "more rows are stored")
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	rows := func() int { return testkit.Value[int](t, d.url, "SELECT count(*)::int FROM outbox") }
@@ -298,7 +298,7 @@ func TestHarmlessSchemaChangesDoNotStopTheBridge(t *testing.T) {
 		"CREATE INDEX ON outbox (aggregate_id)", "ALTER TABLE outbox ADD COLUMN more text", "GRANT SELECT ON outbox TO public",
 	} {
 		testkit.Exec(t, d.url, sql)
-		testkit.Exec(t, d.url, insertRow)
+		testkit.Exec(t, d.url, inprocess.InsertRow)
 		end := parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text"))
 		testkit.Eventually(t, 20*time.Second, func() bool {
 			return inprocess.Slots(t, d.url, fmt.Sprintf("confirmed_flush_lsn >= '%s'", end)) == 1
@@ -321,11 +321,11 @@ func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text"))
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
 	if _, err := conn.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	d.wantDrift(t, before, "does not publish inserts")
 }

@@ -1,4 +1,4 @@
-package relay_test
+package drift_test
 
 import (
 	"context"
@@ -33,7 +33,7 @@ func (d *driftEnv) waitForDriftCheck(t *testing.T) {
 	t.Helper()
 	end := parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text"))
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		testkit.Exec(t, d.url, insertRow)
+		testkit.Exec(t, d.url, inprocess.InsertRow)
 		return d.lastDriftCheck(t) >= end
 	}, "a drift check after %s is in the checkpoint", end)
 }
@@ -72,7 +72,7 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 		return testkit.Value[int](t, d.url, "SELECT count(*)::int FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%_standby'") == 1
 	}, "one instance is a standby")
 	before := d.execInTx(t, alteredAndBack)
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	first := d.wantDrift(t, before, "publication tidegate: it was altered")
 	from, text := riskWindow(t, first)
 	if from > before {
@@ -91,7 +91,7 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 	inprocess.AcceptAll(t, d.cfg, "between "+text)
 	stored := inprocess.Messages(t, d.js, "OUTBOX")
 	d.run(t)
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > stored }, "it continues")
 	if err := d.End(t); err != nil {
 		t.Fatal(err)
@@ -162,10 +162,10 @@ func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
 func (d *driftEnv) restartAndCheck(t *testing.T, rows int, second bool) {
 	t.Helper()
 	d.run(t)
-	testkit.Exec(t, d.url, insertRow)
+	testkit.Exec(t, d.url, inprocess.InsertRow)
 	want := uint64(rows + 1)
 	if second {
-		testkit.Exec(t, d.url, strings.Replace(insertRow, "INTO outbox", "INTO more", 1))
+		testkit.Exec(t, d.url, strings.Replace(inprocess.InsertRow, "INTO outbox", "INTO more", 1))
 		want++
 	}
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == want }, "all rows are stored")

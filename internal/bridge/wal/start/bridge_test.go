@@ -1,4 +1,4 @@
-package relay_test
+package start_test
 
 import (
 	"context"
@@ -20,8 +20,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
-const insertRow = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', 'o', 'placed')"
-
 // The creation of a slot waits for every open transaction. Their rows are older than the slot, and no earlier count includes them.
 func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 	for _, snapshot := range []string{`""`, "publish"} {
@@ -36,7 +34,7 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := tx.Exec(ctx, insertRow); err != nil {
+			if _, err := tx.Exec(ctx, inprocess.InsertRow); err != nil {
 				t.Fatal(err)
 			}
 			b := inprocess.Start(t, cfg)
@@ -45,7 +43,7 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 				t.Fatal(err)
 			}
 			testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-			testkit.Exec(t, url, insertRow)
+			testkit.Exec(t, url, inprocess.InsertRow)
 			js := nats.JetStream(t)
 			testkit.Eventually(t, 10*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
 			if err := b.End(t); err != nil {
@@ -66,7 +64,7 @@ func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, strings.Replace(inprocess.Config, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.outboxevent}]", 1))
 	b := inprocess.Start(t, cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the row is stored")
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
@@ -84,7 +82,7 @@ func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
 	if hint := exitcode.Hint(inprocess.Start(t, cfg).Wait(t, 20*time.Second)); !strings.Contains(hint, "set another slot.name") || strings.Contains(hint, "pg_drop") {
@@ -103,7 +101,7 @@ func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	var all []*inprocess.Bridge
 	for range 4 {
@@ -135,7 +133,7 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	disableStartLock(t, url)
 	created, recreated, acquired := make(chan bool), make(chan bool), make(chan bool)
@@ -149,14 +147,14 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 		}
 	})
 	awaitClosed(t, created, "the first slot is not created")
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	two := inprocess.StartWithLogHook(t, cfg, func(message string) {
 		if message == "created the slot" {
 			again.Do(func() { close(recreated); <-acquired })
 		}
 	})
 	awaitClosed(t, acquired, "the first instance does not acquire the slot")
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	js := nats.JetStream(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 3 }, "all rows are stored")
 	for _, b := range []*inprocess.Bridge{one, two} {
@@ -178,7 +176,7 @@ func interruptFirstStart(t *testing.T, url string, cfg *config.Config) {
 		}
 	})
 	awaitClosed(t, created, "the slot is not created")
-	testkit.Exec(t, url, insertRow+"; DELETE FROM outbox WHERE seq = (SELECT max(seq) FROM outbox)")
+	testkit.Exec(t, url, inprocess.InsertRow+"; DELETE FROM outbox WHERE seq = (SELECT max(seq) FROM outbox)")
 	b.Cancel()
 	close(interrupted)
 	if err := b.Wait(t, 20*time.Second); err != nil {
@@ -208,7 +206,7 @@ func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, deletingConfig+"slot: {snapshot: publish}\n")
 	interruptFirstStart(t, url, cfg)
 	if err := inprocess.Start(t, cfg).Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "slot.snapshot to skip") {
@@ -353,7 +351,7 @@ func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
 	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Exec(t, url, insertRow)
+	testkit.Exec(t, url, inprocess.InsertRow)
 	b = inprocess.Start(t, cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	if err := b.End(t); err != nil {
@@ -375,7 +373,7 @@ func TestStreamDeletedWithItsFirstMessageStopsUntilAccepted(t *testing.T) {
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
 	b := inprocess.Start(t, cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-	testkit.Exec(t, url, insertRow+", ('order', 'o', 'paid')") // the stream has room for one
+	testkit.Exec(t, url, inprocess.InsertRow+", ('order', 'o', 'paid')") // the stream has room for one
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	if err := b.End(t); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package relay_test
+package features_test
 
 import (
 	"encoding/json"
@@ -16,6 +16,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // partitionedFeatures is a partitioned table of features with its outbox. Only the partition of region 3 has replica identity full.
 const partitionedFeatures = `
@@ -70,13 +72,8 @@ func newFeatureEnv(t *testing.T, tables, outboxes string) *featureEnv {
 
 func (s *featureEnv) run(t *testing.T) *inprocess.Bridge {
 	t.Helper()
-	streaming := make(chan bool, 8)
-	b := inprocess.StartWithLogHook(t, s.cfg, func(message string) {
-		if message == "streaming" {
-			streaming <- true
-		}
-	})
-	awaitClosed(t, streaming, "the bridge does not stream")
+	b, resume := inprocess.StartPaused(t, s.cfg, "streaming")
+	resume()
 	return b
 }
 
@@ -217,5 +214,52 @@ func TestUnsuitableFeaturesPublicationStopsTheBridgeWithAFix(t *testing.T) {
 		if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), name) || strings.Contains(exitcode.Hint(err), "accept") || exitcode.Hint(err) == "" {
 			t.Errorf("%s: ended with code %d: %v\n%s", name, exitcode.Code(err), err, exitcode.Hint(err))
 		}
+	}
+}
+
+func TestFeaturesTableCanBePublishedToo(t *testing.T) {
+	testkit.Long(t)
+	s := newFeatureEnv(t, partitionedFeatures, walOutbox+"\ntables: [{table: public.features, columns: [version]}]")
+	b := s.run(t)
+	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1); SELECT emit('a', 2); SELECT edit('a', 2, at(2)); DELETE FROM features")
+	testkit.Eventually(t, time.Minute, func() bool {
+		return len(inprocess.Stored(t, s.js, "geo.features.removed.>")) == 1 && len(inprocess.Stored(t, s.js, "outbox.>")) == 2
+	}, "both arrive")
+	if got := s.eventsByFeature(t)["a"]; got != " v1 at 1 v2 at 2" {
+		t.Errorf("the outbox has%s", got)
+	}
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	nats := testkit.NATS(t)
+	s := &featureEnv{url: testkit.Postgres(t).Database(t), js: nats.JetStream(t)}
+	testkit.Exec(t, s.url, partitionedFeatures)
+	run := func(outbox string) *inprocess.Bridge {
+		text := strings.Replace(featureEnvConfig, "SLOT", "tidegate", 1) + outbox
+		s.cfg = inprocess.Load(t, text, map[string]string{"PG": s.url, "NATS": nats.URL()})
+		return s.run(t)
+	}
+	awaitConfirmed := func() { (&inprocess.System{URL: s.url, Config: s.cfg}).WaitConfirmed(t) }
+
+	first := run(strings.Replace(walOutbox, "wal", "lookup", 1))
+	awaitConfirmed()
+	first.Stop(t)
+
+	commit := inprocess.OpenTransaction(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
+	testkit.Exec(t, s.url, "CREATE PUBLICATION tidegate_features FOR TABLE features WITH (publish_via_partition_root)")
+	second := run(walOutbox)
+	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('b', 1, 1, at(2)); SELECT emit('b', 1)")
+	awaitConfirmed()
+	second.Stop(t) // its walsender has cached the publication
+
+	run(walOutbox)
+	commit()
+	if got := s.eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
+		t.Errorf("got %q", got)
 	}
 }

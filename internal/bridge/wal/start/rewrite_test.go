@@ -1,13 +1,11 @@
-package relay_test
+package start_test
 
 import (
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -15,37 +13,6 @@ import (
 
 const numberedColumns = `(id int PRIMARY KEY, aggregate_type text DEFAULT 'order', aggregate_id text DEFAULT '1', event_type text DEFAULT 'made',
 	payload jsonb, created_at timestamptz DEFAULT now())`
-
-// startPaused starts a bridge, and returns when it is about to log a message for the first time. It goes on when resume is called.
-func startPaused(t *testing.T, cfg *config.Config, at string) (b *inprocess.Bridge, resume func()) {
-	t.Helper()
-	reached := make(chan struct{})
-	resumed := make(chan struct{})
-	pause := sync.OnceFunc(func() {
-		close(reached)
-		<-resumed
-	})
-	b = inprocess.StartWithLogHook(t, cfg, func(message string) {
-		if message == at {
-			pause()
-		}
-	})
-	select {
-	case <-reached:
-	case err := <-b.Done:
-		t.Fatalf("the bridge has ended before %q: %v", at, err)
-	case <-time.After(testkit.Patience(time.Minute)):
-		t.Fatalf("the bridge does not log %q", at)
-	}
-	return b, func() { close(resumed) }
-}
-
-func endCleanly(t *testing.T, b *inprocess.Bridge) {
-	t.Helper()
-	if err := b.End(t); err != nil {
-		t.Fatal(err)
-	}
-}
 
 func TestOlderRowsOfATableThatIsRewrittenAfterTheSnapshotArePublished(t *testing.T) {
 	for name, replays := range map[string]bool{"first start": false, "replay": true} {
@@ -64,11 +31,11 @@ func TestOlderRowsOfATableThatIsRewrittenAfterTheSnapshotArePublished(t *testing
 				s.LoseSlot(t)
 			}
 			testkit.Exec(t, s.URL, "INSERT INTO outbox VALUES (2), (3)")
-			b, resume := startPaused(t, inprocess.Load(t, s.Config, nil), "created the slot")
+			b, resume := inprocess.StartPaused(t, inprocess.Load(t, s.Config, nil), "created the slot")
 			testkit.Exec(t, s.URL, "ALTER TABLE outbox ALTER id TYPE bigint; INSERT INTO outbox VALUES (4)")
 			resume()
 			testkit.Eventually(t, time.Minute, func() bool { return b.Ended() || slices.Contains(storedIDs(t, s.JS, "outbox.order.1"), "4") }, "the new row is stored")
-			endCleanly(t, b)
+			b.Stop(t)
 			if got := storedIDs(t, s.JS, "outbox.order.1"); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
 				t.Errorf("the rows %v are stored, want 1 to 4", got)
 			}
@@ -79,20 +46,20 @@ func TestOlderRowsOfATableThatIsRewrittenAfterTheSnapshotArePublished(t *testing
 func TestInitialCopyUnlocksATableThatItHasRead(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Config: inprocess.Config})
-	b, resume := startPaused(t, inprocess.Load(t, s.Config, nil), "initial copy: all rows read")
+	b, resume := inprocess.StartPaused(t, inprocess.Load(t, s.Config, nil), "initial copy: all rows read")
 	testkit.Exec(t, s.URL, "SET lock_timeout = '20s'; ALTER TABLE outbox ADD note text")
 	resume()
-	endCleanly(t, b)
+	b.Stop(t)
 }
 
 func TestPartitionThatIsAttachedAfterTheSnapshotIsReported(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Config: inprocess.Config, Setup: "DROP TABLE outbox; CREATE TABLE outbox " + numberedColumns + " PARTITION BY RANGE (id)"})
-	b, resume := startPaused(t, inprocess.Load(t, s.Config, nil), "created the slot")
+	b, resume := inprocess.StartPaused(t, inprocess.Load(t, s.Config, nil), "created the slot")
 	testkit.Exec(t, s.URL, "CREATE TABLE part (LIKE outbox INCLUDING ALL); INSERT INTO part VALUES (1); ALTER TABLE outbox ATTACH PARTITION part DEFAULT")
 	resume()
 	s.AwaitConfirmed(t, time.Minute)
-	endCleanly(t, b)
+	b.Stop(t)
 	_, out := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"status", "--json", "--bridge", "127.0.0.1:1"}, Config: s.Config})
 	if !strings.Contains(out, "1 row of public.outbox is not published") {
 		t.Errorf("the status does not count the row:\n%s", out)

@@ -1,4 +1,4 @@
-package relay_test
+package tablecopy_test
 
 import (
 	"context"
@@ -140,19 +140,6 @@ func (s *tableLife) dropSlot() {
 	s.exec("SELECT pg_drop_replication_slot('tidegate')")
 }
 
-// openTransaction runs sql in a transaction that stays open.
-func openTransaction(t *testing.T, url, sql string) (commit func()) {
-	t.Helper()
-	conn := testkit.Connect(t, url)
-	exec := func(sql string) {
-		if _, err := conn.Exec(t.Context(), sql); err != nil {
-			t.Fatal(err)
-		}
-	}
-	exec("BEGIN; " + sql)
-	return func() { exec("COMMIT") }
-}
-
 const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
 
 func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
@@ -197,7 +184,7 @@ func TestTableLifeKeepsPositionsWhenTheTableIsRemoved(t *testing.T) {
 			if prepare != "SELECT" {
 				testkit.Long(t)
 			}
-			const tx = "INSERT INTO piers VALUES (1, 'a'); UPDATE piers SET name = 'b'; DELETE FROM piers; TRUNCATE piers, buoys;" + insertRow
+			const tx = "INSERT INTO piers VALUES (1, 'a'); UPDATE piers SET name = 'b'; DELETE FROM piers; TRUNCATE piers, buoys;" + inprocess.InsertRow
 			s := newTableLife(t)
 			s.exec(prepare)
 			stop := s.run(lifeOutbox + lifePiers)
@@ -230,7 +217,7 @@ func TestTableLifeWaitsForTransactionsThatAreOlderThanItsPublication(t *testing.
 			if s.t = t; added[0] == "buoys" {
 				testkit.Long(t)
 			}
-			commit := openTransaction(t, s.URL, "INSERT INTO "+added[0]+" VALUES (1, 'a')")
+			commit := inprocess.OpenTransaction(t, s.URL, "INSERT INTO "+added[0]+" VALUES (1, 'a')")
 			s.run(lifeOutbox + added[1])
 			s.awaitDegraded("open transactions have ended: pid")
 			commit()
@@ -296,7 +283,7 @@ func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
 	s.exec(`DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
 		CREATE TABLE p1 PARTITION OF piers FOR VALUES IN (1)`)
 	stop := s.run(lifeOutbox + lifeBoth)
-	s.exec("TRUNCATE buoys;" + insertRow + "; INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a')")
+	s.exec("TRUNCATE buoys;" + inprocess.InsertRow + "; INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a')")
 	s.await("piers", "created 1")
 	s.WaitConfirmed(t)
 	stop()
@@ -360,42 +347,6 @@ func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 			s.run(lifePiers)
 			s.await("piers", copyOfOne)
 		})
-	}
-}
-
-func TestTableLifeOfAFeaturesTable(t *testing.T) {
-	testkit.Long(t)
-	s := newFeatureEnv(t, partitionedFeatures, walOutbox+"\ntables: [{table: public.features, columns: [version]}]")
-	b := s.run(t)
-	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1); SELECT emit('a', 2); SELECT edit('a', 2, at(2)); DELETE FROM features")
-	testkit.Eventually(t, time.Minute, func() bool {
-		return len(inprocess.Stored(t, s.js, "geo.features.removed.>")) == 1 && len(inprocess.Stored(t, s.js, "outbox.>")) == 2
-	}, "both arrive")
-	if got := s.eventsByFeature(t)["a"]; got != " v1 at 1 v2 at 2" {
-		t.Errorf("the outbox has%s", got)
-	}
-	if err := b.End(t); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	s := newTableLife(t)
-	s.exec("CREATE EXTENSION postgis;" + partitionedFeatures)
-	const text = "slot: {snapshot: skip}\noutboxes:\n" + walOutbox
-	s.run(strings.Replace(text, "wal", "lookup", 1))()
-	commit := openTransaction(t, s.URL, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
-	s.exec("CREATE PUBLICATION tidegate_features FOR TABLE features WITH (publish_via_partition_root)")
-	stop := s.run(text)
-	s.exec("INSERT INTO features VALUES ('b', 1, 1, at(2)); SELECT emit('b', 1)")
-	s.WaitConfirmed(t)
-	stop() // its walsender has cached the publication
-	s.run(text)
-	commit()
-	if got := (&featureEnv{url: s.URL, js: s.JS}).eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
-		t.Errorf("got %q", got)
 	}
 }
 
