@@ -9,10 +9,10 @@ import (
 // cache, the number of requests would grow with the square of the number of outboxes.
 type answers struct {
 	here memo[struct{}, owner.Server]
-	// entries holds the entries of the bucket that match a pattern of keys, by that pattern.
+	// entries caches the entries of the bucket whose keys match a pattern, by that pattern. candidates finds other sources in them.
 	entries memo[string, []*publish.Message]
 	sources memo[nameInStream, *otherSource]
-	// pollers holds, by the name of a source, the server that it was last polled from.
+	// pollers caches, for the name of another source, the PostgreSQL server that it was last polled from.
 	pollers  memo[string, poller]
 	mappings memo[publishedName, string]
 }

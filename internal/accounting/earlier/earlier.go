@@ -10,12 +10,13 @@ type Traces struct {
 	Progress bool
 	// OtherName means that its rows were published under the name of another source or table.
 	OtherName bool
-	// Released means that an operator has allowed new message ids, by removing the source with that other name, or its record.
+	// Released means that an operator has agreed to publish under new message ids, so that OtherName does not stop a start. That is done by
+	// removing the source with the other name, or by deleting its record.
 	Released bool
 	// Events means that the stream holds an event of it.
 	Events bool
-	// BucketKept means that the present bucket of records is older than its last event. So NATS has not lost the bucket since it was
-	// published. If its progress is gone all the same, someone has deleted that record on purpose.
+	// BucketKept means that the present bucket of records was created before the last event was stored. So NATS has not lost the bucket
+	// since then. If the record of progress is gone all the same, someone has deleted it on purpose.
 	BucketKept bool
 	// Records means that something other than its progress shows an earlier start: a slot, a boundary, or an id record that names the
 	// stream.

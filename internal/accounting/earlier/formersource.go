@@ -29,13 +29,15 @@ type nameCheck struct {
 	sql    *pgx.Conn
 	tracer tracer
 	ids    records.IDs
-	// configured holds the names of all outboxes, also of those that are not checked now.
+	// configured holds the names of all outboxes in the configuration, also of those that are not checked now. A name that is still in use
+	// is seldom the former name of another table: see wasTable.
 	configured map[string]bool
 	others     *answers
 
 	outbox *source.Outbox
 	table  *outboxsql.Table
-	// absent holds the keys of sampled events for which the table certainly has no row. hasRowOf need not look these up: see absentKeys.
+	// absent holds the keys of events of other sources for which this table certainly has no row. They were looked up together, so hasRowOf
+	// need not ask for each: see absentKeys.
 	absent map[string]bool
 }
 
@@ -54,7 +56,8 @@ type otherSource struct {
 	releaseKey string
 }
 
-// hasProgress reports whether NATS has recorded that the source has started.
+// hasProgress reports whether NATS shows that the source has started before. With polling, that is the record that it is polled. With a
+// slot, it is an id record or a checkpoint. Without any, this is a first start, which must look for a former name of the source.
 func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) {
 	if s.source.Polls() {
 		never, err := s.records.NeverPolled(ctx)
@@ -247,8 +250,8 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 	return c.hasRowOf(ctx, other.events)
 }
 
-// isUsed reports whether the stream has ever had a message, or a row is marked as published. If neither is so, as after a developer has
-// reset both, nothing can be stored twice.
+// isUsed reports whether anything may have been published yet: the stream has ever had a message, or a row is marked as published. If
+// neither is so, as after a developer has reset both, a start under a new name can store nothing twice.
 func (c nameCheck) isUsed(ctx context.Context) (bool, error) {
 	info, err := c.search.streamInfo(ctx, c.outbox.StreamName)
 	if err != nil {

@@ -111,8 +111,8 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 	return c.hasRowOf(ctx, formerEvents)
 }
 
-// refuse returns the error for an outbox whose rows would get other message ids. Its hint is fix, followed by the commands that delete the
-// id records of tables. An operator runs these to accept the new ids.
+// refuse returns the error for an outbox whose rows would get other message ids. The hint offers two ways on. The argument fix says how to
+// keep the ids. Or the operator accepts new ids, by the printed commands that delete the id records of the given tables.
 func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	joint := ". To go on with other ids, follow " + idsPage + ", with: "
 	for _, table := range tables {
@@ -124,7 +124,7 @@ func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("check outbox %s: %s, so its rows would get other message ids", c.table.Name, why), Hint: fix}
 }
 
-// idsPage explains how to give an outbox other message ids on purpose.
+// idsPage is the section of the manual that explains how to give an outbox other message ids on purpose.
 const idsPage = "docs/running.md#rename-an-outbox-or-replace-its-id"
 
 // renameBack returns the steps that undo the renaming of an outbox, so that its rows keep their message ids.

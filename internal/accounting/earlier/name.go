@@ -20,7 +20,7 @@ func (e *SourceNameError) Error() string {
 	return fmt.Sprintf("start source %q for the first time: its slot was already published as source %q (%s)", e.Name, e.Former, e.Slot)
 }
 
-// Hint returns what to configure.
+// Hint tells the operator how to keep the message ids after a rename, how to run on a copy of the database, and how to accept new ids.
 func (e *SourceNameError) Hint() string {
 	return fmt.Sprintf("if the database was renamed, set source: {name: %s}; if it is a copy of that database, set another slot.name. "+
 		"To go on with other message ids, first run tidegate remove with the former name", e.Former)

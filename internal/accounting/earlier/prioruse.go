@@ -64,7 +64,8 @@ func (s Search) PriorUseInNATS(ctx context.Context) (PriorUse, error) {
 		}
 		_, last := found.firstAndLast(s.sourceName())
 		traces.Events = traces.Events || !last.stored.IsZero()
-		// An unread message may be its event too, so "none found" proves nothing.
+		// The search has not read the whole stream if that is very long. An unread message may be an event of the source, so finding none
+		// proves as little as in a stream that has removed messages.
 		traces.Trimmed = traces.Trimmed || found.trimmed || found.partial
 	}
 	return Classify(traces), nil
@@ -74,7 +75,7 @@ func (s Search) PriorUseInNATS(ctx context.Context) (PriorUse, error) {
 type PolledUse struct {
 	PriorUse PriorUse
 	// TakesOver is set if some marks in the table may be another relay's. If the stream also has events of this source, Began describes the
-	// oldest of them. Rows that were marked from there on are this source's.
+	// oldest of these events. Rows that were marked from there on count as this source's.
 	TakesOver bool
 	Began     outboxsql.Beginning
 

@@ -12,14 +12,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Search looks in NATS and in the outboxes for the traces of a source.
+// Search looks in NATS and in the outboxes for signs that a source was published before, perhaps under another name.
 type Search struct {
 	source  *source.Source
 	conn    *publish.Conn
 	records records.Store
 }
 
-// In returns the search for a source on a connection. It reads nothing.
+// In returns a Search for the traces of src in the NATS server of conn. It reads nothing yet.
 func In(src *source.Source, conn *publish.Conn) Search {
 	return Search{src, conn, records.Of(src, conn)}
 }

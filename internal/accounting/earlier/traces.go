@@ -15,10 +15,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// tracedMessages is how many messages at the end of a stream are searched for earlier events.
+// tracedMessages limits the search for events of an earlier start: only so many of a stream's newest messages are read.
 const tracedMessages = 100_000
 
-// publishedName is the part of a message id that all rows of an outbox share.
+// publishedName is the name under which an outbox was published: its source and its table. Both are part of each message id.
 type publishedName struct{ source, table string }
 
 // trace holds what one message in the stream shows about its row: its key, its aggregate and its times.
@@ -34,7 +34,8 @@ type trace struct {
 // streamTraces holds the events at the end of a stream, oldest first.
 type streamTraces struct {
 	byName map[publishedName][]trace
-	// trimmed is set if the stream has removed its oldest messages.
+	// trimmed is set if the stream has removed its oldest messages. Finding no event of a source then does not prove that it never
+	// published.
 	trimmed bool
 	// partial is set if the stream has more than tracedMessages sequences, so that its older messages were not read.
 	partial bool

@@ -23,8 +23,8 @@ func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 	return kvrecord.Record[outboxsql.Boundary]{
 		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
 		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
-		// Writes drop this field. Release 0.11.0 takes it for proof that the rows which a first start skipped have never had a message, and
-		// then does not restore them: see DropRetiredFields.
+		// Each write removes this field from the stored JSON. Release 0.11.0 takes it for proof that the rows which a first start skipped
+		// have never had a message, and then does not restore them after a loss: see DropRetiredFields.
 		Retired: "never_sent_below",
 	}
 }

@@ -62,7 +62,7 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 	}
 	side.Boundary, err = s.ReadBoundary(ctx, o)
 	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == s.verified(o.Table.Name).Key {
-		// A damaged record of verification must not stop a replay.
+		// Only the record of verification is damaged. Go on with the stored boundary alone, because that damage must not stop a replay.
 		s.source.Log.Warn("comparing without the rows that verification has found missing", "error", damaged, "hint", damaged.Hint)
 		side.Boundary, err = s.StoredBoundary(ctx, o)
 	}
@@ -96,7 +96,7 @@ func (s Store) cutOf(ctx context.Context, o *source.Outbox, cp *publish.Checkpoi
 	}, nil
 }
 
-// ParkedIDs returns the ids of the rows that have an entry in the bucket of parked rows, by the name of their table.
+// ParkedIDs returns the ids of the rows that have an entry in the bucket of parked rows, in any state, by the name of their table.
 func (s Store) ParkedIDs(ctx context.Context) (map[string][]string, error) {
 	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	ids := map[string][]string{}

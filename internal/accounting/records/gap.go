@@ -44,7 +44,8 @@ func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
 	case g.OnlyOwesComparison():
 		return true
 	}
-	// The command tidegate accept also ends the phase, even if the replay was unfinished.
+	// An empty phase means that no replay is running. But tidegate accept also clears the phase of an unfinished replay. So the replay
+	// counts as complete only if nothing was accepted since the gap's end.
 	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until)
 }
 
@@ -54,8 +55,8 @@ func (g *OpenGap) OnlyOwesComparison() bool {
 	return g != nil && g.Why == missing.NotCompared && g.Since.IsZero()
 }
 
-// isNarrowedFrom reports whether g is what NarrowGap makes of earlier, a former value of the record. No incident has then added rows
-// in between.
+// isNarrowedFrom reports whether g differs from earlier, a former value of the record, only because NarrowGap has taken the replayed rows
+// out. No new incident has then added rows, so whoever has dealt with earlier may close g too.
 func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
 	wasWide := earlier.Why == missing.NotCompared && !earlier.OnlyOwesComparison()
 	isNarrow := g.OnlyOwesComparison() && g.Until.Equal(earlier.Since)
@@ -85,7 +86,8 @@ func (s Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
 	return s.ReadGap(ctx)
 }
 
-// gap describes the record of the gap. A damaged one may have covered any row, so its Step replaces it with the widest gap.
+// gap describes the record of the gap. A damaged one may have covered any row. So its Step, the advice to the operator, is to replace it
+// with a gap that covers all rows.
 func (s Store) gap() kvrecord.Record[OpenGap] {
 	key := parking.GapKey(s.sourceName())
 	step := "no outbox keeps rows that could be published again, so delete it: " + kvrecord.DeleteCommand(key)
@@ -216,8 +218,8 @@ func (s Store) DismissedAt(ctx context.Context) (time.Time, error) {
 	return stored.Dismissed, nil
 }
 
-// LostSlotGap returns the gap after a slot was lost or dropped: the rows that were committed after the checkpoint cp. h is as for
-// GapAfter.
+// LostSlotGap returns the gap after a slot was lost or dropped: the rows that were committed after the checkpoint cp. h says below which
+// transaction id all rows were published or parked: see GapAfter.
 func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
 	return GapAfter(cp, h, missing.SlotLost)
 }

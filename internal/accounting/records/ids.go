@@ -81,7 +81,8 @@ func (s Store) ReadIDs(ctx context.Context) (IDs, error) {
 	return all, err
 }
 
-// WereWritten reports whether the source has ever had an id record. Damaged and deleted records count too.
+// WereWritten reports whether the source has ever had an id record, which shows that it has started before. Damaged and deleted records
+// count too.
 func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 
 // Exist reports whether the source has an id record now. A damaged record counts, and a deleted one does not.

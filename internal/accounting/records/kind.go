@@ -14,7 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// switchPage explains how to change source.kind.
+// switchPage is the section of the manual that explains how to change source.kind.
 const switchPage = "docs/polling.md#switch"
 
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
@@ -85,7 +85,8 @@ func (s Store) CheckPolledFormat(ctx context.Context) error {
 // has an empty value in this format. A later format writes {"version": n} there, so that this release refuses it.
 const polledFormat = 2
 
-// polledValue is the value of the record that a source is polled.
+// polledValue is the value of the record that a source is polled. It holds only the version of the format: see polledFormat. What matters
+// is that the record exists, and when it was written.
 type polledValue struct {
 	Version int `json:"version"`
 }

@@ -51,8 +51,8 @@ func (s Store) Watch(ctx context.Context, table string, rows Watched) error {
 	return kvrecord.UnlessDamaged(err) // a damaged record needs no change: RestartVerified replaces it
 }
 
-// WithDeleted returns v after the rows with these ids were deleted. Each id that v lists as missing or watched moves to Lost. Other ids are
-// ignored, so a row is not counted twice if two processes notice its deletion.
+// WithDeleted returns v after the rows with these ids were deleted. An id that v lists as missing or watched had no message, so its event
+// is lost, and it moves to Lost. Other ids are ignored, so a row is not counted twice if two processes notice its deletion.
 func (v Verified) WithDeleted(ids []string) Verified {
 	listed := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
 		return !slices.Contains(v.Missing.IDs, id) && !slices.Contains(v.Watched.IDs, id)

@@ -21,15 +21,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Store holds the records of one source: its kind and owner, its gap, takeovers and boundaries, and its parked rows.
+// Store reads and writes the records that NATS holds about one source: its kind and owner, its gap, takeovers and boundaries, and its
+// parked rows.
 type Store struct {
 	source *source.Source
 	conn   *publish.Conn
-	// sql is the connection on which takeovers are read. It is nil unless ReadingOn has set it, and each read then opens its own.
+	// sql is the connection to PostgreSQL on which the store reads the rows that another relay has finished, to record a takeover. It is
+	// nil unless ReadingOn has set it, and each such read then opens its own.
 	sql *pgx.Conn
 }
 
-// Of returns a source's records on a connection. It reads nothing.
+// Of returns the Store for the records of src in the NATS server of conn. It reads nothing yet.
 func Of(src *source.Source, conn *publish.Conn) Store { return Store{source: src, conn: conn} }
 
 func (s Store) sourceName() string { return s.source.Config.Source.Name }

@@ -27,13 +27,15 @@ func (s Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
 	}
 }
 
-// ReadingOn returns a store that reads takeovers on sql, and does not open a connection for each. sql must not be in a transaction.
+// ReadingOn returns a store that uses sql when it has to read an outbox to record a takeover, and does not open a connection each time. sql
+// must not be in a transaction.
 func (s Store) ReadingOn(sql *pgx.Conn) Store {
 	s.sql = sql
 	return s
 }
 
-// connect returns the connection on which takeovers are read. The caller calls done afterwards.
+// connect returns a connection to PostgreSQL for recording a takeover: that of ReadingOn, or a new one. The caller calls done afterwards,
+// which closes only a new one.
 func (s Store) connect(ctx context.Context) (sql *pgx.Conn, done func(), err error) {
 	if s.sql != nil {
 		return s.sql, func() {}, nil
@@ -156,8 +158,9 @@ func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsq
 	return s.putTakeover(ctx, o, k, version)
 }
 
-// readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
-// It is also nil, without an error, if the role lacks the privilege. settings are as for outboxsql.SetLocal.
+// readTakeover reads from an outbox which of its rows are already marked as done, and describes them as a takeover. It stores nothing. The
+// result is nil without an error if the table does not fit the configuration, or if the role may not read it. settings apply to its
+// transaction, such as "lock_timeout = 1s".
 func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, settings ...string) (*outboxsql.Takeover, error) {
 	sql, done, err := s.connect(ctx)
 	if err != nil {
@@ -193,8 +196,8 @@ func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxs
 	return &k, nil
 }
 
-// Takeover returns the stored takeover of an outbox. Without a record the result is zero, and excuses no row. k.Recorded tells that from a
-// stored takeover that has no rows.
+// Takeover returns the stored takeover of an outbox. Without a record the result is zero, so no row counts as another relay's. k.Recorded
+// distinguishes that from a stored takeover that has no rows.
 func (s Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
 	if !o.TakesOver() && !s.source.Polls() {
 		return k, nil

@@ -69,7 +69,8 @@ var whyUnverified = map[string]string{
 // VerifyFailure returns the text of an error for Verification.Why.
 func VerifyFailure(err error) string {
 	if errors.Is(err, nats.ErrDisconnected) || errors.Is(err, nats.ErrReconnectBufExceeded) {
-		// With no buffer, a request during a reconnect gives the second error.
+		// The client keeps no buffer for the time without a connection. So a request during a reconnect fails with "buffer exceeded", which
+		// would mislead an operator.
 		return "NATS is not connected"
 	}
 	return err.Error()

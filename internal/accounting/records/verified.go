@@ -23,8 +23,8 @@ type Verified struct {
 	// After is the position of verification, as a value of Scope.Column. Rows up to it are finished, and the next round compares those
 	// above it. If it is empty, the next round compares all rows.
 	After string `json:"after,omitempty"`
-	// ReadFrom is the stream sequence after which the next round begins to look for messages. If rows are left over, it reads older
-	// messages too.
+	// ReadFrom is the stream sequence after which the next round begins to look for the messages of new rows. If it does not find them all
+	// there, it also reads the messages since the cut Earlier.
 	ReadFrom uint64 `json:"read_from,omitempty"`
 	// Last is the cut up to which the last complete round has compared rows. Earlier is that of the round before. A row can be called
 	// missing only if it is newer than one of them: see selfcheck.ProvenFrom.
@@ -33,15 +33,16 @@ type Verified struct {
 	// Columns describes the table's columns as they were at the cut Last. The next round compares them with the present ones, to notice a
 	// migration.
 	Columns VerifiedColumns `json:"columns,omitzero"`
-	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. Another time shows that the stream was recreated,
-	// so that the cuts' sequences mean nothing. It is zero in a record that release 0.6.0 has written.
+	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. If NATS reports another time later, the stream may
+	// have been recreated. The cuts' sequences then prove nothing, and are replaced. It is zero in a record that release 0.6.0 has written.
 	StreamCreated time.Time `json:"stream_created,omitzero"`
 
 	// Found counts the rows that were found in the stream since Since. Both start again whenever a row is missing or in doubt, so every
 	// row that was compared since then was found.
 	Found int64     `json:"found,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// UpTo is the time of the cut of the last round that had new rows, and found all of them.
+	// UpTo is the time up to which new rows were last verified without a flaw. It is the cut of the last round that had new rows, and found
+	// all of them.
 	UpTo time.Time `json:"up_to,omitzero"`
 	// Lapse is the reason why some of the newest rows could not be verified. Obstacle is the reason why the outbox cannot be verified at all.
 	// Each is "" or one of the Verify constants.
@@ -51,8 +52,8 @@ type Verified struct {
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
-	// Watched lists the unpublished rows whose deletion is to be noticed, and Lost those that were deleted. Package unsent writes both,
-	// and not the rounds.
+	// Watched lists unpublished rows, so that their deletion is noticed. Lost counts those that were then deleted. Package unsent writes
+	// both, and verification only carries them along.
 	Watched Watched `json:"watched,omitzero"`
 	Lost    Lost    `json:"lost,omitzero"`
 	// Forgotten is the newest commit time among the rows that an operator has discarded and then removed from the bucket of parked rows. Such
@@ -82,9 +83,9 @@ type VerifiedScope struct {
 	Accepted int64 `json:"accepted"`
 }
 
-// VerifiedColumns helps to tell new rows from old ones that an UPDATE has given a high value. For example, a migration adds a column
-// seq, and numbers the old rows later. They then sort like new rows. If their messages have expired, they would wrongly be called
-// missing.
+// VerifiedColumns records which columns had a value in every row at the last cut, and whether some rows still waited for a number.
+// Verification needs that to tell old rows from new ones after a migration. For example, a migration adds a column seq, and numbers the old
+// rows later. They then sort like new rows. If their messages have expired, they would wrongly be called missing.
 type VerifiedColumns struct {
 	// Filled names the columns that had no NULL at the last cut. If verification changes to such a column, old rows had their values
 	// already, so the column shows which rows are new.
@@ -117,10 +118,11 @@ func (s Store) ReadVerified(ctx context.Context, table string) (Verified, error)
 	return read(ctx, s.conn, s.verified(table))
 }
 
-// RestartVerified replaces the record of an outbox with an empty one if it is damaged, and otherwise does nothing.
+// RestartVerified replaces an outbox's record of verification with an empty one if it is damaged, and otherwise does nothing.
 //
 // The damaged record may have listed missing rows, and that list alone kept tidegate maintain from deleting them. So RestartVerified first
-// calls doubt, which must mark all present rows as unproven in the boundary. If doubt fails, or there is no boundary, the record stays.
+// calls doubt, which must mark every row that is not known to be done as unproven in the boundary. If doubt fails, or there is no boundary,
+// the record stays.
 func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
 	_, err := s.ReadVerified(ctx, o.Table.Name)
 	damaged := kvrecord.Damage(err)

@@ -77,7 +77,7 @@ func (o *outbox) rowQuery(f outboxsql.Finder, test string) string {
 	return "SELECT " + column + o.table.From() + " WHERE " + outboxsql.And(column+test, cmp.Or(f.Where, "true")) + " ORDER BY 1" + f.Ascending() + " LIMIT 1"
 }
 
-// hasNull reports whether a row has NULL in a column.
+// hasNull reports whether any row has NULL in a column. Verification cannot find new rows by such a column.
 func (o *outbox) hasNull(ctx context.Context, tx pgx.Tx, f outboxsql.Finder) (has bool, err error) {
 	err = outboxsql.Rows(ctx, tx, o.rowQuery(f, " IS NULL"), nil, func(decoder.Tuple) error {
 		has = true
@@ -95,8 +95,8 @@ func inScope(scope records.VerifiedScope, where string) string {
 // handover carries the position of verification over to another column. For example, rows were found by created_at until a migration added
 // seq. The position was a time, and must become a value of seq, or the rows since the last round would never be compared.
 type handover struct {
-	// from is the last cut of the record that is handed over. If the stored record has another one by now, this handover is out of date:
-	// see resume.
+	// from is the last cut of the record of verification, at the time when the handover was worked out. If the stored record has another
+	// cut by now, another process has gone on, and this handover is not applied: see resume.
 	from records.Cut
 	// after is the value of the new column above which rows are yet to be compared.
 	after string

@@ -40,7 +40,8 @@ type outbox struct {
 	// table has no row.
 	cut     records.Cut
 	highest string
-	// streamCreated is when the stream of the cut was created.
+	// streamCreated is when the stream was created, as read with the cut. Another time later in the round means that the stream was
+	// recreated, and the comparison fails.
 	streamCreated time.Time
 
 	// record is the outbox's record of verification, as this round has last read or saved it.
@@ -51,7 +52,8 @@ type outbox struct {
 	// in doubt.
 	found  int64
 	flawed bool
-	// lapse is the last reason why a pass could not verify some rows, or "".
+	// lapse says why the round could neither find some rows nor call them missing, such as records.VerifyRemoved. It is the last such
+	// reason of any pass, or "".
 	lapse string
 	// done is set once the round needs no further pass for this outbox, because it has reached the cut, cannot go on, or has failed.
 	done bool
@@ -120,8 +122,8 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end strea
 		return err
 	}
 
-	// The record is damaged. The restart marks all present rows as unproven, and the new record compares the rows after the cut. The cut was
-	// taken first, so no row falls between the two.
+	// The record is damaged, so its list of missing rows is lost. RestartVerification marks as unproven every present row that is not known
+	// to be done. The new record then compares the rows after the cut. The cut was taken first, so no row falls between the two.
 	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, o.source); err != nil {
 		return err
 	}

@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// mostRetried limits how many outboxes that could not be verified before get a new cut during a restart. That keeps the restart fast.
-	// The first round tries all of them.
+	// mostRetried limits for how many outboxes a restart checks at once whether they can be verified now, if they could not before. That
+	// keeps the restart fast. The first round checks all of them.
 	mostRetried = 20
 	// readsAtOnce is how many records readRecords requests from NATS at the same time.
 	readsAtOnce = 16
 )
 
-// Resume is Begin for a restart of the bridge. It skips each outbox whose stored record is still valid, because the first round can go on
-// from that record. That keeps a restart fast: a cut takes several statements, and waits for the table's lock.
+// Resume prepares verification at a restart of the bridge. Like Begin, it takes a cut, so that the rows written from now on are compared.
+// But it skips each outbox whose stored record is still valid, because the first round can go on from that record. That keeps a restart
+// fast: a cut takes several statements, and waits for the table's lock.
 func (r *Round) Resume(ctx context.Context, cp *publish.Checkpoint, described source.Described) {
 	kept := r.Source.Kept()
 	stored := r.readRecords(ctx, kept)
 	var xid uint64
-	// The next unused transaction id: see cutTable.
+	// This query returns the next unused transaction id, without using it up. cutTable explains how.
 	const next = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
 	if err := r.SQL.QueryRow(ctx, next).Scan(&xid); err != nil {
 		return // the first round tries again, and reports what fails
@@ -97,8 +98,9 @@ func stillFinds(column string, finders []outboxsql.Finder) bool {
 	return len(finders) > 0 && finders[0].Column == column
 }
 
-// precedes reports whether the stream and the database have both reached the last cut of a record, with no restore or new stream since.
-// Only then can verification go on from that record. xid is the database's next transaction id.
+// precedes reports whether the last cut of v lies in the past of the present stream and database. The stream must be the same, and neither
+// may be behind that cut. cp must show that no restore or loss was accepted since. If the result is false, Resume takes a new cut at once,
+// and does not leave that to the first round. xid is the database's next transaction id.
 func precedes(v records.Verified, end streamEnd, xid uint64, cp *publish.Checkpoint) bool {
 	if end.err != nil {
 		return false

@@ -34,14 +34,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Round is one comparison. Only the bridge that holds the slot may run it.
+// Round compares the rows that were written since the last round with their streams, for all outboxes. Only the bridge that holds the slot
+// may run it.
 type Round struct {
 	Source *source.Source
 	// SQL is the round's connection. If Source.Shared is set, it must be borrowed from that pool. Run then gives it back while it waits,
 	// and borrows another. So the caller must return the connection that SQL holds after Run, which may be nil.
 	SQL  *pgx.Conn
 	NATS *publish.Conn
-	// Tally counts the rows that this process stores. It must not be nil.
+	// Tally counts the rows that this process stores, so that the round can tell how many of them it has never compared. It must not be
+	// nil.
 	Tally *tally.Tally
 	// Waiting is called again and again while the round waits, with the reason, such as records.VerifyBacklog. If it returns an error, the
 	// round ends with that error.
@@ -50,7 +52,7 @@ type Round struct {
 	// still compared.
 	Failed map[string]error
 
-	// mostRows limits the rows of a pass. 0 means missing.MostKeys.
+	// mostRows limits how many rows a pass holds in memory, for all outboxes together. 0 means missing.MostKeys.
 	mostRows int
 	patience outboxsql.Patience
 	// confirmed is the checkpoint that awaitConfirmed has waited for. By that checkpoint, every row of the present pass is stored or
@@ -226,7 +228,8 @@ func (r *Round) sleep(ctx context.Context, pause time.Duration) (err error) {
 	return err
 }
 
-// read calls do in a transaction that hardly waits for locks, and that uses an index even if the statistics are old.
+// read calls do in a read-only transaction, whose planner uses an index even if the statistics are old. A statement waits at most a second
+// for a lock, and much less after the round's first lock timeout. So locked outboxes delay the others only briefly.
 func (r *Round) read(ctx context.Context, do func(context.Context, pgx.Tx) error) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

@@ -35,7 +35,8 @@ type rows struct {
 	// to that time is called missing.
 	excusedUpTo time.Time
 
-	// foundAt holds the stream sequence of each message that was found for one of the rows.
+	// foundAt holds the stream sequence of each message that was found for one of the rows. The tally uses these to count the stored rows
+	// that were not compared.
 	foundAt []uint64
 	// mostlyBy is the stream sequence by which the messages of nine in ten rows were found. The next pass begins to read there, because
 	// the messages of its rows are likely to come later.
@@ -76,7 +77,8 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 		return err
 	}
 	t := o.table
-	// The columns are the order value, the id, whether outboxes[].only selects the row, and the transaction id for rows.unmatched.
+	// The query returns four values for each row: its order value, its id, whether outboxes[].only selects it, and the id of its
+	// transaction. That id is 0 if the row must not be called missing: see rows.unmatched.
 	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
 		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
 	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)),

@@ -116,7 +116,7 @@ func (s *search) readOwnSubjects(ctx context.Context, outboxes []*outbox, earlie
 // it is given up, and the stream is read once for all outboxes.
 var errUnfiltered = errors.New("the messages are not filtered")
 
-// bySubjects groups the outboxes that have the same subjects.
+// bySubjects groups the outboxes that publish to the same subjects, so that one filtered read of the stream serves each group.
 func bySubjects(outboxes []*outbox) map[string][]*outbox {
 	groups := map[string][]*outbox{}
 	for _, o := range outboxes {

@@ -10,7 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// streamEnd is a stream with its last sequence, and the time at which it was created. If they could not be read, err says why.
+// streamEnd is a stream with its last sequence, and the time at which it was created. Comparing two of them shows whether the stream was
+// restored or recreated in between. If they could not be read, err says why.
 type streamEnd struct {
 	stream  *publish.Stream
 	last    uint64

@@ -17,8 +17,8 @@ func positionOf(v records.Verified) tally.Position {
 	return tally.Position{After: v.After, XID: v.Last.XID, At: v.Last.At.UnixMicro()}
 }
 
-// follow gives the tally the position of each outbox's record. If a position is not the one that the tally knows, its counts start
-// again: see tally.Tally.Follow.
+// follow tells the tally how far verification has come in each outbox. If that is not where this process has left it, another one may have
+// compared rows meanwhile, and the tally's counts start again: see tally.Tally.Follow.
 func (r *Round) follow(outboxes []*outbox) {
 	for _, o := range outboxes {
 		r.Tally.Follow(o.name, positionOf(o.record))
@@ -32,7 +32,8 @@ func (r *Round) countUncompared(o *outbox) int64 {
 	if !o.done {
 		return 0
 	}
-	// Rows dated in the future are left for a later round: see highestQuery.
+	// If new rows are found by created_at, those that are dated in the future are left for a later round (see highestQuery). They must not
+	// count as missed now.
 	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone()
 	return r.Tally.Shortfall(o.name, defersAhead)
 }

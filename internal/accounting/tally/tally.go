@@ -34,7 +34,8 @@ type Position struct {
 }
 
 type outbox struct {
-	// position is the position of the record when this process last read or wrote it.
+	// position is how far the outbox's record of verification had come when this process last read or wrote it. If the stored record
+	// differs, the counts start again: see Follow.
 	position Position
 	// firstXID is the lowest transaction id whose rows are counted. Older rows may be from before verification began, so no round would find
 	// them.
@@ -52,7 +53,8 @@ type batch struct {
 	stored, ahead, found int64
 }
 
-// Ahead is the tolerance for created_at. A row is "dated ahead" if its created_at is more than this after its commit.
+// Ahead is how far a row's created_at may lie after its commit, as when the application's clock is fast. Beyond that, the row is "dated
+// ahead", and verification leaves it for a later round.
 const Ahead = time.Minute
 
 // xidReach is how far firstXID may lag behind the last cut, before Saved moves it up. An event has only the low 32 bits of its

@@ -22,8 +22,8 @@ const (
 
 func (a access) scans() bool { return a == unindexed || a == scan }
 
-// why returns the end of a sentence that tells an operator why the rows are counted rarely, or not at all. It is for an access that
-// scans.
+// why returns the end of a sentence for the operator, which explains that counting the rows needs a scan of the table. Call it only if
+// a.scans() is true.
 func (a access) why() string {
 	if a == unindexed {
 		return "that reads the whole table; tidegate doctor prints an index for it"

@@ -30,8 +30,8 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	return c.withAttached(ctx, sql, conn, o, t, b)
 }
 
-// readBoundary does what Counter.Boundary does. It takes the table's catalog entries from the round and the record of verification
-// from the caller, and so does not read them again.
+// readBoundary returns the boundary that applies to an outbox, with the partitions that were attached since it was stored. Unlike
+// Counter.Boundary, it uses the catalog entries that the round has read, and the record of verification that the caller has.
 func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql.Table, verified records.Verified) (outboxsql.Boundary, error) {
 	b, err := records.Of(r.Source, r.conn).ReadBoundaryWith(ctx, o, verified)
 	if err != nil {

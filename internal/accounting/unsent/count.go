@@ -37,7 +37,7 @@ type Counter struct {
 	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
 	Verified []records.Verification
 
-	// last holds the last count of each table.
+	// last holds the last count of each table, by its name. It is reported again while a new count would be too costly.
 	last     map[string]*counted
 	patience outboxsql.Patience
 }
@@ -49,11 +49,11 @@ type counted struct {
 	at     time.Time
 	took   time.Duration
 	access access
-	// bytes is the size of the table.
+	// bytes is the size of the table at the last count. The larger it is, the longer the pause before the next scan.
 	bytes    int64
 	boundary outboxsql.Boundary
-	// updates is PostgreSQL's count of the table's updated rows at that time (Activity.Updates). It is unknownUpdates if the attempt to
-	// read the rows has failed.
+	// updates is PostgreSQL's count of the table's updated rows at that time (Activity.Updates). If it has not changed since, no old row
+	// can have been made pending again. It is unknownUpdates if the attempt to read the rows has failed.
 	updates int64
 	// seen is used only with polling. It holds the ctids of the rows with an unknown status that the last count found, so that the next
 	// can check them without a scan.
@@ -143,7 +143,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	return all, err
 }
 
-// round is one call of Count.
+// round is the state of one call of Count, which counts the unsent rows of all outboxes.
 type round struct {
 	*Counter
 	sql    *pgx.Conn
@@ -198,7 +198,8 @@ func (c *Counter) noteUncounted(table, why string) {
 	c.Uncounted = append(c.Uncounted, table+": rows that nothing publishes "+why)
 }
 
-// read calls do in a read-only transaction, whose statements end after c.Timeout and hardly wait for locks.
+// read calls do in a read-only transaction. Each statement ends after c.Timeout. It waits at most a second for a lock, and much less after
+// the first lock timeout of a count. So locked outboxes delay the others only briefly.
 func (c *Counter) read(ctx context.Context, sql *pgx.Conn, do func(pgx.Tx) error) error {
 	tx, err := outboxsql.BeginReadWith(ctx, sql, c.limits(c.Timeout)...)
 	if err != nil {

@@ -39,7 +39,8 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 	keys := &missing.Keys{}
 	stop := e.last.timed()
 	err := e.read(ctx, e.sql, func(tx pgx.Tx) (err error) {
-		// Check the boundary against this very snapshot, in case the table was rewritten.
+		// A rewrite of the table may have changed the transaction ids of its rows, by which the boundary selects them. So check in this
+		// very snapshot that the boundary still applies.
 		if e.boundary, err = e.table.Applicable(ctx, tx, e.boundary); err != nil {
 			return err
 		}

@@ -31,15 +31,17 @@ type Recorder struct {
 	// Snapshot is the name of the exported snapshot in which a first start copies the existing rows. The boundary must describe the same
 	// rows, so it is read in that snapshot too. It is "" without such a copy.
 	Snapshot string
-	// Replay is set if the start replaces a lost slot.
+	// Replay is set if the start replaces a lost slot. Derive then does not conclude from older records that pending rows were sent.
 	Replay bool
-	// Replaced is set if the database was upgraded, or restored from a dump. Both attach every partition anew.
+	// Replaced is set if the database was upgraded, or restored from a dump. Both attach every partition anew, which must not be taken for
+	// an ATTACH PARTITION that brings unsent rows.
 	Replaced bool
 
 	// recorded holds the selection (outboxes[].only and outboxes[].published) that RecordBoundaries has stored for each outbox.
 	// KeepSelections restores it if another instance overwrites it.
 	recorded map[*source.Outbox]outboxsql.Selection
-	// metLock is set once describe has run into a lock timeout. It then hardly waits for the locks of further outboxes.
+	// metLock is set once describe has run into a lock timeout. For further outboxes it then waits only 5 ms, so that a migration that
+	// locks many of them cannot hold up the start.
 	metLock bool
 }
 
@@ -97,8 +99,9 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 // That is each outbox at a first start, and later one that was added or has returned. It overwrites a stored boundary.
 func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
-	// At a first start, slot.snapshot decides whether the pending rows are copied or skipped, so none is unsent. For an outbox that is added
-	// later, they all are: a bridge that did not know it has confirmed the slot past them.
+	// At a first start, no row is recorded as unsent: slot.snapshot decides whether the pending rows are copied, or skipped on purpose. For
+	// an outbox that is added later, all pending rows are unsent, because a bridge that did not know the outbox has confirmed the slot past
+	// them.
 	if r.Checkpoint == nil {
 		unsent = "false"
 	}
@@ -217,8 +220,8 @@ func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 			return b, err
 		}
 	}
-	// If a boundary is stored, all pending rows are in unproven already, also those of attached partitions. Otherwise the pending rows
-	// that a partition had when it was attached are added, because no slot has sent those.
+	// With a stored boundary, the condition unproven already covers all pending rows. Without one, older records may have narrowed it. They
+	// say nothing about the rows that a partition had when it was attached, which no slot has sent. So these are added.
 	examined := stored.Of != outboxsql.Identity{}
 	if !examined {
 		var attached string
@@ -285,9 +288,10 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	return t.PendingSince(k), k, nil
 }
 
-// read returns a new boundary for a table, and the set of rows that meet the condition where. It stores nothing. The boundary lists the
-// partitions that are attached now, none of them as unsent. With early, they are marked as not examined. If the settings leave out any
-// rows, Withheld holds those that are not pending now.
+// read builds a new boundary for a table, and also returns the set of rows that meet the condition where. It stores nothing.
+//
+// The boundary lists the partitions that are attached now, none of them as unsent. With early, they are marked as not examined, so that
+// tidegate maintain examines them before it drops one. If the settings leave out any rows, Withheld holds those that are not pending now.
 func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
 	if b, err = t.NewBoundary(ctx, r.SQL); err != nil {
 		return b, rows, err

@@ -73,12 +73,12 @@ func (l Losses) update(ctx context.Context, v records.Verified, present map[stri
 	return l.withGone(ctx, v, gone, save)
 }
 
-// reportedIDs returns the ids of the rows that a record of verification lists as missing or watched. Both kinds have no message, so
-// deleting one loses its event.
+// reportedIDs returns the ids of the rows that a record of verification lists as missing or watched. Both kinds had no message when they
+// were listed, so deleting one may lose its event.
 func reportedIDs(v records.Verified) []string { return slices.Concat(v.Missing.IDs, v.Watched.IDs) }
 
-// withGone returns the lost rows of v, together with gone, the ids that findGone has returned. With save, it also stores them in the
-// record, and logs them.
+// withGone returns the lost rows of v, after adding gone: the ids of rows that were deleted without a message. With save, it also stores
+// them in the record, and logs them.
 func (l Losses) withGone(ctx context.Context, v records.Verified, gone []string, save bool) (records.Lost, error) {
 	if len(gone) == 0 || !save {
 		return v.WithDeleted(gone).Lost, nil
@@ -145,7 +145,8 @@ func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsq
 	}
 	form, err := t.KeyForm()
 	if err != nil || form.MovesID(listedAs) || form.RetypesID(listedAs) {
-		// The ids are from another column or type, so they would all seem deleted.
+		// The listed ids are from another column than the table's present id, or of another type. None would match a row, and all would
+		// wrongly seem deleted. So none is returned.
 		return nil, err
 	}
 

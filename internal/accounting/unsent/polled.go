@@ -17,7 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// mostPolled is how many rows countPolled counts at most.
+// mostPolled is how many rows with an unknown status countPolled counts at most. If there are more, the report says "at least".
 const mostPolled = 1000
 
 // countPolled counts the rows that polling will never publish because their status is neither pending nor done, such as a misspelt 'NWE'.

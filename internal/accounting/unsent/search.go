@@ -22,7 +22,7 @@ type Search struct {
 	Timeout time.Duration
 
 	waiting []wanted
-	// rows is the number of keys in all entries of waiting.
+	// rows counts the keys that wait for their search. Above mostWaiting, the streams are read at once, to bound the memory.
 	rows int
 	// took is how long the stream of an outbox was read. It is set just before that outbox's callback, which adds it to the cost of its
 	// count.
@@ -66,8 +66,8 @@ func (s *Search) Finish(ctx context.Context) {
 	}
 }
 
-// readStreams completes the waiting calls of DropStored. It reads the parked rows and the streams after all their keys were read. An
-// earlier read of a stream could lack the message of a row that was committed since.
+// readStreams does the searches that DropStored has put off, and calls their callbacks. It reads the parked rows and the streams only now,
+// after all keys were read from the tables. A stream that was read earlier could lack the message of a row that was committed since.
 func (s *Search) readStreams(ctx context.Context) {
 	all := s.waiting
 	s.waiting, s.rows = nil, 0

@@ -23,7 +23,7 @@ import (
 // A poller stops when it meets such a record. Once an operator has accepted the loss, Remove corrects the records, and polling resumes.
 type LostRecords struct {
 	Streams []*publish.LostError
-	// Purged names those of the streams that were purged.
+	// Purged names those of Streams that someone has purged. The others were deleted, restored or recreated.
 	Purged []string
 	// keys holds, for each batch record, the value that Remove will write: the record with its stream sequences lowered. Remove writes
 	// only those whose stream is in Streams.
@@ -34,7 +34,8 @@ type LostRecords struct {
 	parked []*parking.Row
 }
 
-// lostStreamRecord is a stored stream record, and the last sequence that its stream has now.
+// lostStreamRecord is the stream record of a stream that has lost messages. Remove overwrites it, and notes that messages up to end may be
+// missing. end is the stream's present last sequence.
 type lostStreamRecord struct {
 	key     kvrecord.Record[streamRecord]
 	version kvrecord.Version

@@ -9,7 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// followEvery is how often followAddress looks for a switchover.
+// followEvery is how often followAddress checks whether postgres.url leads to another server than the open connections, as after a
+// switchover.
 const followEvery = 10 * time.Second
 
 // followAddress returns errorpolicy.ErrMoved if postgres.url has begun to lead to another server, so that the next session connects there.

@@ -11,8 +11,8 @@ import (
 // the whole lock_timeout, and the first worker publishes nothing meanwhile.
 const lockedTryEvery = time.Second
 
-// retrySetbacks tries to publish from the outboxes that were locked or have failed, if their turn has come (see dueSetbacks). After a try
-// without an error, all workers poll the outbox again.
+// retrySetbacks polls each outbox that is set back, because it was locked or has failed, if its turn has come (see dueSetbacks). If that
+// works, the setback ends, and all workers poll the outbox again.
 func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error) {
 	due, err := c.dueSetbacks(ctx)
 	if err != nil || len(due) == 0 {
@@ -88,8 +88,11 @@ func (c *chores) dueSetbacks(ctx context.Context) (due []*table, err error) {
 	return due, nil
 }
 
-// tryAgain checks the mapping of an open table, polls it once, and adds the result to done. If no batch may begin, it still takes the
-// table's locks. Otherwise a table that is still locked would cause no error, and its setback would end.
+// tryAgain tests whether an outbox that is set back works again. It checks the mapping, polls the table once, and adds the result to done.
+// The table must have passed the checks of a start.
+//
+// Sometimes no batch may begin, as while too many rows are parked. It then takes the table's locks instead of polling. If it did nothing, a
+// table that is still locked would cause no error, and its setback would end.
 func (c *chores) tryAgain(ctx context.Context, t *table, ids idsReader, done *passResult) error {
 	if err := c.showPresence(ctx); err != nil {
 		return err

@@ -14,16 +14,19 @@ import (
 // rows. The next batch searches the stream for them, and sends the missing ones singly, so that a refusal shows its row.
 var errAtomicRefused = errors.New("the stream has refused an atomic batch")
 
-// singleFor is how long a poller sends no atomic batches of a table after a refusal.
+// singleFor is how long a poller sends the messages of a table one by one after the stream has refused an atomic batch. A further refusal
+// then shows which row is at fault.
 const singleFor = 5 * time.Second
 
-// endsEarly reports whether an error ends only the batch, and not the session.
+// endsEarly reports whether an error ends only the batch. The worker then marks the stored rows, and goes on with another batch in the same
+// session.
 func endsEarly(err error) bool {
 	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused) || errors.Is(err, errTimeIsUp)
 }
 
-// allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch. To change that, it
-// replaces the publisher. So call it only while the publisher has no rows.
+// allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch, which JetStream stores
+// together. To change that, it replaces the publisher, and the old one's rows would be dropped. So call it only while the publisher has no
+// rows.
 func (w *worker) allowAtomic(allowed bool) {
 	if w.single == allowed {
 		w.single = !allowed
@@ -35,8 +38,8 @@ func (w *worker) allowAtomic(allowed bool) {
 // although no further answer will come. With the count, drain knows when to stop waiting.
 type atomicSender struct {
 	ordered.Sender
-	// staged counts the messages that were sent of the present atomic batch. Only the last message of such a batch has a reply subject,
-	// and it ends the count.
+	// staged counts the messages of the present atomic batch that were sent so far. The last message of such a batch is recognized by its
+	// reply subject, which the others lack. The total then moves to sizes.
 	staged int
 	// sizes holds the number of messages in each unanswered atomic batch, by its reply subject.
 	sizes map[string]int

@@ -9,7 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// showBacklog updates the number of unpublished rows and the age of the oldest, every monitor.interval.
+// showBacklog counts the unpublished rows, and puts their number and the age of the oldest into the metrics. It does nothing if it has
+// counted within monitor.interval.
 func (c *chores) showBacklog(ctx context.Context) error {
 	if time.Since(c.countedAt) < c.res.Config.Monitor.Interval {
 		return nil

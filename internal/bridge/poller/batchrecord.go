@@ -140,7 +140,8 @@ func (r *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 	}
 }
 
-// cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence. rows must not be empty.
+// cover sets the batch record's ids and order values to those of rows, which must not be empty. after is the stream sequence after which
+// their messages are stored.
 func (r *batchRecord) cover(after uint64, rows *unpublished) {
 	r.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
 	r.FirstID = rows.ids[0]
@@ -175,7 +176,8 @@ func (w *worker) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	return found, err
 }
 
-// ranksOf maps each four-byte hash in a list like batchRecord.IDs to its position in the list, counted from 1.
+// ranksOf maps each four-byte hash in a list like batchRecord.IDs to its position in the list, counted from 1. So 0 means that a row is not
+// listed, and a lower rank that it was read earlier.
 func ranksOf(ids []byte) map[uint32]int {
 	ranks := map[uint32]int{}
 	for i := range len(ids) / 4 {
@@ -234,7 +236,8 @@ func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRec
 		n.IDs = nil
 	}
 	if i := n.Interrupted; i != nil && len(n.Open) > w.res.Conn.MaxPayload()/4 {
-		// The list is too long, so the span is widened to cover every later row.
+		// The ids of the interrupted rows do not fit into the record. Without them, any later row may be one of those. So the span is
+		// widened to cover all later rows, and their batches search the stream.
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
 	return batchKey(key, t.Outbox).Write(ctx, w.res.Conn, n, over)
@@ -288,7 +291,8 @@ func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// savedRecord is a batch record with its revision in the bucket.
+// savedRecord is a batch record with its revision in the bucket. The next write names that revision, so it fails if another worker has
+// written in between.
 type savedRecord struct {
 	batchRecord
 	kvrecord.Version
@@ -361,10 +365,11 @@ func (w *worker) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 // unpublished describes the rows that a batch has read from one partition. Each slice has one element for each row, in the table's
 // order. full means that the read was cut short, so the partition may have more.
 type unpublished struct {
-	// lastText is the orderText of the last row.
+	// lastText is the value of the last row's order column, if that is a text or a UUID. endsAfterText compares it with that of the
+	// previous batch.
 	lastText    string
 	orderValues []int64
-	// ids holds row.id, which is a hash.
+	// ids holds the hash of each row's id, which is what a batch record lists.
 	ids []int64
 	// released holds the row.releasedAt of each row, which is 0 unless it has waited for a retry or a discard.
 	released []uint64
@@ -410,7 +415,8 @@ func (u *unpublished) endsAfterText(known *savedRecord, revision uint64) bool {
 // results are math.MaxInt64.
 func (u *unpublished) earliest(revision uint64) (first, second int64) {
 	for i, orderValue := range u.orderValues {
-		// A read that was cut short may be followed by rows that have not waited. So its last row is never skipped.
+		// If the read was cut short, the rows after it are unknown, and may have lost their marks. The last row that was read stands for
+		// them, so it is never skipped.
 		precedesUnread := u.full && i == len(u.orderValues)-1
 		if u.released[i] < revision || precedesUnread {
 			return orderValue, u.secondOrderValues[i]

@@ -99,7 +99,8 @@ func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	}
 
 	if interrupted && !slices.Contains(open, rows.ids[0]) {
-		// The first row is not listed, so an earlier batch may have published it and lost its mark.
+		// The record does not list the first row, so a completed batch may have published it, and a failover has lost its mark. The search
+		// then begins further back in the stream, at Former.
 		before.After = r.Former
 	}
 

@@ -28,8 +28,9 @@ type chores struct {
 	followedAt time.Time
 }
 
-// open prepares the first worker, and records in NATS that this PostgreSQL server owns the source. No other worker may run before that.
-// found and strict are for openTables.
+// open checks the outboxes, prepares the first worker's publisher, and records in NATS that this PostgreSQL server owns the source. No
+// other worker may run before that. found holds the definitions of the outboxes. With strict, a faulty outbox is an error, and is not only
+// set back: see openTables.
 func (c *chores) open(ctx context.Context, found survey, strict bool) error {
 	c.listTables()
 	if err := c.openTables(ctx, found, strict); err != nil {
@@ -139,9 +140,9 @@ func (c *chores) afterPass(ctx context.Context) error {
 	return nil
 }
 
-// pollInPass is the pollFunc of the first worker. While the source is idle, the other workers rest as long as this one keeps polling:
-// see lull. So it extends the lull before each outbox. Otherwise a pass over many outboxes would outlast the lull, and they would all
-// poll too.
+// pollInPass polls one outbox for the first worker, unless no batch of it may begin now. While there are no rows, the other workers rest as
+// long as the first one keeps telling them that it polls: see lull. It tells them before each outbox. Otherwise their rest would end during
+// a pass over many outboxes, and they would all poll too.
 func (c *chores) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
 	if !c.mayPoll(t) {
 		return 0, false, nil
@@ -158,5 +159,6 @@ func (c *chores) extendLull(delay time.Duration) {
 	}
 }
 
-// mayPoll reports whether the first worker may begin a batch of a table now.
+// mayPoll reports whether the first worker may begin a batch of a table now. Unlike the other workers, it may also try an outbox that is
+// stopped for lost marks, once it is time to check that again.
 func (c *chores) mayPoll(t *table) bool { return c.isPollable(t) && !t.waitsForMarks() }

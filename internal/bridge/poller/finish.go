@@ -83,8 +83,8 @@ func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	return err
 }
 
-// digestOf returns a hash of a row's event: its key, aggregate, type, version and payload. Other columns do not count. isRemapped
-// compares the same parts.
+// digestOf returns a hash of a row's event: its key, aggregate, type, version and payload. Two equal hashes show that an UPDATE has not
+// changed the event, even if it has changed other columns.
 func (t *table) digestOf(r *row) (digest uint64) {
 	ev := &r.Event
 	for _, part := range [...][]byte{ev.Key, ev.AggregateType, ev.AggregateID, ev.EventType, ev.Version, ev.Payload} {

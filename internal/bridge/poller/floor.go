@@ -22,11 +22,13 @@ type floor struct {
 	// until is when the floor stops applying. The first search after that begins at the lowest order value.
 	until time.Time
 
-	// newest is the highest order value that a batch has read since the outbox was last quiet. readAt is when a batch last had rows.
+	// newest is the highest order value that a batch has read since the outbox was last quiet. It becomes the floor when the outbox is
+	// quiet again. readAt is when a batch last had rows, from which the quiet time is counted.
 	newest int64
 	readAt time.Time
 
-	// quickest is how long the quickest of all searches took, and lastFull how long the last one without the floor took.
+	// quickest is how long the quickest of all searches took, and lastFull how long the last one without the floor took. Their difference
+	// estimates how much time the dead index entries cost.
 	quickest, lastFull time.Duration
 }
 

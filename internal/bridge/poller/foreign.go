@@ -20,7 +20,8 @@ const clashEvery = 2 * time.Second
 // postgres_fdw finds a remote row by its ctid alone. If the remote table is partitioned, each of its partitions can have a row with that ctid.
 // Marking one published row would then also mark the others, which would never be published.
 type clash struct {
-	// rows holds the relations and the ctids of the rows that could not be marked. They are the two arguments of the statement SharedCtid.
+	// rows holds the table OIDs and the ctids of the rows that could not be marked. isGone passes them to the statement SharedCtid, to see
+	// whether other rows still have the same ctids.
 	rows   []any
 	seenAt time.Time
 }
@@ -55,7 +56,7 @@ func (w *worker) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	return false, err
 }
 
-// showClash reports why an outbox is stopped. An empty reason ends the report.
+// showClash reports to health that a clash has stopped an outbox, and why. An empty reason ends the report.
 func (w *worker) showClash(t *table, why string) {
 	w.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
 }

@@ -43,7 +43,7 @@ func (f *fullStreams) waits(t *table) bool {
 	return time.Since(f.refused[outboxStream{t.Table.Name, t.StreamName}]) < retryFull
 }
 
-// any reports whether the stream of any outbox counts as full.
+// any reports whether the stream of any outbox counts as full. The session is not reported as working while one does.
 func (f *fullStreams) any() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -81,7 +81,8 @@ func (w *worker) unrecordedFrom(b *batch, end uint64) uint64 {
 	return noneSent
 }
 
-// lookUp asks the stream for its state. It sets b.readUpTo to the stream's last sequence, and b.lookedUp to the present time.
+// lookUp asks the stream for its last sequence, and stores that in b.readUpTo: the search for stored messages reads up to there. b.lookedUp
+// gets the present time, which later shows how old the search is.
 func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 	b.lookedUp = time.Now()
 	state, err := b.Stream.Info(ctx)

@@ -19,7 +19,8 @@ const (
 	pingEvery = 200 * time.Millisecond
 )
 
-// withSQL calls use with exclusive access to the connection w.sql.
+// withSQL calls use while no other goroutine uses the connection w.sql. That is needed while a batch sends, because another goroutine then
+// pings PostgreSQL on that connection: see whileLocked.
 func (w *worker) withSQL(ctx context.Context, use func() error) error {
 	select {
 	case w.sqlLock <- struct{}{}:
@@ -30,16 +31,17 @@ func (w *worker) withSQL(ctx context.Context, use func() error) error {
 	}
 }
 
-// ping is a statement that does nothing.
+// ping is a statement that does nothing. If PostgreSQL answers it, the connection is alive, so the batch's transaction still has its locks.
 const ping = "-- ping"
 
-// confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open.
+// confirmLocks checks that the batch still has its locks, by a ping in its transaction. It returns an error if PostgreSQL does not answer
+// before the deadline.
 func (w *worker) confirmLocks(ctx context.Context, deadline time.Time) error {
 	return w.confirmLocksBy(ctx, ping, deadline)
 }
 
-// confirmLocksBy is confirmLocks with any statement. It goes on if ctx ends, for example at a shutdown. Cancelling the statement would
-// close the connection, and the rows that are already stored could not be marked.
+// confirmLocksBy is confirmLocks, but sends the given statement instead of a ping. It goes on if ctx ends, for example at a shutdown.
+// Cancelling the statement would close the connection, and the rows that are already stored could not be marked.
 func (w *worker) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
@@ -104,7 +106,7 @@ func (w *worker) whileLocked(ctx context.Context, s *publish.Stream, first strin
 		w.resetPublisher()
 	}
 
-	// If the watchdog has stopped the sending, its error is the real cause, and replaces that of send. A loss of messages is never
+	// If a failed ping has stopped the sending, its error is the real cause, and replaces that of send. A loss of messages is never
 	// replaced.
 	doubt := <-lockErr
 	if doubt != nil && !publish.IsLoss(err) {

@@ -32,7 +32,7 @@ var errMarkReplaced = fmt.Errorf("the column of the mark was replaced: %w", erro
 // markStop describes an outbox that is stopped because the column of its mark was replaced.
 type markStop struct {
 	hint string
-	// until is when the first worker looks at the table again.
+	// until is when the first worker next checks whether the outbox may go on.
 	until time.Time
 }
 
@@ -84,8 +84,8 @@ func (c *chores) endMarkStop(t *table) {
 	}
 }
 
-// hasRecordedMark reports whether the table's mark was the column in the mapping record when the table was last locked, and the outbox
-// is not stopped for lost marks. checkMarks then has nothing to do.
+// hasRecordedMark reports whether the marks need no new check. That is so if the mark was the column that the mapping record names when the
+// table was last locked, and the outbox is not stopped for lost marks.
 func (t *table) hasRecordedMark() bool {
 	return t.layout.Mark == t.seenMark.MarkIdentity && t.markStop.Load() == nil
 }
@@ -144,12 +144,13 @@ func (w *worker) stopForMarks(t *table, seen, hint string, pause time.Duration) 
 	}
 }
 
-// showLostMarks reports why an outbox is stopped. An empty reason ends the report.
+// showLostMarks reports to health that an outbox is stopped because the column of its mark was replaced. An empty reason ends the report.
 func (w *worker) showLostMarks(t *table, why string) {
 	w.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
 }
 
-// waitsForMarks reports whether the outbox is stopped, and it is too early to look at it again.
+// waitsForMarks reports whether the outbox is stopped because the column of its mark was replaced, and the time for the next check has not
+// come.
 func (t *table) waitsForMarks() bool {
 	stop := t.markStop.Load()
 	return stop != nil && time.Now().Before(stop.until)
@@ -170,7 +171,8 @@ func (w *worker) recordMarking(ctx context.Context, t *table) {
 // A failure is only logged, and the next batch tries again. The bucket may be full, and it gets room only if batches go on.
 func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
 	err := w.mappingKey(t).Change(ctx, w.res.Conn, func(r mappingRecord) mappingRecord {
-		// Another poller has recorded that this column marks rows, and that must stay.
+		// If another poller has already recorded that this column has marked rows, do not overwrite that. A later loss of the marks would
+		// go unnoticed.
 		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone
 		if r.Mapping == t.mapping && !saysMore {
 			r.Mark = seen

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// lullAfter is how long all outboxes must have had no rows before a lull begins.
+	// lullAfter is how long all outboxes must have had no rows before a lull begins, in which only the first worker polls.
 	lullAfter = 2 * time.Second
 	// lullSlack is how much later than announced the first worker may poll. After that the lull ends, and the other workers poll too.
 	lullSlack = 200 * time.Millisecond
 	// keepAliveEvery is how often a waiting worker uses its connection, so that no server or proxy closes it as idle.
 	keepAliveEvery = 4 * time.Second
-	// keepAliveLead is how much earlier than the first worker a waiting worker may call listen. So a waiting worker that needs to use its
-	// connection gets that turn. The query has to be sent anyway, so the connection stays alive without an extra statement.
+	// keepAliveLead lets a resting worker take over the regular query of listen, by sending it this much earlier than the first worker
+	// would. One of them has to send it anyway. So the resting worker's connection is kept alive without an extra statement.
 	keepAliveLead = listenEvery / 20
 )
 
@@ -31,9 +31,9 @@ type lull struct {
 	mu sync.Mutex
 	// rowsAt is when a batch last had rows.
 	rowsAt time.Time
-	// until is when the lull ends unless it is extended.
+	// until is when the lull ends, and all workers poll again. The first worker moves it forward as long as it finds no rows.
 	until time.Time
-	// shortUntil is when the short lull ends.
+	// shortUntil is when the short lull ends. Until then, a worker whose last pass was empty does not begin another.
 	shortUntil time.Time
 	// ended wakes the waiting workers. It is closed, and replaced by a new channel, whenever a batch has rows.
 	ended chan struct{}
@@ -63,8 +63,8 @@ func (l *lull) end(now time.Time, rows int) {
 	l.ended = make(chan struct{})
 }
 
-// beginShort begins a short lull. The first worker calls it before each pass that follows a rest. For the other workers, enter does
-// the same.
+// beginShort begins a short lull, so that workers whose last pass was empty do not poll right after the caller. The first worker calls it
+// before each pass that follows a rest. For the other workers, enter does the same.
 func (l *lull) beginShort(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,7 +88,8 @@ func (l *lull) enter(now time.Time, published bool) (left time.Duration, ended <
 	return left, l.ended
 }
 
-// sitOutLull makes a worker without chores wait while a lull lasts. Meanwhile it keeps its connection alive.
+// sitOutLull makes a worker other than the first wait while the outboxes are empty, and the first one polls alone: see lull. Meanwhile it
+// sends a query now and then, so that its connection is not closed as idle.
 func (w *worker) sitOutLull(ctx context.Context, published bool) error {
 	usedAt := time.Now()
 	for {

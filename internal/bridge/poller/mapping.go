@@ -43,7 +43,8 @@ type agreement struct {
 	// no instance has answered.
 	asked   uint64
 	askedAt time.Time
-	// seenMark is the Mark of the mapping record, as this worker has last read or written it.
+	// seenMark is what the mapping record says about the column of the mark, as this worker has last read or written it. checkMarks
+	// compares it with the table, to notice that a migration has replaced the column.
 	seenMark polled.SeenMark
 }
 
@@ -51,7 +52,8 @@ type agreement struct {
 // as stopped, and the mapping is replaced.
 const answerWithin = 3 * time.Second
 
-// agreeEvery is how often a poller with the recorded mapping looks whether Asked is set.
+// agreeEvery is how often a poller with the recorded mapping looks whether another instance has set Asked. It must clear that within
+// answerWithin, or it would count as stopped.
 const agreeEvery = answerWithin / 2
 
 func (w *worker) mappingKey(t *table) kvrecord.Record[mappingRecord] {
@@ -79,8 +81,9 @@ func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (er
 	return errorpolicy.FromNATS(err)
 }
 
-// followMapping is the check of the mapping that any worker may make: see agree. If another mapping is recorded, it leaves the table
-// unpublished. Only the chores ask for a change.
+// followMapping finds out whether this worker's mapping is the recorded one, and answers an instance that asks for another: see agree. If
+// another mapping is recorded, the worker does not publish the table. Unlike checkMapping, it never asks for a change, so any worker may
+// call it.
 func (w *worker) followMapping(ctx context.Context, t *table) error {
 	return w.unlessPaused(t, func() error { return w.agree(ctx, t) })
 }
@@ -109,7 +112,7 @@ func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) erro
 	})
 }
 
-// idsReader returns the id records of all outboxes.
+// idsReader returns the id records of all outboxes. Such a record in NATS says from which columns an outbox's message ids are formed.
 type idsReader func() (records.IDs, error)
 
 // idsOnce returns an idsReader that reads the id records from NATS at its first call, and returns the same result afterwards. It

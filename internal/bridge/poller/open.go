@@ -34,7 +34,8 @@ type survey struct {
 	neverPolled bool
 }
 
-// readSurvey describes outboxes. It waits for no lock.
+// readSurvey reads the columns and definitions of outboxes from PostgreSQL's catalog. It waits for no lock, so it also works while a
+// migration has locked one of them.
 func readSurvey(ctx context.Context, sql *pgx.Conn, outboxes []*source.Outbox) (s survey, err error) {
 	specs := make([]outboxsql.Spec, len(outboxes))
 	for i, o := range outboxes {
@@ -199,7 +200,8 @@ func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, err
 	layout := s.layouts[t.Table.Name]
 	opened, mild, err := polled.Open(ctx, c.sql, s.described, t.Outbox)
 	if errorpolicy.IsCoded(err) && c.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
-		// The new column lacks its grant: go on, so that lockTable reports that and stops only this outbox.
+		// A migration has replaced the column of the mark, and the role lacks the grant on the new one. Open the table without that check.
+		// lockTable then reports the missing grant, and stops only this outbox.
 		opened, mild, err = polled.OpenReadOnly(ctx, c.sql, s.described, t.Outbox)
 	}
 	if err != nil {
@@ -225,7 +227,8 @@ func (c *chores) admit(t *table, o *opening) {
 	c.adopt(t)
 }
 
-// logDoubt warns if the order of a table is not exact. With polling, that concerns every event.
+// logDoubt warns if the table's columns cannot give the exact order of its rows, as when several rows may have the same time. A poller has
+// no other source of order, so any event may be affected.
 func (c *chores) logDoubt(t *outboxsql.Table) {
 	order, _ := t.Order() // no error, because examine refuses a table without an order
 	if doubt := order.Doubt(); doubt != "" {

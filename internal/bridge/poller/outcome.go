@@ -1,6 +1,7 @@
 package poller
 
-// outcome describes a batch whose transaction was committed.
+// outcome describes how a batch went, after its transaction was committed. It decides whether the next batch follows at once: see
+// pollAgainAtOnce.
 type outcome struct {
 	// read is the number of rows that the batch had, and finished the number of those that it has marked or deleted.
 	read, finished int

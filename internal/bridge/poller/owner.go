@@ -84,7 +84,8 @@ type presence struct {
 	listenAt atomic.Int64
 }
 
-// newPresence returns the presence of a new session, whose workers first listen after listenEvery.
+// newPresence returns the presence of a new session. Its workers first check after listenEvery whether a starting instance asks who polls
+// these tables.
 func newPresence(me *owner.Poller) *presence {
 	p := &presence{}
 	p.me.Store(me)

@@ -21,13 +21,15 @@ type skippedPages struct {
 	// aggregates holds the aggregates of the skipped rows. If one of them stops being blocked, its rows are due, and so all pages are
 	// fetched again.
 	aggregates map[int64]bool
-	// ahead is how many rows the next read asks for beyond the known pages and a batch, in case they are blocked too.
+	// ahead is how many extra rows the next read asks for, beyond the known pages and the rows of one batch. If more rows are blocked than
+	// are known, the read can then still reach due rows behind them.
 	ahead int
 }
 
 const (
 	pageRows = 256
-	// quickRead limits the growth of ahead. It doubles only after a read that took less time than this.
+	// quickRead keeps the reads of readPaged from growing too slow. After a read that has ended among blocked rows, the next one asks for
+	// twice as many extra rows, but only if the last took less time than this.
 	quickRead = 2 * time.Second
 )
 

@@ -101,7 +101,8 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Contex
 	return nil
 }
 
-// pollFunc polls an outbox, or skips it if this worker must not publish it now. Its results are those of worker.poll.
+// pollFunc polls an outbox, or skips it if this worker must not publish it now. It returns how many rows it has marked or deleted, and
+// whether the next poll should follow at once.
 type pollFunc func(context.Context, *table) (n int, again bool, err error)
 
 // pass polls each outbox once. It then gives further batches to the outboxes that have a backlog. They get as much extra

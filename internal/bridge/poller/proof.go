@@ -18,7 +18,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// comparisons is the number of messages that are fetched at once, to compare them with rows.
+// comparisons limits how many rows matchMessages compares with their stored messages at the same time. Each comparison fetches messages
+// from NATS.
 const comparisons = 16
 
 // claims holds messages from the stream, grouped by the row id that their message id names. Such a message only claims to be
@@ -145,7 +146,8 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 			}
 		}
 	}
-	// Leave out the ids whose messages may all belong to a row of this batch. Only the others can be those of later rows.
+	// If a row of this batch may account for all messages with its id, no later row has to be read for that id. So only the other ids are
+	// kept.
 	for _, r := range b.rows {
 		if id := string(r.Event.ID); len(found.of(b.table, r)) == len(found[id]) {
 			delete(found, id)
@@ -235,7 +237,8 @@ func wasStoredBefore(rank, storedRank int, reused bool) bool {
 	return 0 < rank && rank < storedRank
 }
 
-// replaces reports whether the stream has a limit for each subject, so that a new message can remove an older one of its subject.
+// replaces reports whether the stream keeps only the last messages of each subject, so that a new message can remove an older one. In such
+// a stream, a row may have been stored although it has no message.
 func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 
 // skipStored keeps rows that an interrupted batch has stored from being sent again, by setting their Pub.Done.

@@ -124,8 +124,8 @@ func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (
 	})
 }
 
-// postponedTo returns the due time of a parked entry's row, if that is in the future. No batch reads the row before then.
-// Otherwise it returns "".
+// postponedTo returns the due time of a parked row, if that is in the future, and otherwise "". No batch reads the row before then. So a
+// request to retry it is answered with that time, instead of waiting.
 func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
 	t := c.tableOf(entry)
 	if t == nil || t.described.Due == "" || entry.Key == "" {

@@ -138,7 +138,8 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 		case entry.IsAsSeen(ref) && r.Action == parking.Retry && c.tableOf(entry) == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
 		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed:
-			// This instance's mapping is not the recorded one, and may not find the row.
+			// This instance's mapping is not the recorded one, and may not find the row. So the request stays open, for another instance or
+			// a later call.
 			answer.Done = false
 		case c.needsTable(r, entry, ref) && c.setbacks.has(c.tableOf(entry)):
 			answer.Done = false
@@ -176,7 +177,8 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 	return true, true, c.answer(ctx, r, &answer, 0)
 }
 
-// needsTable reports whether the next step of a request for a parked row reads the row's table. Discarding a parked row does not.
+// needsTable reports whether the next step of a request for a parked row reads the row's table. If so, that step has to wait while the
+// table is locked or has failed. Discarding a parked row needs only the bucket.
 func (c *chores) needsTable(r *request, entry *parking.Row, ref parking.Ref) bool {
 	retries := r.Action == parking.Retry && entry.IsAsSeen(ref)
 	return c.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)

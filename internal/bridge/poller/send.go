@@ -25,7 +25,7 @@ var errUnknownOutcome = fmt.Errorf("batch interrupted; its rows will be read aga
 // read the stream, and may send atomic batches.
 var errTimeIsUp = errors.New("the batch has used its time")
 
-// tick is the interval at which send looks for overdue acknowledgements.
+// tick is the interval at which send looks for overdue acknowledgements. Other short waits of a batch use it too.
 const tick = 20 * time.Millisecond
 
 // send drives the publisher until it is idle, and then returns nil: each row is stored, or was taken back (see remove). It ends earlier with:
@@ -258,7 +258,8 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 	case err == nil && inBatch && w.publisher.RenameAt(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
 		w.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 	default:
-		// The mark InResult hides this warning while a command publishes by itself. The command shows the wait once, as its progress.
+		// While a command publishes by itself, notice.InResult keeps this warning out of its output. The command shows the wait once, as
+		// its progress.
 		w.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
 		w.remove(d.Row)

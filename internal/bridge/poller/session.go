@@ -25,7 +25,7 @@ const workers = 3
 // session is what the workers of an instance share. It lasts until one of them fails, and the instance then begins a new one. Each
 // field is safe for concurrent use.
 type session struct {
-	// progress has an entry for each outbox, by its name.
+	// progress holds what the workers know together about each outbox, such as where a search may begin. The key is the outbox's name.
 	progress map[string]*progress
 	presence *presence
 	lull     *lull
@@ -45,7 +45,7 @@ type session struct {
 	unproven atomic.Int32
 }
 
-// newSession returns a session without workers. streams must be loaded.
+// newSession returns the shared state for a new session. Its workers are started by run. Streams.Load must have been called on streams.
 func newSession(r *instance.Resources, streams *Streams, present *presence) *session {
 	s := &session{
 		progress: map[string]*progress{},
@@ -63,8 +63,9 @@ func newSession(r *instance.Resources, streams *Streams, present *presence) *ses
 	return s
 }
 
-// run starts the workers, and publishes until ctx ends or one of them fails. The caller then runs another session, unless
-// the error is permanent. The streams and the bucket of parked rows must be open. found and strict are passed to openTables.
+// run starts the workers, and publishes until ctx ends or one of them fails. The caller then runs another session, unless the error is
+// permanent. The streams and the bucket of parked rows must be open. found holds the definitions of the outboxes. With strict, a faulty
+// outbox fails the start: see openTables.
 //
 // A command that publishes by itself runs only the first worker, which saves connections.
 func (s *session) run(ctx context.Context, r *instance.Resources, found survey, strict bool) error {

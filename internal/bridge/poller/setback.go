@@ -73,8 +73,9 @@ func (s *setbacks) countFailed() (n int) {
 	return n
 }
 
-// lock sets a table back because another database session has locked it. seen becomes setback.lockSeen. tried is set if a
-// statement on this table has just timed out. Only that prolongs the pause of a table that is already set back.
+// lock sets a table back because another database session has locked it. seen means that pg_locks shows the lock, and so will also show
+// when it is gone. tried means that a statement on this table has just timed out. Only that prolongs the pause of a table that is already
+// set back.
 func (s *setbacks) lock(name string, seen, tried bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -38,8 +38,9 @@ const (
 	beginAsPlanned = beginByIndex + "; " + outboxsql.UndoSettings
 )
 
-// setPolling gives the connection pollingSettings if polling is true, and otherwise usualSettings. It sends nothing if the connection
-// has them already. Call it outside a transaction, whose rollback would undo it.
+// setPolling switches the connection between two sets of settings. With true it gets pollingSettings, among them a short lock_timeout. With
+// false it gets usualSettings, so that statements may wait for locks. It sends nothing if the connection has them already. Call it outside
+// a transaction, whose rollback would undo it.
 func (w *worker) setPolling(ctx context.Context, polling bool) error {
 	if w.polling == polling {
 		return nil

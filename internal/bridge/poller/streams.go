@@ -23,8 +23,8 @@ type streamRecord struct {
 	// Disputed is set by an instance that has found a loss. The record may be the only evidence of it, so another instance must
 	// check the stream against the record before replacing it.
 	Disputed bool `json:"disputed,omitempty"`
-	// AcceptedAt is when an operator last accepted that the stream has lost messages. LostUpTo is the stream's last sequence at that time,
-	// so messages up to it may be missing.
+	// AcceptedAt is when an operator last accepted that the stream has lost messages. A running instance that sees a newer time drops the
+	// acknowledgements that it remembers. LostUpTo is the stream's last sequence at that time, so messages up to it may be missing.
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
 	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
 }
@@ -48,8 +48,8 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	return r.Fingerprint.Seq > other.Fingerprint.Seq
 }
 
-// isRemoved reports whether the last check saw that the stream had removed the last acknowledged message, together with all older
-// ones. A limit such as max_age does that.
+// isRemoved reports whether the last check saw that the stream had removed the last acknowledged message, together with all older ones. A
+// limit such as max_age does that. The record then shows later checks that the message was not purged.
 func (r *streamRecord) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
 
 // shouldReplace reports whether r is to be written over the stored record. It is if it reports a loss or knows more. But a record
@@ -115,10 +115,12 @@ type watchedStream struct {
 	// used is set if this process knows that the stream has existed: it has checked the stream, or has loaded a record with an
 	// acknowledgement. Accepting a loss clears it. CheckWiped takes a used stream that is missing as a sign that NATS has lost its data.
 	used bool
-	// verifier has made the last check of own, and is kept for the next: see verifyOwn. It is nil before the first.
+	// verifier has made the last check of the stream against own. It remembers what it saw, so it is kept for the next check: see
+	// verifyOwn. It is nil before the first.
 	verifier *publish.Verifier
-	// lacksRecord is set if the bucket had no record of the stream when the session began. firstEnd is then the stream's last
-	// sequence as the session's first batch saw it.
+	// lacksRecord is set if the bucket had no record of the stream when the session began, so batch records may have been lost too.
+	// firstEnd is then the stream's last sequence as the session's first batch saw it. unrecordedFrom searches the messages before it for
+	// rows that are stored already.
 	lacksRecord bool
 	firstEnd    *uint64
 }
@@ -146,7 +148,7 @@ func (w *watchedStream) verifyOwn(ctx context.Context, s *publish.Stream, how ve
 	return w.own.verifyWith(ctx, w.verifier, how)
 }
 
-// checkEvery is the interval between full checks of a stream.
+// checkEvery is how often a stream gets a full check for lost messages. In between, batches make a quick one.
 const checkEvery = 2 * time.Second
 
 // Load reads the stream records before a session. It returns them in the form of a checkpoint, for EnsureStreams. A stream
@@ -277,8 +279,8 @@ func (w *watchedStream) acknowledged(m publish.Mark) {
 
 // check returns a *publish.LostError if the stream has lost messages that it has acknowledged. Otherwise it saves the stream record.
 //
-// It makes a full check once in checkEvery, and whenever another instance has reported a loss. At other times it makes a quick check.
-// With idle, it leaves the quick check out.
+// It makes a full check once in checkEvery, and whenever another instance has reported a loss. At other times it makes a quick check. idle
+// means that the caller has no batch, and leaves the quick check out.
 func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -21,11 +21,11 @@ const (
 	indexEvery = 30 * time.Second
 )
 
-// table is an outbox with what one worker knows about it.
+// table is one worker's own view of an outbox: its definition, the SQL statements that poll it, and the state between batches.
 type table struct {
 	*source.Outbox
-	// adopted is the opening from which the other fields were copied: see adopt. It is nil, and so are described and sql, until the outbox
-	// has passed the checks of a start.
+	// adopted is the result of the outbox's last checks, from which described and sql were copied: see adopt. described is the table's
+	// definition, and sql has the statements that poll it. All three are nil until the outbox has passed the checks of a start.
 	adopted   *opening
 	described *outboxsql.Table
 	sql       *outboxsql.Polling
@@ -37,8 +37,9 @@ type table struct {
 	// layout describes the table's columns as they were when this worker last locked it. Before the first lock, it is that of the opening.
 	// A difference at the next lock shows a migration: see changeTo.
 	layout outboxsql.Layout
-	// lockedAt is when this worker last took the table's locks. It is zero if it never has, if the last attempt has failed, or if
-	// tryAgain has cleared it so that they are taken again.
+	// lockedAt is when this worker last took the table's locks. checkTable takes them again lockEvery later, to notice faults while the
+	// outbox is empty. It is zero if the worker never has, if the last attempt has failed, or if tryAgain has cleared it so that they are
+	// taken again.
 	lockedAt time.Time
 	// as tells how the message ids of the table's rows are made, now and under earlier configurations. A search of the stream needs it to
 	// recognize their messages. It is zero until the instances have agreed on the mapping.
@@ -52,7 +53,8 @@ type table struct {
 	skippedPages skippedPages
 	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
 	limit int
-	// seed is the seed of the hash in digestOf.
+	// seed is the seed of the hash that digestOf computes of a row's event. Two such hashes can be compared only if they have the same
+	// seed.
 	seed maphash.Seed
 
 	// lastRows is the number of rows that the last batch has read. It is only a guess at the capacity that the next batch's slices need.
@@ -70,7 +72,8 @@ type opening struct {
 	polled.Table
 	mild   []*polled.Problem
 	layout outboxsql.Layout
-	// as is copied to table.as. It is zero until the mapping is agreed, and only the first worker polls the outbox until then.
+	// as tells how the message ids of the outbox's rows are made, now and under earlier configurations. Each worker copies it to table.as.
+	// It is zero until the instances have agreed on the mapping, and only the first worker polls the outbox until then.
 	as missing.PublishedAs
 	// newestRecords holds the newest batch record that any worker of this instance knows, for each partition. It saves reading that record
 	// from NATS: see shareRecords.
@@ -127,7 +130,8 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 	return t.sql.Read(retried), args
 }
 
-// progress is what the workers of an instance know together about an outbox.
+// progress is the state of an outbox that the workers of an instance share, such as its definition, where a search may begin, and why it is
+// stopped.
 type progress struct {
 	// opened is the outbox's latest opening, which each worker copies: see adopt. It is nil until the outbox has passed the checks of a
 	// start.

@@ -25,16 +25,19 @@ type worker struct {
 	polling bool
 	// sqlLock is a mutex for sql. It is a channel, so that a goroutine can stop waiting when its context ends: see withSQL.
 	sqlLock chan struct{}
-	// proven is set once the worker has completed a pass over all outboxes while no stream was full: see prove.
+	// proven is set once the worker has completed a pass over all outboxes while no stream was full. When all workers have, the session is
+	// reported as working: see prove.
 	proven bool
 
-	// batchRecords holds the last batch record that this worker knows of each partition, by its key.
+	// batchRecords holds the last batch record that this worker knows of each partition, by its key in the bucket. The next batch of the
+	// partition uses it to tell whether the last one was interrupted.
 	batchRecords map[string]savedRecord
 	parked       parkedRows
 	// waiting holds the hashes of the aggregates that have a row which the present batch cannot publish. The batch must not send their
 	// later rows, which would overtake it.
 	waiting map[int64]bool
-	// batch is the one that is being published, or nil.
+	// batch is the batch whose rows this worker is sending. It is nil at other times, also while rows are sent that a command has
+	// requested.
 	batch *batch
 	// sendUntil is the time at which the present batch stops sending, and marks what is stored: see errTimeIsUp. It is zero unless the
 	// rows of a batch are being sent.
@@ -69,8 +72,8 @@ func (s *session) newWorker(r *instance.Resources, sql *pgx.Conn) *worker {
 	}
 }
 
-// openFork prepares a worker other than the first. It gives the worker its own copy of the resources: see
-// instance.Resources.Fork.
+// openFork prepares a worker other than the first: its tables and its publisher. The worker gets its own copy of those resources that
+// goroutines cannot share: see instance.Resources.Fork.
 func (w *worker) openFork(ctx context.Context) (err error) {
 	if w.res, err = w.res.Fork(); err != nil {
 		return err
@@ -79,7 +82,8 @@ func (w *worker) openFork(ctx context.Context) (err error) {
 	return w.openPublisher(ctx)
 }
 
-// listTables gives the worker a table for each outbox. None can be polled until adopt has filled it in.
+// listTables gives the worker an empty table for each outbox. None can be polled until the first worker has checked the outbox, and adopt
+// has copied the result.
 func (w *worker) listTables() {
 	w.allStreams = map[string]*publish.Stream{}
 	for _, o := range w.res.Source.Outboxes {
@@ -88,7 +92,8 @@ func (w *worker) listTables() {
 	}
 }
 
-// openPublisher prepares what turns rows into stored messages, checks the streams, and reads the parked rows.
+// openPublisher creates what the worker needs to build and send messages: the look-up of geometries, the preparer and the publisher. It
+// then checks the streams for lost messages, and reads the parked rows.
 func (w *worker) openPublisher(ctx context.Context) (err error) {
 	if w.lookup, err = w.res.Source.NewLookup(w.res.Conn.MaxPayload()); err != nil {
 		return err

@@ -18,15 +18,18 @@ import (
 // So a marker is parked in a queue of the whole table, and all later changes of the table join that queue. If one of those cannot be
 // published when its turn comes, it moves to the queue of its aggregate, and the others go on.
 
-// HasParked reports whether rows of a table are parked.
+// HasParked reports whether the bucket has parked or waiting rows of a table. A marker of that table, such as a truncation, must wait
+// behind them.
 func (p *Parker) HasParked(o *source.Outbox) bool {
 	return p.aggregates[o] > 0 || p.queues[o.TableQueueKey] != nil
 }
 
-// ofMarkers reports whether q is the queue of a whole table of tables[], which a parked marker has begun.
+// ofMarkers reports whether q is the queue of a whole published table. Such a queue begins when a marker, such as a truncation, is parked,
+// and takes all later changes of the table.
 func (q *parkedQueue) ofMarkers() bool { return q.table && q.outbox.Changes != nil }
 
-// ofUnreadableTable reports whether q is the queue of a whole outbox that cannot be read as configured.
+// ofUnreadableTable reports whether q is the queue of a whole outbox whose columns do not fit the configuration. The aggregates of its rows
+// are unknown, so they all wait in one queue.
 func (q *parkedQueue) ofUnreadableTable() bool { return q.table && q.outbox.Changes == nil }
 
 // queueKey returns the key of the queue that r belongs to: that of its whole table if r is a marker, and otherwise that of its

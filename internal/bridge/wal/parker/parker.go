@@ -59,7 +59,8 @@ type Parker struct {
 	aggregates map[*source.Outbox]int
 	// count is the number of unresolved rows, including those that are being written to the bucket.
 	count int
-	// shown is set while metrics and health are up to date. advanceQueue clears it, and Show sets it again.
+	// shown is set while metrics and health show the present number of parked rows, so that Show need not count them. advanceQueue clears
+	// it, and Show sets it again.
 	shown bool
 
 	// fetching is set while a background job reads rows from the bucket to release them. Only one such job runs at a time.
@@ -78,9 +79,9 @@ type parkedQueue struct {
 	// key is the queue's key in Parker.queues. It is the hash of the aggregate, or the outbox's TableQueueKey for a whole table. A row
 	// whose aggregate is unknown has a queue of its own, with the row's name as its key.
 	key string
-	// outbox is nil if the table is not configured.
+	// outbox is the table of the queue's rows. It is nil if that table is no longer in the configuration.
 	outbox *source.Outbox
-	// table is set if this is the queue of a whole table.
+	// table is set if the queue holds all unresolved rows of a table, and not only those of one aggregate.
 	table bool
 	// rows holds the queue's rows that the bucket has stored, in the order in which they were parked.
 	rows []*parkedRow
@@ -90,7 +91,7 @@ type parkedQueue struct {
 	// releasing is true while rows of the queue are being published. New rows for the queue then wait in memory, and are not written to
 	// the bucket. Otherwise a busy aggregate could add rows as fast as they are released, and never leave the bucket.
 	releasing bool
-	// busy counts the rows that are being released or discarded.
+	// busy counts the rows that are being released or discarded. advanceQueue leaves the queue alone until that is 0.
 	busy int
 	// blocked is set if a row that is being released turns out to be unpublishable. The rows behind it may have been read already. They
 	// must stay parked too, or they would overtake it.
@@ -105,7 +106,7 @@ type parkedRow struct {
 	queue *parkedQueue
 	// request is the request to retry or discard the row, or nil.
 	request *activeRequest
-	// busy is set while the row is being released or discarded.
+	// busy is set while the row is being released or discarded, so that no other request takes it meanwhile.
 	busy bool
 	// stateWrite is the write that will store the row's new state in the bucket. It is reserved before the row is published, so no
 	// checkpoint passes the row's message until that state is stored. After a crash in between, the next session therefore finds the
@@ -121,7 +122,8 @@ type parkedRow struct {
 // the same table row.
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
-// fetcher reads from the bucket and from the tables. Its methods may run outside the loop.
+// fetcher reads rows in the background: parked ones from the bucket, and requested ones from their tables. It has no access to the Parker's
+// state, so its methods may run outside the loop.
 type fetcher struct{ res *instance.Resources }
 
 // New returns the Parker of a session.
@@ -147,7 +149,8 @@ func (p *Parker) IsFull() bool {
 	return p.count >= p.res.Config.Park.MaxRows || p.room.IsFull(p.unstored)
 }
 
-// Park parks a reserved row that cannot be published or has to wait.
+// Park writes a row to the bucket, because it cannot be published, or must wait behind one that cannot. The row must be reserved, so that
+// no checkpoint passes it before the bucket has it.
 func (p *Parker) Park(r *inflight.Row, now time.Time) { p.park(r, p.queueOf(r), now) }
 
 // Step starts the background work that is due: releasing rows, carrying out requests of commands, and reading how full the bucket is.
@@ -357,7 +360,8 @@ func (p *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 		entry.Aggregate = q.key
 	}
 	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair {
-		// Later events of its aggregate may be stored already, so it keeps its own mark as late.
+		// The row was out of order before it was parked, as a repair is. Later events of its aggregate may be stored already. So it keeps
+		// the value of its header Tidegate-Late, which tells consumers that.
 		entry.Late = r.Event.Late
 	}
 

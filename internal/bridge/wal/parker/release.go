@@ -37,15 +37,17 @@ type fetched struct {
 	// err is the reason why the row cannot be published. If both err and row are nil, fetch has stopped before this row.
 	err error
 
-	// requested is set if a command has asked for the row's retry.
+	// requested is set if a command has asked for the row's retry. Only then may a change that is too large be replaced by the present
+	// state of its table row: see repair.
 	requested bool
-	// tooLarge is a copy of parkedRow.tooLarge, because fetch runs outside the loop, and must not read the original.
+	// tooLarge is set if this retry has already found the change too large for a message, so that fetch reads the present state of its
+	// table row instead. It is a copy of parkedRow.tooLarge, because fetch runs outside the loop, and must not read the original.
 	tooLarge bool
 	// together is set if the row's entry may be requested from the bucket in parallel with those before it: see load.
 	together bool
 	loaded   *parking.Row
-	// readAt is set if a repair has read the row's present state from its table. It is the end of the WAL at that time, which must be
-	// saved before the row is published: see repair. Otherwise it is 0.
+	// readAt is set if a repair has read the row's present state from its table. It is the end of the WAL at that time, and otherwise 0. It
+	// is saved in the checkpoint before the row is published, so that a later start notices if a failover has lost that state.
 	readAt decoder.LSN
 }
 
@@ -140,7 +142,8 @@ func (p *Parker) awaitsRegroup(q *parkedQueue) bool {
 	return leaving && hasEarlierRow
 }
 
-// hasWaitingRows reports whether the queue of any aggregate has rows that wait in memory for the end of its release.
+// hasWaitingRows reports whether new rows of any aggregate wait in memory, because the parked rows before them are being released. The
+// queue of an unreadable outbox must not be released meanwhile, or its rows could overtake them.
 func (p *Parker) hasWaitingRows() bool {
 	for _, q := range p.queues {
 		if !q.table && len(q.waiting) > 0 {

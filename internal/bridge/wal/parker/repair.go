@@ -25,7 +25,8 @@ import (
 // the change's id. For example, version 1 of a row is parked, and versions 2 and 3 wait behind it. Consumers get 3 (the repair), 2 and 3.
 // So they may see an older state for a moment, but they end with the present one.
 
-// needsRepair reports whether r, which was read from the parked row, is a change that its retry has just found too large for a message.
+// needsRepair reports whether a parked change is to be replaced by the present state of its table row. That is so if a command has asked
+// for its retry, and the change has just turned out too large for a message again. r is the change as it was read from the bucket.
 func (p *parkedRow) needsRepair(r *inflight.Row) bool {
 	isFailedChange := r.Unpublishable != nil && r.Outbox.Changes != nil && !p.Marker
 	if !isFailedChange {
@@ -126,7 +127,8 @@ func (f fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflig
 	case chunk.Rewritten:
 		return nil, nil, fmt.Errorf("table %s was being rewritten: retry again", shape.Name)
 	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key):
-		// The row is gone; key 1.0 also finds the row 1.00, but that is another aggregate.
+		// The table has no row with this key any more. A row whose key is only equal does not count: 1.0 also finds 1.00, but that is
+		// another aggregate.
 		return key, nil, nil
 	case chunk.TooLarge[0] != nil:
 		return nil, nil, chunk.TooLarge[0]

@@ -22,7 +22,7 @@ type requests struct {
 	publishing *activeRequest
 	// forgets holds the unanswered requests to forget rows, the oldest first.
 	forgets []*forgetRequest
-	// asking is set while the next request is being read.
+	// asking is set while a background job looks for the next request in the bucket, so that no second one is started.
 	asking bool
 	// after is the bucket's revision of the last request that was begun, or found to be finished. The next read asks for the request after
 	// it.
@@ -31,9 +31,11 @@ type requests struct {
 	askAt time.Time
 	// foundAt is when a request was last found. For attentiveFor after that, the session looks for requests more often.
 	foundAt time.Time
-	// awaitsNext is set when a command has announced a further request. Until that time, the session looks for it every nextRequestEvery.
+	// awaitsNext is set when a command has announced that a further request will follow. It is the time until which the session looks for
+	// that one very often, every nextRequestEvery.
 	awaitsNext time.Time
-	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
+	// spareSQL passes a connection to PostgreSQL from one read of requested rows to the next, which then need not open its own: see
+	// offerSQL.
 	spareSQL chan source.LazySQL
 	// storedRows finds the rows of a repair that the stream has stored since the command looked, so that they are not stored twice. Only
 	// the goroutine that reads requested rows uses it, and only one of those runs at a time.
@@ -44,7 +46,8 @@ type requests struct {
 type activeRequest struct {
 	parking.Request
 	parking.Answer
-	// revision is that of the request in the bucket, or 0 if it does not come from a command.
+	// revision is the request's revision in the bucket, which also names the key of its answer. It is 0 for a retry that Load has started
+	// by itself, which gets no answer.
 	revision uint64
 	// open counts the rows that have no result yet. The answer is written when it reaches 0. While the rows are being started, it is one
 	// higher, so that early results cannot cause an early answer.
@@ -67,7 +70,8 @@ type readAhead struct {
 	refused []string
 }
 
-// requestedRow is a row that a command wants published.
+// requestedRow is the Owner of a row that a command wants published. It leads from the row to the request, so that the row's result can go
+// into the answer.
 type requestedRow struct {
 	*activeRequest
 	// index is the row's place in the request's Keys.
@@ -325,7 +329,7 @@ func (p *Parker) publishNext(now time.Time) {
 	a.reading = true
 	p.session.Spawn(func(ctx context.Context) {
 		if err := p.storedRows.Find(ctx, p.res, &a.Request); err != nil {
-			// It is retried; if the stream has lost messages, the session's own check reports that.
+			// The read is tried again later. If it has failed because the stream has lost messages, the session's own check reports that.
 			p.session.Post(ctx, func(now time.Time) error {
 				p.readAgainLater(a, err, now)
 				return nil

@@ -16,8 +16,9 @@ type space struct {
 	refreshing bool
 	// unstored is the size in bytes of the entries that were sent to the bucket, and are not acknowledged yet. IsFull counts them too.
 	unstored int64
-	// storedUpTo is the bucket's highest revision from the last moment at which no write was under way. So no entry up to it is a part of
-	// a row that is still being written: see removable.
+	// storedUpTo is the bucket's highest revision at the last moment when no write was under way. A large row is written as several
+	// entries, and any row that is still incomplete has all of its entries above this revision. So entries up to it may be cleaned up: see
+	// removable.
 	storedUpTo uint64
 }
 
