@@ -215,6 +215,22 @@ func TestPolledGapIsWrittenOnlyIfItWidensTheOpenOne(t *testing.T) {
 	}
 }
 
+// The start would otherwise record that the source is polled, and no later one would look for the loss.
+func TestPolledGapThatCannotBeStoredIsAnError(t *testing.T) {
+	s := newSceneWithTables(t, withPolling)
+	bucket, err := s.conn.JetStream().Stream(t.Context(), publish.ParkedStream)
+	s.must(err)
+	full := bucket.CachedInfo().Config
+	full.MaxBytes = 1
+	_, err = s.conn.JetStream().UpdateStream(t.Context(), full)
+	s.must(err)
+
+	err = s.OpenPolledGap(t.Context(), &missing.Gap{Why: missing.EventsWithoutRecords, Losses: losses{"OUTBOX": {Whole: true}}})
+	if err == nil || s.gap() != nil {
+		t.Errorf("the bucket is full, the error is %v, and the gap is %v", err, s.gap())
+	}
+}
+
 func TestGapBeginsAtTheLastCommitOfItsCheckpoint(t *testing.T) {
 	for want, cp := range map[time.Time]*publish.Checkpoint{
 		hour(1): {CommittedAt: hour(1), AcceptedAt: hour(2), WrittenAt: hour(3)},

@@ -56,6 +56,29 @@ func TestADepartureIsSentUnlessItIsStored(t *testing.T) {
 	}
 }
 
+func TestARefusalThatIsNotTheRowsFaultEndsTheSession(t *testing.T) {
+	t.Parallel()
+	s := newStepped(t)
+	p := s.open(bySequence)
+	s.insert("a", 1)
+	s.batch(p, 100)
+	if !p.tables[0].refusedAt.IsZero() {
+		t.Error("nothing was refused, and the next batch may not be atomic")
+	}
+
+	stream, err := s.conn.JetStream().Stream(t.Context(), "OUTBOX")
+	s.must(err)
+	sealed := stream.CachedInfo().Config
+	sealed.Sealed = true
+	_, err = s.conn.JetStream().UpdateStream(t.Context(), sealed)
+	s.must(err)
+
+	s.insert("a", 1)
+	if _, _, err := p.poll(t.Context(), p.tables[0]); err == nil || len(s.pending()) != 1 || len(p.parked.rows) != 0 {
+		t.Errorf("the batch ends with %v, and leaves the rows %v pending and %d parked", err, s.pending(), len(p.parked.rows))
+	}
+}
+
 func TestALossOutweighsOtherFailuresOfABatch(t *testing.T) {
 	t.Parallel()
 	s := newStepped(t)

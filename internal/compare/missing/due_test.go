@@ -23,6 +23,15 @@ func TestRowsThatAreNotDueAreNeverMissing(t *testing.T) {
 	if got := strings.Join(findings, ", "); got != "missing 5" || counts.NotDue != 1 || counts.Unpublished != 1 || counts.Excluded != 1 {
 		t.Errorf("%s, %+v", got, counts)
 	}
+
+	counts, _ = s.compare(func(c *missing.Comparison) {
+		byDue(c)
+		c.Window.All = true
+		c.Parked = func(_, key string) bool { return event.KeyID(key) == "3" }
+	})
+	if counts.Parked != 1 || counts.NotDue != 0 {
+		t.Errorf("a parked row that was postponed is not counted as parked: %+v", counts)
+	}
 }
 
 // The first message is of a row whose due time was past when it was written. Rows 1 and 2 were due last.

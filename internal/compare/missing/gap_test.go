@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +42,15 @@ func TestAnUpdatedRowStaysInItsGap(t *testing.T) {
 	})
 	if !slices.Equal(findings, []string{"missing 2"}) {
 		t.Errorf("found %v, want only the row that was created during the gap", findings)
+	}
+}
+
+func TestAGapSaysWhetherItsRowsAreEstimated(t *testing.T) {
+	for floor, want := range map[uint64]bool{0: true, 7: false} {
+		gap := missing.Gap{Why: missing.SlotLost, Since: createdAt(1), Floor: floor}
+		if strings.Contains(gap.String(), "estimated") != want {
+			t.Errorf("with the floor %d: %s", floor, &gap)
+		}
 	}
 }
 
