@@ -90,6 +90,9 @@ func (g *guarded) Write(p []byte) (written int, err error) {
 	for most := gulpSize; ; {
 		if g.fence != nil {
 			if err := g.fence(); err != nil {
+				// The client drops p, and would go on using the connection. If p had a subscription, no reply would ever arrive
+				// for it. Closing makes the client reconnect, and subscribe again.
+				_ = g.Close()
 				return written, err
 			}
 		}

@@ -47,6 +47,7 @@ type slowPeer struct {
 }
 
 func (*slowPeer) SetWriteDeadline(time.Time) error { return nil }
+func (*slowPeer) Close() error                     { return nil }
 
 func (p *slowPeer) Write(data []byte) (int, error) {
 	if len(data) > pieceSize {

@@ -58,6 +58,28 @@ func checkFence(t *testing.T, afterWrite bool) {
 	}
 }
 
+// Nothing calls Drop if a process is paused outside a session, as a standby may be.
+func TestASubscriptionThatTheFenceHasRefusedIsSentAgain(t *testing.T) {
+	s := startServer(t, nil)
+	var refuseNext atomic.Bool
+	conn := connectWith(t, Config{Name: "test", URL: s.URL(), Fence: func() error {
+		if refuseNext.CompareAndSwap(true, false) {
+			return errors.New("closed")
+		}
+		return nil
+	}}, Hooks{})
+	sender := connectWith(t, Config{Name: "sender", URL: s.URL()}, Hooks{})
+
+	refuseNext.Store(true)
+	var received atomic.Bool
+	if _, err := conn.NATS().Subscribe("x", func(*nats.Msg) { received.Store(true) }); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 10*time.Second, func() bool {
+		return sender.PublishMsg(nats.NewMsg("x")) == nil && received.Load()
+	}, "the subscription gets a message")
+}
+
 func TestDropUnblocksAWrite(t *testing.T) {
 	proxy, through := testkit.ProxyURL(t, startServer(t, nil).URL())
 	conn := connectWith(t, Config{Name: "test", URL: through, WriteTimeout: time.Minute}, Hooks{})
