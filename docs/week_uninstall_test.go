@@ -20,7 +20,16 @@ func (w *week) uninstall() {
 		return w.holds(`NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walsender')`)
 	}, "the bridge has released its slot")
 
-	w.try(submatch("(?s)\n## Uninstall\n.*?`(tidegate remove --yes \\w+)`", read(w.t, "deploy.md")))
+	remove := submatch("(?s)\n## Uninstall\n.*?`(tidegate remove --yes \\w+)`", read(w.t, "deploy.md"))
+	testkit.Eventually(w.t, time.Minute, func() bool {
+		w.try(remove)
+		// A pooler keeps its idle sessions under the name of their last client.
+		endSession := submatch(`end it: (SELECT pg_terminate_backend\(\d+\))`, w.printed)
+		if endSession != "" {
+			testkit.Exec(w.t, w.provider, endSession)
+		}
+		return endSession == ""
+	}, "no session looks like a bridge")
 	for _, item := range printedStatements.FindAllStringSubmatch(w.printed, -1) {
 		byHerokusCLI := w.Brand == heroku && strings.Contains(item[2], "DROP ROLE") // as providers.md says
 		if byHerokusCLI || strings.Contains(item[1], "Neon's console") {

@@ -29,7 +29,8 @@ func (r *Removal) checkWaitingBridge(ctx context.Context) error {
 		pid, err = r.findSession(ctx, name)
 	}
 	if pid != 0 {
-		r.risk("session %s (pid %d) may be that of a waiting bridge. First stop all bridges of the source, and tidegate monitor", name, pid)
+		r.risk("session %s (pid %d) may be that of a waiting bridge. First stop all bridges of the source, and tidegate monitor. "+
+			"If a pooler has kept the session after that, end it: SELECT pg_terminate_backend(%d)", name, pid, pid)
 	}
 	return err
 }
