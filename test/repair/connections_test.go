@@ -62,7 +62,7 @@ func TestRecoverSaysHowToGetTheConnectionsThatItLacks(t *testing.T) {
 func TestRecoverEndsIfAPoolerHasTooFewConnections(t *testing.T) {
 	testkit.Long(t)
 	for name, settings := range map[string][]string{
-		"clients":      {"max_client_conn = 2"},
+		"clients":      {"max_client_conn = 1"}, // two may be enough, if the command happens to need no more at the same moment
 		"transactions": {"default_pool_size = 1"},
 		"sessions":     {"default_pool_size = 2", "pool_mode = session"},
 	} {
