@@ -45,6 +45,7 @@ test_postgres() {
 	local not='^$'
 	if [ "${version%%.*}" -lt 15 ]; then
 		not+='|^TestRemovingATableThatItsSchemaPublishesIsNotDrift$' # a publication of a schema needs 15
+		not+='|^TestARowFilterIsJudgedWhileItsTableIsLocked$' # so does a row filter
 	fi
 	if [ "${version%%.*}" -lt 14 ]; then
 		not+='|^TestTwoPhaseSlotIsRefused$' # two_phase needs 14
@@ -55,8 +56,9 @@ test_postgres() {
 		not='^TestHeartbeatNeedsOnlyAPlainRoleAndAWritableServer$' # 13 does not send logical messages to the readers of a slot
 	fi
 	run internal/slotmonitor -test.skip "$not"
-	run internal/operate/grants -test.run 'TestScriptAdds|TestScriptNever|TestScriptNeeds|TestEveryProvider'
+	run internal/operate/grants -test.run 'TestScriptAddsNewOutboxes|TestScriptNever|TestScriptNeeds|TestEveryProvider'
 	if [ -e "$place/share/extension/postgis.control" ]; then
+		run internal/operate/grants -test.run TestScriptAddsOnlyWhatIsMissing
 		run internal/geo/lookup
 		run docs -test.run TestFirstWeek
 	fi
@@ -83,6 +85,7 @@ test_nats_server() {
 		own+='|^TestMessagesAreFoundUnderTransformedSubjects$' # subject transforms need 2.10
 		own+='|^TestLiftedLimitIsNoPurgeAndHidesNone$/^retention$' # so does a change of retention
 		own+='|^TestNewConsumerIsAskedAgainUntilItIsReached$' # 2.9 does not answer a request to an unknown consumer
+		own+='|^TestGrantsAreNotThoseOfTheLeafsLink$' # nor does it tell a user its permissions
 	fi
 	run publish -test.skip "$own"
 	run publish/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
