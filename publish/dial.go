@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
@@ -75,6 +76,17 @@ type guarded struct {
 	net.Conn
 	limit time.Duration
 	fence func() error
+	// refusal is the fence's error, once that has closed the connection.
+	refusal atomic.Pointer[error]
+}
+
+// Read fails with the fence's error if that has closed the connection, so that the client reports the real cause.
+func (g *guarded) Read(p []byte) (int, error) {
+	n, err := g.Conn.Read(p)
+	if refusal := g.refusal.Load(); err != nil && refusal != nil {
+		err = *refusal
+	}
+	return n, err
 }
 
 const (
@@ -89,11 +101,12 @@ const (
 func (g *guarded) Write(p []byte) (written int, err error) {
 	for most := gulpSize; ; {
 		if g.fence != nil {
-			if err := g.fence(); err != nil {
+			if refusal := g.fence(); refusal != nil {
 				// The client drops p, and would go on using the connection. If p had a subscription, no reply would ever arrive
 				// for it. Closing makes the client reconnect, and subscribe again.
+				g.refusal.Store(new(refusal))
 				_ = g.Close()
-				return written, err
+				return written, refusal
 			}
 		}
 		size := min(len(p), most)

@@ -61,13 +61,14 @@ func checkFence(t *testing.T, afterWrite bool) {
 // Nothing calls Drop if a process is paused outside a session, as a standby may be.
 func TestASubscriptionThatTheFenceHasRefusedIsSentAgain(t *testing.T) {
 	s := startServer(t, nil)
-	var refuseNext atomic.Bool
+	refusal := errors.New("paused")
+	var refuseNext, namesCause atomic.Bool
 	conn := connectWith(t, Config{Name: "test", URL: s.URL(), Fence: func() error {
 		if refuseNext.CompareAndSwap(true, false) {
-			return errors.New("closed")
+			return refusal
 		}
 		return nil
-	}}, Hooks{})
+	}}, Hooks{Disconnected: func(err error) { namesCause.Store(errors.Is(err, refusal)) }})
 	sender := connectWith(t, Config{Name: "sender", URL: s.URL()}, Hooks{})
 
 	refuseNext.Store(true)
@@ -78,6 +79,7 @@ func TestASubscriptionThatTheFenceHasRefusedIsSentAgain(t *testing.T) {
 	testkit.Eventually(t, 10*time.Second, func() bool {
 		return sender.PublishMsg(nats.NewMsg("x")) == nil && received.Load()
 	}, "the subscription gets a message")
+	testkit.Eventually(t, 10*time.Second, namesCause.Load, "the lost connection is reported with the fence's error")
 }
 
 func TestDropUnblocksAWrite(t *testing.T) {
