@@ -74,8 +74,8 @@ func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func
 	return errorpolicy.FromNATS(err)
 }
 
-// RecordLeft notes how far the slot had come when a table was taken out of the configuration. If the table is added again, only its rows
-// after that moment count as unsent. A table without a boundary gets none.
+// RecordLeft notes in a table's boundary how far the slot had come when the table was taken out of the configuration. If it is added again,
+// the rows that the slot had sent by then do not count as unsent. It does nothing if the table has no boundary.
 func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
 	err := s.boundary(table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {

@@ -52,8 +52,8 @@ type Verified struct {
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
-	// Watched lists unpublished rows, so that their deletion is noticed. Lost counts those that were then deleted. Package unsent writes
-	// both, and verification only carries them along.
+	// Watched lists unpublished rows, so that their deletion is noticed. Lost counts the rows that were deleted without a message, such as
+	// watched or missing ones. Package unsent writes both, and verification keeps them unchanged.
 	Watched Watched `json:"watched,omitzero"`
 	Lost    Lost    `json:"lost,omitzero"`
 	// Forgotten is the newest commit time among the rows that an operator has discarded and then removed from the bucket of parked rows. Such

@@ -146,8 +146,9 @@ const mostWalked = 100_000
 // readNewestOld returns the highest value of the column among the rows that are older than a cut. Verification goes on above that value. A
 // result that is too high leaves new rows uncompared. One that is too low may call old rows missing.
 //
-// It reads down from o.highest, and stops after mostWalked rows at the latest. If it finds no old row, it returns "", and all rows are
-// compared. That needs a created_at with a time zone. Without one, the rows may be old ones that were all updated, so it returns o.highest.
+// It reads down from o.highest. If mostWalked rows are all new, it returns the value of the last one, so only the rows above it are compared.
+// If there are fewer rows and all look new, it returns "", and all are compared. But without a created_at that has a time zone, they may be
+// old rows that were all updated, so it then returns o.highest.
 func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) (value string, err error) {
 	t := o.table
 	column := outboxsql.Column(o.scope.Column)

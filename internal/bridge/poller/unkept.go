@@ -41,8 +41,8 @@ func (b *batch) holdUnkept(r *row, now time.Time) bool {
 	return false
 }
 
-// releaseUnkept lets batches read waiting rows again, if their subject has a consumer now or they have waited for
-// rereadUnkept.
+// releaseUnkept ends the wait of the rows whose subject had no consumer (see unkeptRow), so that batches read them again. It does so
+// if the subject has one now, or if they have waited for rereadUnkept.
 func (t *table) releaseUnkept() {
 	for aggregate, r := range t.unkept {
 		if t.Stream.Keeps(r.subject) || time.Since(r.since) > rereadUnkept {
