@@ -32,7 +32,11 @@ type Created struct {
 }
 
 // Release drops the snapshot. Transactions that have imported it keep it. Release may be called more than once.
-func (c *Created) Release() { c.loan.Return() }
+func (c *Created) Release() {
+	if c.loan != nil {
+		c.loan.Return()
+	}
+}
 
 // CreateTimeoutError means that creating the slot took too long. Blockers are the transactions it waited for. The slot was
 // removed, unless a wrapping error reports that it may be left behind.

@@ -230,6 +230,10 @@ func (t *planText) printStep(r *recovery.Recovery, step incident.Step, done *rec
 	case incident.DropSlot:
 		out.Done("Dropped slot %s", r.State.SlotName)
 	case incident.Replay:
+		if r.State.KeepsSlot {
+			out.Done("Kept slot %s", r.State.SlotName)
+			return
+		}
 		out.Done("Created slot %s again", r.State.SlotName)
 		if done.Published > t.published {
 			out.Done("%s", t.notePublished(done))

@@ -176,6 +176,10 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
+		if result.KeptSlot {
+			out.Say("The interrupted replay has kept its slot, which alone has the events of deleted rows.")
+			return f.replay(ctx, cmd, v) // the slot is intact now, so this repairs
+		}
 		out.Verdict(screen.Good, "", "Published "+units.Rows(result.Missing-result.Parked)+" that the streams lacked, and created the slot again.")
 	}
 	if window.IsUnrestricted() {

@@ -12,6 +12,8 @@ type State struct {
 	// SlotWhy says why the slot is lost, and how to prevent that.
 	SlotWhy string
 	Phase   Phase
+	// KeepsSlot means that an interrupted replay goes on with its slot, because only that has the events of deleted rows.
+	KeepsSlot bool
 	// Unused means that neither PostgreSQL nor NATS has a trace of the source.
 	Unused bool
 	// Rival says why another process may be publishing the source, or replaying it. It is empty if there is no sign of one.
@@ -181,7 +183,7 @@ func (s *State) CanCount() bool {
 // "because". It is "" if the question does not arise: no new slot is needed, or no outbox keeps its rows.
 func (s *State) GapFirst() (may bool, whyNot string) {
 	switch {
-	case !s.needsSlot() || !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept }):
+	case !s.needsSlot() || s.KeepsSlot || !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept }):
 		return false, ""
 	case s.needsAccept():
 		return false, "more than the slot is affected"
@@ -239,7 +241,7 @@ func (s *State) needsAccept() bool {
 	return len(s.Divergences) > 0 || s.Publication.SQL != "" || slices.ContainsFunc(s.Streams, func(st Stream) bool { return st.Missing })
 }
 
-// needsSlot reports whether the slot has to be created again.
+// needsSlot reports whether a replay is needed. It creates the slot again, unless s.KeepsSlot is set.
 func (s *State) needsSlot() bool {
 	unusable := s.Slot == Missing || s.Slot == Lost || s.Slot == Stuck
 	replayWasInterrupted := s.Slot == Free && s.Phase == Replaying

@@ -84,8 +84,8 @@ func (h *history) mayLack(r *row) bool {
 	case r.beforeSlot: // only the table can have it
 		return r.deleted || h.snapshot == "skip" && h.state == firstStart
 	}
-	// An interrupted copy or replay begins again with a new slot. Only the first start of a deleting outbox keeps the old one.
-	keepsSlot := h.state == firstStart && h.outbox == deleting
+	// An interrupted copy or replay begins again with a new slot. That of a deleting outbox keeps the old one.
+	keepsSlot := h.outbox == deleting
 	return r.deleted && r.unfinished && !keepsSlot && h.wasInterrupted()
 }
 

@@ -55,6 +55,7 @@ func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) 
 	a.oldCheckpoint = cp
 	relation := history.Relate(cp, srv)
 	s.Phase = phaseOf(cp, relation)
+	s.KeepsSlot = s.Slot == incident.Free && s.Phase == incident.Replaying && pipeline.ReplayKeepsSlot(a.source, a.oldSlot, cp)
 
 	if s.Slot != incident.Held {
 		return

@@ -90,7 +90,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
-				err = r.restore(ctx, done, !r.State.OnlyGap)
+				err = r.restore(ctx, done, !r.State.OnlyGap && !r.lastReplay.KeptSlot)
 			}
 		case incident.DismissDeleted:
 			err = r.dismissDeleted(ctx)

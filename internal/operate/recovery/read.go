@@ -139,6 +139,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 			s.Slot, s.SlotWhy = incident.Stuck, why
 		}
 	}
+	s.KeepsSlot = s.KeepsSlot && s.Slot != incident.Stuck
 
 	if err := r.readOutboxes(ctx); err != nil {
 		return err

@@ -107,6 +107,22 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	})
 }
 
+// LeaveGapOpen takes the place of CopyMissing if the replay keeps its slot: see pipeline.ReplayKeepsSlot. It publishes no row. Without the
+// slot's snapshot, it could not tell the rows of the gap from those that the slot is about to send.
+func (r *ReplayOptions) LeaveGapOpen(ctx context.Context, s *pipeline.Session, _ *slot.Created, left publish.Checkpoint) error {
+	now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, now)
+
+	r.Result = ReplayResult{KeptSlot: true}
+	s.Log.WarnContext(notice.InResult.Mark(ctx), "the interrupted replay keeps its slot, which alone has the events of deleted rows; the rows of the gap are not published yet",
+		"hint", records.GapHint)
+	gap := records.LostSlotGap(&left, s.Horizon())
+	return keepOpen(ctx, s, now, &gap)
+}
+
 // coverage is all that decides whether a replay leaves a gap open.
 type coverage struct {
 	// onlyGap is set if the rows that are older than the gap were left to a later comparison.

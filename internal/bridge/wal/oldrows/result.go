@@ -21,6 +21,8 @@ type ReplayResult struct {
 	NotExamined int64
 	// Parked is set by CountParked: how many of the missing rows were parked instead of stored.
 	Parked int64
+	// KeptSlot means that the replay has published nothing, and that a repair has to follow. The other fields are then zero.
+	KeptSlot bool
 
 	// bucketEnd is the last revision in the bucket of parked rows before the first row was published.
 	bucketEnd uint64
@@ -53,6 +55,9 @@ func (r *ReplayResult) IsPushedOut(later *missing.Found) bool {
 // CountParked sets Parked to the number of rows that were read from an outbox, and whose entries were written during the replay. That includes
 // an older entry that was written again, because it compares Revision and not Queue. It is called after the replay.
 func (r *ReplayResult) CountParked(ctx context.Context, res *instance.Resources) error {
+	if r.KeptSlot {
+		return nil
+	}
 	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)

@@ -179,6 +179,9 @@ func NewSession(b *instance.Resources, o Options) *Session {
 	}
 	if o.Mode.ReadsTables() {
 		s.snapshot = o.Created
+		if o.Created == nil { // a replay keeps its slot, which has no snapshot any more
+			s.snapshot = &slot.Created{ConsistentPoint: o.Found.Confirmed}
+		}
 	}
 	s.parker = o.Parker(s)
 	s.bucket = b.Bucket

@@ -8,7 +8,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // The phases of a start that creates a slot. The checkpoint records them, so that an interrupted start is resumed.
@@ -33,7 +35,7 @@ const (
 	ModeCreate
 	// ModeCopy creates the slot, publishes the older rows from its snapshot, and then begins there.
 	ModeCopy
-	// ModeReplay is like ModeCopy, but publishes only the older rows that the streams lack.
+	// ModeReplay is like ModeCopy, but publishes only the older rows that the streams lack. ReplayKeepsSlot has an exception.
 	ModeReplay
 )
 
@@ -42,6 +44,18 @@ func (s StartMode) MakesSlot() bool { return s == ModeCreate || s == ModeCopy ||
 
 // ReadsTables reports whether the start publishes rows from the tables.
 func (s StartMode) ReadsTables() bool { return s == ModeCopy || s == ModeReplay }
+
+// ReplayKeepsSlot reports whether an interrupted replay must go on with the slot that it has created. That is so if the application deletes
+// the rows of an outbox: only that slot has the events since its creation. Its snapshot is gone, so the replay then publishes no row, and
+// leaves its gap open for a repair. found and cp may be nil.
+//
+// A slot that is behind the checkpoint is not the replay's own. It may be a standby's copy of the old slot, and would repeat replayed rows.
+func ReplayKeepsSlot(src *source.Source, found *slot.State, cp *publish.Checkpoint) bool {
+	if cp == nil || cp.Phase != PhaseReplay || found == nil || found.Lost() {
+		return false
+	}
+	return len(src.LeftOut()) > 0 && found.Confirmed >= cp.Confirmable
+}
 
 // hasHistory reports whether the start continues what earlier sessions have published, which the server must then have too.
 func (s StartMode) hasHistory() bool { return s == ModeResume || s == ModeReplay }

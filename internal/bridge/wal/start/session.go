@@ -46,7 +46,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	}
 
 	// 2. Create the slot, or check the publications of the existing slot.
-	if next.MakesSlot() {
+	if next.MakesSlot() && !s.replayKeepsSlot(found) {
 		// If an earlier replay has published the rows of an open gap, record that first. Only the checkpoint's empty
 		// phase shows that this replay has ended, and SavePhase is about to set a phase.
 		if _, err := s.res.Records().NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil {
@@ -140,7 +140,9 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 		ReplayOnly:   s.replayOnly(),
 		Postgres:     pipeline.Postgres{Connect: found.connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher},
 	}
-	if next == pipeline.ModeReplay {
+	if s.replayKeepsSlot(found) {
+		o.OldRows = s.watched(s.replayOptions().LeaveGapOpen)
+	} else if next == pipeline.ModeReplay {
 		o.OldRows = s.watched(s.replayOptions().CopyMissing)
 	}
 	if srv.Slot != nil && cp != nil {
