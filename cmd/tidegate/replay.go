@@ -176,7 +176,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if result.KeptSlot {
+		if result.KeptSlot && len(v.Source.Kept()) > 0 {
 			out.Say("The interrupted replay has kept its slot, which alone has the events of deleted rows.")
 			return f.replay(ctx, cmd, v) // the slot is intact now, so this repairs
 		}

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Only the new slot has the events whose rows the application has deleted since the replay began.
@@ -56,14 +58,74 @@ func TestInterruptedReplayKeepsTheEventsOfDeletedRows(t *testing.T) {
 	}
 }
 
-// interruptReplayBesideDeletedRows kills a replay that has published a part of its gap. It returns the message ids of all events that can be had.
-func interruptReplayBesideDeletedRows(t *testing.T) (s *env.System, ids []string) {
+// The plan is that for a lost slot, and only the command's second attempt finds a slot to keep. Its repair is then interrupted too.
+func TestRecoveryThatLosesItsConnectionKeepsTheEventsOfDeletedRows(t *testing.T) {
+	t.Parallel()
+	s, want := loseSlotBesideDeletedRows(t)
+	recovery := startAndStall(t, s, "recover", "--yes")
+	want = append(want, writeAndDelete(t, s)...)
+	testkit.Exec(t, s.URL, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
+	recovery.WaitLog(t, time.Minute, "Kept slot tidegate")
+	recovery.WaitLog(t, time.Minute, "New events flow")
+	recovery.Kill(t)
+	s.AwaitSessionsEnded(t)
+
+	run(t, s, 0, "recover", "--yes")
+	wantOutboxEvents(t, s, want)
+}
+
+// No command can publish a row of this source from an outbox, so there is nothing to repair.
+func TestInterruptedReplayWithoutKeptRowsLeavesNoGap(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]string{{"replay"}, {"recover", "--yes"}} {
+		t.Run(args[0], func(t *testing.T) {
+			t.Parallel()
+			s := newWithDeletedRows(t, "")
+			bridge := s.Start(t)
+			want := writeAndDelete(t, s)
+			s.AwaitConfirmed(t, time.Minute)
+			env.Stop(t, bridge)
+			setPhase(t, s, pipeline.PhaseReplay) // such a replay is too short to be killed
+			want = append(want, writeAndDelete(t, s)...)
+
+			run(t, s, 0, args...)
+			if s.HasOpenGap(t) {
+				t.Error("a gap is open")
+			}
+			s.Start(t)
+			s.AwaitConfirmed(t, time.Minute)
+			wantOutboxEvents(t, s, want)
+		})
+	}
+}
+
+// setPhase adds a phase to the checkpoint, which has none.
+func setPhase(t *testing.T, s *env.System, phase string) {
 	t.Helper()
-	config := strings.Replace(env.Config, "stream: OUTBOX}", "stream: OUTBOX}, {table: public.notices, kind: event, stream: OUTBOX, rows: deleted}", 1)
-	s = env.New(t, env.Options{
-		Config: config + "slot: {snapshot: publish}\ntables: [{table: public.piers, columns: [name], stream: OUTBOX}]\n",
+	bucket, err := s.JS.KeyValue(t.Context(), publish.Bucket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkpoint := strings.Replace(s.Record(t, publish.Bucket, env.Source), "{", `{"phase":"`+phase+`",`, 1)
+	if _, err := bucket.PutString(t.Context(), env.Source, checkpoint); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newWithDeletedRows starts a system that publishes the table piers, and the outbox notices, whose rows are deleted. others lists more outboxes.
+func newWithDeletedRows(t *testing.T, others string) *env.System {
+	t.Helper()
+	const kept, notices = "{table: public.outbox, kind: event, stream: OUTBOX}", "{table: public.notices, kind: event, stream: OUTBOX, rows: deleted}"
+	return env.New(t, env.Options{
+		Config: strings.Replace(env.Config, kept, others+notices, 1) + "slot: {snapshot: publish}\ntables: [{table: public.piers, columns: [name], stream: OUTBOX}]\n",
 		Setup:  "CREATE TABLE notices (LIKE outbox INCLUDING ALL); CREATE TABLE piers (id bigint PRIMARY KEY, name text)",
 	})
+}
+
+// loseSlotBesideDeletedRows leaves a gap in an outbox that keeps its rows. It returns the message ids of all rows.
+func loseSlotBesideDeletedRows(t *testing.T) (s *env.System, ids []string) {
+	t.Helper()
+	s = newWithDeletedRows(t, "{table: public.outbox, kind: event, stream: OUTBOX}, ")
 	bridge := s.Start(t)
 	ids = insertEvents(t, s, "outbox", 3)
 	testkit.Exec(t, s.URL, "INSERT INTO piers VALUES (1, 'before the gap')")
@@ -73,10 +135,23 @@ func interruptReplayBesideDeletedRows(t *testing.T) (s *env.System, ids []string
 	ids = append(ids, insertEvents(t, s, "outbox", 200)...)
 	testkit.Exec(t, s.URL, "INSERT INTO piers VALUES (2, 'in the gap')")
 	s.InvalidateSlot(t)
+	return s, ids
+}
 
+// startAndStall starts a command that publishes one row of the gap, and then waits because of its rate.
+func startAndStall(t *testing.T, s *env.System, args ...string) *testkit.Process {
+	t.Helper()
 	before := stored(s)
-	replay := s.Program.Start(t, testkit.Call{Args: []string{"replay", "--rate", "0.001"}, Config: s.Config})
-	testkit.Eventually(t, time.Minute, func() bool { return stored(s) > before }, "the replay has published its first row")
+	command := s.Program.Start(t, testkit.Call{Args: append(args, "--rate", "0.001"), Config: s.Config})
+	testkit.Eventually(t, time.Minute, func() bool { return stored(s) > before }, "the first row of the gap is published")
+	return command
+}
+
+// interruptReplayBesideDeletedRows kills a replay that has published a part of its gap. It returns the message ids of all rows.
+func interruptReplayBesideDeletedRows(t *testing.T) (s *env.System, ids []string) {
+	t.Helper()
+	s, ids = loseSlotBesideDeletedRows(t)
+	replay := startAndStall(t, s, "replay")
 	ids = append(ids, writeAndDelete(t, s)...)
 	replay.Kill(t)
 	s.AwaitSessionsEnded(t)

@@ -90,7 +90,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
-				err = r.restore(ctx, done, !r.State.OnlyGap && !r.lastReplay.KeptSlot)
+				err = r.restore(ctx, done, !r.State.OnlyGap && !r.State.KeepsSlot)
 			}
 		case incident.DismissDeleted:
 			err = r.dismissDeleted(ctx)
@@ -185,6 +185,7 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	if err := relay.Replay(ctx, r.verifier.Source, o, r.lock); err != nil {
 		return err
 	}
+	r.State.KeepsSlot = o.Result.KeptSlot // the plan cannot know of a second attempt within this process
 	done.Published += o.Result.Missing - o.Result.Parked
 	return ctx.Err()
 }
@@ -202,8 +203,8 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	if r.Has(incident.Replay) && r.o.OnFlow != nil {
 		o.OnCaughtUp = sync.OnceFunc(r.o.OnFlow)
 	}
-	gapCameFirst := r.State.OnlyGap
-	if gapCameFirst || !r.State.Counted {
+	gapCameFirst := r.State.OnlyGap && !r.State.KeepsSlot
+	if r.State.OnlyGap || !r.State.Counted {
 		o.Replan = func(found *missing.Found) error {
 			r.replan(found, gapCameFirst)
 			return r.requestCopies(ctx)

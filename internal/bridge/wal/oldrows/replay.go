@@ -67,7 +67,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		resumes := open == missing.NotCompared && r.Window.IsUnrestricted()
 		otherGap := open != "" && !resumes
 		found, onlyGap, err := r.compare(ctx, s, *c, otherGap)
-		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
+		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the start is tried again
 			warnIfRewritten(s.Log, err)
 			return err
 		}
@@ -110,13 +110,17 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 // LeaveGapOpen takes the place of CopyMissing if the replay keeps its slot: see pipeline.ReplayKeepsSlot. It publishes no row. Without the
 // slot's snapshot, it could not tell the rows of the gap from those that the slot is about to send.
 func (r *ReplayOptions) LeaveGapOpen(ctx context.Context, s *pipeline.Session, _ *slot.Created, left publish.Checkpoint) error {
+	r.Result = ReplayResult{KeptSlot: true}
+	if len(s.Resources.Source.Kept()) == 0 { // no repair could publish a row
+		return nil
+	}
+
 	now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, now)
 
-	r.Result = ReplayResult{KeptSlot: true}
 	s.Log.WarnContext(notice.InResult.Mark(ctx), "the interrupted replay keeps its slot, which alone has the events of deleted rows; the rows of the gap are not published yet",
 		"hint", records.GapHint)
 	gap := records.LostSlotGap(&left, s.Horizon())

@@ -21,7 +21,7 @@ type ReplayResult struct {
 	NotExamined int64
 	// Parked is set by CountParked: how many of the missing rows were parked instead of stored.
 	Parked int64
-	// KeptSlot means that the replay has published nothing, and that a repair has to follow. The other fields are then zero.
+	// KeptSlot means that the replay has published nothing, and leaves the rows of its gap to a repair. The other fields are then zero.
 	KeptSlot bool
 
 	// bucketEnd is the last revision in the bucket of parked rows before the first row was published.

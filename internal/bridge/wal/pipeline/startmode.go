@@ -39,7 +39,7 @@ const (
 	ModeReplay
 )
 
-// MakesSlot reports whether the start creates the slot.
+// MakesSlot reports whether the start creates the slot, unless ReplayKeepsSlot says otherwise.
 func (s StartMode) MakesSlot() bool { return s == ModeCreate || s == ModeCopy || s == ModeReplay }
 
 // ReadsTables reports whether the start publishes rows from the tables.

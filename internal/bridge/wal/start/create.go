@@ -16,8 +16,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy was
-// interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
+// createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy or a replay
+// was interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
 // name. A slot that another instance has created since is not dropped. It replaces found.sql.
 func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found *findings) (*slot.Created, error) {
 	sql, srv := found.sql, found.server
