@@ -163,6 +163,12 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, anotherIncident()
 	}
 
+	isRepair := v.why.publisher != nil
+	var unstarted map[string]bool
+	if isRepair && !v.o.Window.Recovery { // a recovery has its own rules for rows without a record
+		unstarted = v.unstarted(ctx, cp)
+	}
+
 	c := v.newComparison(tx, upto, cp)
 	if err := v.readRecords(ctx, cp, &c); err != nil {
 		return nil, err
@@ -193,7 +199,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	isRepair := v.why.publisher != nil
+	if err := v.checkUnstarted(unstarted, cp, found); err != nil {
+		return nil, errors.Join(err, found.Close())
+	}
 	if isRepair && !v.Source.Polls() { // a polling source has no boundaries
 		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())

@@ -3,8 +3,10 @@ package verify
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -37,7 +39,7 @@ func (v *verifying) explainAbsent(ctx context.Context, cp *publish.Checkpoint, e
 // then reported as lost. Without a checkpoint, an existing slot counts as a start.
 func (v *verifying) mayHaveUsed(ctx context.Context, cp *publish.Checkpoint, stream string) bool {
 	if v.Source.Polls() {
-		return v.mayHavePolled(ctx, stream)
+		return slices.ContainsFunc(v.Source.Outboxes, func(o *source.Outbox) bool { return o.StreamName == stream && v.mayBePolled(ctx, o) })
 	}
 	if cp != nil {
 		_, marked := cp.Streams[stream]
@@ -48,16 +50,8 @@ func (v *verifying) mayHaveUsed(ctx context.Context, cp *publish.Checkpoint, str
 	return err != nil || server.Slot != nil
 }
 
-// mayHavePolled is mayHaveUsed for polling, whose first start records the mapping of each outbox.
-func (v *verifying) mayHavePolled(ctx context.Context, stream string) bool {
-	for _, o := range v.Source.Outboxes {
-		if o.StreamName != stream {
-			continue
-		}
-		mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
-		if err != nil || len(mapping) > 0 {
-			return true
-		}
-	}
-	return false
+// mayBePolled reports whether a poller has started with an outbox, or whether that cannot be read. Each start records the outbox's mapping.
+func (v *verifying) mayBePolled(ctx context.Context, o *source.Outbox) bool {
+	mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
+	return err != nil || mapping != ""
 }
