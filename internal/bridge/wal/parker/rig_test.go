@@ -23,6 +23,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // rig is a Parker with a real bucket, in a session that does not run. The test takes the place of the loop, so it decides the order of
@@ -71,7 +72,7 @@ func (g *rig) must(err error) {
 }
 
 func (g *rig) beginSession(res *instance.Resources, mode pipeline.StartMode) {
-	session := pipeline.NewSession(res, pipeline.Options{Mode: mode, Parker: func(s *pipeline.Session) pipeline.Parker {
+	session := pipeline.NewSession(res, pipeline.Options{Mode: mode, Created: &slot.Created{}, Parker: func(s *pipeline.Session) pipeline.Parker {
 		g.Parker = newParker(s)
 		return g.Parker
 	}})
