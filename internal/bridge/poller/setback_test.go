@@ -141,9 +141,11 @@ func TestLockedOutboxesCostOneWaitAndNoRestart(t *testing.T) {
 	b.awaitRestriction("lock on public.t8", true)
 	e.insertInto("outbox", 1)
 	e.WantEvents("outbox", "1")
+	// The first tries may have passed the proxy before it began to count.
+	testkit.Eventually(t, time.Minute, func() bool { return tries.Load() > 0 }, "the proxy has seen a try")
 	// Each worker may meet a lock once, and then there is at most one try in a second.
-	if n, most := tries.Load(), 4+int64(time.Since(began).Seconds()); n == 0 || n > most {
-		t.Errorf("%d statements have waited for a lock, want 1 to %d", n, most)
+	if n, most := tries.Load(), 4+int64(time.Since(began).Seconds()); n > most {
+		t.Errorf("%d statements have waited for a lock, want at most %d", n, most)
 	}
 	if b.restricts("lock on public.outbox") || b.log.has("session failed") {
 		t.Error("the locks have reached the other outbox")
