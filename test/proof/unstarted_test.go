@@ -1,27 +1,36 @@
 package proof_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // repairAsIs repairs without waiting for a bridge to confirm the slot.
 func (s *scene) repairAsIs(window missing.Window) error {
 	s.Helper()
-	v, err := verify.New(s.config(), s.log())
+	return s.repairWith(s.config(), verify.Options{Window: window})
+}
+
+func (s *scene) repairWith(cfg *config.Config, o verify.Options) error {
+	s.Helper()
+	v, err := verify.New(cfg, s.log())
 	s.must(err)
 	defer v.Close()
 
-	o := verify.RepairOptions{Late: event.LateRepair}
-	o.Window, o.Timeout, o.AsIs = window, testkit.Patience(timeout), true
-	repaired, err := v.Repair(s.Context(), o)
+	o.Timeout, o.AsIs = testkit.Patience(timeout), true
+	repaired, err := v.Repair(s.Context(), verify.RepairOptions{Options: o, Late: event.LateRepair})
 	if err != nil {
 		return err
 	}
@@ -71,16 +80,82 @@ func TestARepairRepeatsNoRowOfAnotherRelayBeforeTheFirstStart(t *testing.T) {
 	})
 }
 
-func TestARepairBeforeTheFirstStartPublishesTheRowsThatItsWindowAsksFor(t *testing.T) {
-	testkit.Long(t)
+func TestAnOutboxBeforeItsFirstStartDoesNotStopTheRepairOfOthers(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		status string
-		window missing.Window
-	}{{"NEW", missing.Window{All: true}}, {"SENT", missing.Window{FromID: "wanted"}}} {
-		s := newScene(t, withSlot, plainTable+insertSQL("wanted", young)+"UPDATE outbox SET status = '"+c.status+"'")
-		s.snapshot = "skip"
-		s.must(s.repairAsIs(c.window))
-		s.wantStored("wanted")
+	forBothKinds(t, func(t *testing.T, kind string) {
+		s := newScene(t, kind, plainTable+insertSQL("first", young))
+		s.runBridge()
+		s.wantStored("first")
+		s.exec(insertSQL("lost", young) + "UPDATE outbox SET status = 'SENT'")
+		s.exec("CREATE TABLE added (LIKE outbox INCLUDING ALL); INSERT INTO added (id, status) VALUES ('sent', 'SENT')")
+		if kind == withSlot {
+			s.exec("ALTER PUBLICATION tidegate ADD TABLE added")
+			s.passOver()
+		}
+		s.outboxes = fmt.Sprintf(outboxOf, "added") + ", " + s.outboxes
+
+		var failures verify.Failures
+		s.must(s.repairWith(s.config(), verify.Options{Failures: &failures}))
+		if len(failures.All) != 1 || failures.All[0].Table != "public.added" || exitcode.Code(failures.All[0].Err) != exitcode.Found {
+			t.Errorf("the repair has left out %v", failures.All)
+		}
+		s.wantStored("lost")
+	})
+}
+
+func TestAnUnreadRecordIsNoProofOfAFirstStart(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, polling, plainTable+insertSQL("sent", young)+"UPDATE outbox SET status = 'SENT';")
+	cfg := s.config()
+	proxy, through := testkit.ProxyURL(t, cfg.NATS.URL)
+	cfg.NATS.URL = through
+	key := []byte(parking.MappingKey("app", "public.outbox"))
+	var toFault atomic.Int64 // reads of the record until one fails
+	proxy.BeforeSending(func(request []byte) {
+		if at := bytes.Index(request, key); at >= 0 && toFault.Add(-1) == 0 {
+			request[at] = '"' // the server refuses this request, which is no longer JSON
+		}
+	})
+
+	for nth := int64(1); ; nth++ {
+		toFault.Store(nth)
+		err := s.repairWith(cfg, verify.Options{})
+		s.wantStored("")
+		if nth > 1 && toFault.Load() > 0 { // each read has failed once
+			return
+		}
+		if exitcode.Code(err) != exitcode.NATS {
+			t.Fatalf("read %d has failed, and the repair has ended with %v", nth, err)
+		}
 	}
+}
+
+func TestARepairBeforeTheFirstStartPublishesTheRowsThatItsWindowAsksFor(t *testing.T) {
+	t.Parallel()
+	for status, window := range map[string]missing.Window{"NEW": {All: true}, "SENT": {FromID: "wanted"}} {
+		t.Run(status, func(t *testing.T) {
+			t.Parallel()
+			s := newScene(t, withSlot, plainTable+insertSQL("wanted", young)+"UPDATE outbox SET status = '"+status+"'")
+			s.snapshot = "skip"
+			s.must(s.repairAsIs(window))
+			s.wantStored("wanted")
+		})
+	}
+}
+
+// Without a checkpoint, a source looks unstarted. But the rows that follow its first message were not skipped.
+func TestARepairWithoutACheckpointPublishesTheRowsAfterTheFirstMessage(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("skipped", old))
+	s.snapshot = "skip"
+	s.runBridge()
+	s.insert("first", young)
+	s.runBridge()
+	s.wantStored("first")
+
+	s.insert("lost", young)
+	s.exec("SELECT pg_drop_replication_slot('tidegate')")
+	s.must(s.js.DeleteKeyValue(t.Context(), publish.Bucket))
+	s.must(s.repairAsIs(missing.Window{}))
+	s.wantStored("lost")
 }

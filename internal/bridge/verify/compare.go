@@ -56,10 +56,11 @@ type Options struct {
 
 // purpose says which step of a repair or a replay a comparison is. It is zero for tidegate verify.
 type purpose struct {
-	forReplay   bool       // compare only rows that a lost slot may not have delivered
-	afterReplay bool       // compare the rows that a replay has left for later
-	needsSlot   bool       // fail if the slot is lost or being replaced
-	publisher   *publisher // set by a repair: it makes sure that a bridge is running, and lends its connection
+	forReplay    bool       // compare only rows that a lost slot may not have delivered
+	afterReplay  bool       // compare the rows that a replay has left for later
+	needsSlot    bool       // fail if the slot is lost or being replaced
+	startsRepair bool       // the first comparison of verify --repair; a recovery has its own rules for rows without a record
+	publisher    *publisher // set by a repair: it makes sure that a bridge is running, and lends its connection
 }
 
 // verifying is one comparison of the outboxes with their streams.
@@ -163,10 +164,11 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, anotherIncident()
 	}
 
-	isRepair := v.why.publisher != nil
 	var unstarted map[string]bool
-	if isRepair && !v.o.Window.Recovery { // a recovery has its own rules for rows without a record
-		unstarted = v.unstarted(ctx, cp)
+	if v.why.startsRepair {
+		if unstarted, err = v.unstarted(ctx, cp); err != nil {
+			return nil, err
+		}
 	}
 
 	c := v.newComparison(tx, upto, cp)
@@ -202,6 +204,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err := v.checkUnstarted(unstarted, cp, found); err != nil {
 		return nil, errors.Join(err, found.Close())
 	}
+	isRepair := v.why.publisher != nil
 	if isRepair && !v.Source.Polls() { // a polling source has no boundaries
 		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())

@@ -34,11 +34,13 @@ type Failure struct {
 // Any reports whether an outbox was left out.
 func (f *Failures) Any() bool { return f != nil && len(f.All) > 0 }
 
+func (f *Failures) has(table string) bool {
+	return f.Any() && slices.ContainsFunc(f.All, func(one Failure) bool { return one.Table == table })
+}
+
 // remaining returns the Kept outboxes that have not failed.
 func (f *Failures) remaining(src *source.Source) []*source.Outbox {
-	return slices.DeleteFunc(src.Kept(), func(o *source.Outbox) bool {
-		return f.Any() && slices.ContainsFunc(f.All, func(one Failure) bool { return one.Table == o.Table.Name })
-	})
+	return slices.DeleteFunc(src.Kept(), func(o *source.Outbox) bool { return f.has(o.Table.Name) })
 }
 
 // isolates reports whether there are other outboxes to go on with.
@@ -62,7 +64,8 @@ func concernsOneOutbox(err error) bool {
 	if refusal, is := errors.AsType[*pgconn.PgError](err); is {
 		return refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL"
 	}
-	return errorpolicy.IsSchema(err) || kvrecord.Damage(err) != nil || errors.As(err, new(*missing.WindowError)) || errors.As(err, new(*publish.LostError))
+	return errorpolicy.IsSchema(err) || kvrecord.Damage(err) != nil || errors.Is(err, errUnstarted) ||
+		errors.As(err, new(*missing.WindowError)) || errors.As(err, new(*publish.LostError))
 }
 
 // limitWait keeps a locked table from holding up a transaction for long, if other outboxes wait behind it.

@@ -64,7 +64,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
-	if r, err = v.publishMissing(ctx, purpose{publisher: p}, o); err != nil {
+	if r, err = v.publishMissing(ctx, purpose{publisher: p, startsRepair: true}, o); err != nil {
 		return nil, err
 	}
 	if err := v.settle(ctx, r, excused{}); err != nil {
@@ -125,14 +125,21 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 
 	j := job{publisher: why.publisher, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
 	j.compared = endsOf(r.Before)
-	j.done.Total = r.Before.Missing()
-	if err := j.publish(ctx, missingOf(r.Before)); err != nil {
+	var tables []string
+	for i := range r.Before.Tables {
+		if t := &r.Before.Tables[i]; !o.Failures.has(t.Table) { // checkUnstarted fails a table after it was compared
+			tables = append(tables, t.Table)
+			j.done.Total += t.Missing
+		}
+	}
+	if err := j.publish(ctx, missingOf(r.Before, tables)); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
 	r.Published = j.done
 
 	o.Each = nil // or the caller would see findings twice
 	o.Recent = false
+	why.startsRepair = false
 	if r.After, err = v.verifyFor(ctx, why, o.Options); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
@@ -210,11 +217,10 @@ func endsOf(f *missing.Found) map[string]*parking.StreamEnd {
 	return ends
 }
 
-// missingOf yields the missing rows of all tables, in the order of each table.
-func missingOf(f *missing.Found) iter.Seq2[wanted, error] {
+// missingOf yields the missing rows of some tables, in the order of each table.
+func missingOf(f *missing.Found, tables []string) iter.Seq2[wanted, error] {
 	return func(yield func(wanted, error) bool) {
-		for i := range f.Tables {
-			table := f.Tables[i].Table
+		for _, table := range tables {
 			for row, err := range f.MissingOf(table) {
 				if !yield(wanted{table, row.Key}, err) {
 					return

@@ -2,34 +2,54 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+var errUnstarted = errors.New("no first start has recorded")
 
 // unstarted returns the tables with which no bridge is known to have started. cp may be nil.
 //
 // A start first records which rows need no message, and then that it publishes the table. So call unstarted before those records are read.
 // Otherwise a start that ends between the two readings would go unnoticed.
-func (v *verifying) unstarted(ctx context.Context, cp *publish.Checkpoint) map[string]bool {
+func (v *verifying) unstarted(ctx context.Context, cp *publish.Checkpoint) (map[string]bool, error) {
 	tables := map[string]bool{}
 	added := unsent.Added(v.Source, cp)
 	for _, o := range v.Source.Kept() {
-		if v.Source.Polls() {
-			tables[o.Table.Name] = !v.mayBePolled(ctx, o)
-		} else {
+		if !v.Source.Polls() {
 			tables[o.Table.Name] = cp == nil || added[o]
+			continue
 		}
+		polled, err := v.wasPolled(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		tables[o.Table.Name] = !polled
 	}
-	return tables
+	return tables, nil
 }
 
-// checkUnstarted returns an error if a repair would publish rows that the first start with their table may yet leave out. For example, an old
-// relay has sent and marked a million rows. Until a start has recorded that, they look like rows whose messages were lost. cp may be nil.
+// wasPolled reports whether a poller has started with an outbox. Only a start records the outbox's mapping, so a damaged record shows one too.
+func (v *verifying) wasPolled(ctx context.Context, o *source.Outbox) (bool, error) {
+	mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
+	if kvrecord.Damage(err) != nil {
+		return true, nil
+	}
+	return mapping != "", err
+}
+
+// checkUnstarted fails each table of which a repair would publish rows that its first start may yet leave out. For example, an old relay has
+// sent and marked a million rows. Until a start has recorded that, they look like rows whose messages were lost.
+//
+// It returns nil if the repair can go on with other tables. cp may be nil.
 func (v *verifying) checkUnstarted(unstarted map[string]bool, cp *publish.Checkpoint, found *missing.Found) error {
 	w := v.o.Window
 	wantsMarked, wantsSkipped := w.FromID != "", w.Bounded() // such a window has these rows after the start too
@@ -38,22 +58,26 @@ func (v *verifying) checkUnstarted(unstarted map[string]bool, cp *publish.Checkp
 	for i := range found.Tables {
 		t := &found.Tables[i]
 		mayBeSkipped := willSkip && t.Missing > 0 && t.Messages == 0 // a message would separate the skipped rows from the later ones
+		var err error
 		switch {
 		case !unstarted[t.Table]:
 		case t.Marked > 0 && !wantsMarked:
-			return unstartedError(t.Table, "which rows another relay has sent")
+			err = v.failUnstarted(t.Table, "which rows another relay has sent")
 		case mayBeSkipped && !wantsSkipped:
-			return unstartedError(t.Table, "which rows slot.snapshot: skip leaves out")
+			err = v.failUnstarted(t.Table, "which rows slot.snapshot: skip leaves out")
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func unstartedError(table, unknown string) error {
-	return &exitcode.Error{
+func (v *verifying) failUnstarted(table, unknown string) error {
+	return v.o.Failures.leaveOut(v.Source, table, &exitcode.Error{
 		Code: exitcode.Found,
-		Err:  fmt.Errorf("repair %s: nothing was published, because no first start has recorded %s", table, unknown),
+		Err:  fmt.Errorf("repair %s: none of its rows was published, because %w %s", table, errUnstarted, unknown),
 		Hint: "start the bridge with tidegate run, and repeat this command when it is ready. If it has published this outbox before, " +
 			incident.Command + " shows what can be restored",
-	}
+	})
 }

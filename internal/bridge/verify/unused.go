@@ -39,7 +39,13 @@ func (v *verifying) explainAbsent(ctx context.Context, cp *publish.Checkpoint, e
 // then reported as lost. Without a checkpoint, an existing slot counts as a start.
 func (v *verifying) mayHaveUsed(ctx context.Context, cp *publish.Checkpoint, stream string) bool {
 	if v.Source.Polls() {
-		return slices.ContainsFunc(v.Source.Outboxes, func(o *source.Outbox) bool { return o.StreamName == stream && v.mayBePolled(ctx, o) })
+		return slices.ContainsFunc(v.Source.Outboxes, func(o *source.Outbox) bool {
+			if o.StreamName != stream {
+				return false
+			}
+			polled, err := v.wasPolled(ctx, o)
+			return polled || err != nil
+		})
 	}
 	if cp != nil {
 		_, marked := cp.Streams[stream]
@@ -48,10 +54,4 @@ func (v *verifying) mayHaveUsed(ctx context.Context, cp *publish.Checkpoint, str
 
 	server, err := slot.Inspect(ctx, v.now, v.Source.Slot)
 	return err != nil || server.Slot != nil
-}
-
-// mayBePolled reports whether a poller has started with an outbox, or whether that cannot be read. Each start records the outbox's mapping.
-func (v *verifying) mayBePolled(ctx context.Context, o *source.Outbox) bool {
-	mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
-	return err != nil || mapping != ""
 }
