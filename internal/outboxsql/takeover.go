@@ -45,8 +45,8 @@ const maxPending, maxOthers = 500, 2000
 // longestID is the length in bytes up to which records list an id.
 const longestID = 100
 
-// settled returns the condition for our rows that are done, or in a third state.
-func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
+// Settled returns the condition for our rows that are done, or in a third state.
+func (t *Table) Settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
 
 // Beginning describes the oldest events that a source has left in a stream. It is zero at a first start.
 type Beginning struct {
@@ -90,7 +90,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (T
 	if !t.order.guessed {
 		columns = append(append(columns, t.Due), t.leading()...)
 	}
-	from := t.From() + " WHERE " + And(t.settled(), t.precedes(began))
+	from := t.From() + " WHERE " + And(t.Settled(), t.precedes(began))
 	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {
 		return k, err
 	}
@@ -109,7 +109,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (T
 	}
 	var err error
 	if k.Pending, err = t.ids(ctx, tx, And(t.Unpublished(), t.upTo(k)), maxPending); err == nil && t.Published.Done != "" {
-		k.Others, err = t.ids(ctx, tx, And(t.settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
+		k.Others, err = t.ids(ctx, tx, And(t.Settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
 	}
 	return k, err
 }
@@ -176,7 +176,7 @@ func (t *Table) Before(k Takeover) string {
 		return "false"
 	}
 	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + List(ids, Literal) + "]::text[])" }
-	before := And(t.settled(), t.upTo(k), isNot(k.Pending))
+	before := And(t.Settled(), t.upTo(k), isNot(k.Pending))
 	if t.Marks && len(k.Others) > 0 { // if such a row is done now, polling has published it
 		before = And(before, "(("+t.Done()+") IS NOT TRUE OR "+isNot(k.Others)+")")
 	}

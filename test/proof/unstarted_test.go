@@ -80,6 +80,17 @@ func TestARepairRepeatsNoRowOfAnotherRelayBeforeTheFirstStart(t *testing.T) {
 	})
 }
 
+// The first start takes over each row that is not pending, also if no value is configured as done.
+func TestARepairPublishesNoRowInAThirdStateBeforeTheFirstStart(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("failed", young)+"UPDATE outbox SET status = 'FAILED';")
+	s.wantRepairRefused(missing.Window{})
+
+	s.exec("UPDATE outbox SET status = 'SENT'")
+	s.outboxes = strings.Replace(s.outboxes, ", done: SENT", "", 1)
+	s.wantRepairRefused(missing.Window{})
+}
+
 func TestAnOutboxBeforeItsFirstStartDoesNotStopTheRepairOfOthers(t *testing.T) {
 	t.Parallel()
 	forBothKinds(t, func(t *testing.T, kind string) {
@@ -153,9 +164,14 @@ func TestARepairWithoutACheckpointPublishesTheRowsAfterTheFirstMessage(t *testin
 	s.runBridge()
 	s.wantStored("first")
 
-	s.insert("lost", young)
+	s.insert("lost", "now() + interval '1 hour'") // clearly after the stream's beginning
 	s.exec("SELECT pg_drop_replication_slot('tidegate')")
 	s.must(s.js.DeleteKeyValue(t.Context(), publish.Bucket))
+
+	s.exec("CREATE TABLE kept AS SELECT * FROM outbox WHERE id = 'first'; DELETE FROM outbox WHERE id = 'first'")
+	s.wantRepairRefused(missing.Window{}) // a message without its row separates nothing
+
+	s.exec("INSERT INTO outbox TABLE kept")
 	s.must(s.repairAsIs(missing.Window{}))
 	s.wantStored("lost")
 }

@@ -41,7 +41,7 @@ func (v *verifying) unstarted(ctx context.Context, cp *publish.Checkpoint) (map[
 func (v *verifying) wasPolled(ctx context.Context, o *source.Outbox) (bool, error) {
 	mapping, err := v.store().MappingOf(ctx, v.sourceName(), o.Table.Name)
 	if kvrecord.Damage(err) != nil {
-		return true, nil
+		return true, nil //nolint:nilerr // the record's existence is the answer
 	}
 	return mapping != "", err
 }
@@ -51,19 +51,17 @@ func (v *verifying) wasPolled(ctx context.Context, o *source.Outbox) (bool, erro
 //
 // It returns nil if the repair can go on with other tables. cp may be nil.
 func (v *verifying) checkUnstarted(unstarted map[string]bool, cp *publish.Checkpoint, found *missing.Found) error {
-	w := v.o.Window
-	wantsMarked, wantsSkipped := w.FromID != "", w.Bounded() // such a window has these rows after the start too
-	willSkip := cp == nil && !v.Source.Polls() && v.Source.Config.Slot.Snapshot == "skip"
+	wantsMarked := v.o.Window.FromID != "" // such a window has these rows after the start too
+	isFirstSlot := cp == nil && !v.Source.Polls()
 
 	for i := range found.Tables {
 		t := &found.Tables[i]
-		mayBeSkipped := willSkip && t.Missing > 0 && t.Messages == 0 // a message would separate the skipped rows from the later ones
 		var err error
 		switch {
 		case !unstarted[t.Table]:
 		case t.Marked > 0 && !wantsMarked:
 			err = v.failUnstarted(t.Table, "which rows another relay has sent")
-		case mayBeSkipped && !wantsSkipped:
+		case isFirstSlot && found.MayLackSkipped(i):
 			err = v.failUnstarted(t.Table, "which rows slot.snapshot: skip leaves out")
 		}
 		if err != nil {

@@ -53,7 +53,7 @@ type Counts struct {
 	Unsent int64 `json:"-"`
 	// Unproven counts the other rows without a message that no record shows to be published.
 	Unproven int64 `json:"-"`
-	// Marked counts those of Missing that their table shows as published.
+	// Marked counts those of Missing that their table shows as published. markedRows has the rule.
 	Marked int64 `json:"-"`
 	// Redated counts those of Missing and LeftOut whose id and aggregate are in the stream with another created_at.
 	Redated int64 `json:"-"`

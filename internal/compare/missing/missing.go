@@ -151,3 +151,9 @@ func (m *merger) Pop() any {
 	*m = (*m)[:len(*m)-1]
 	return last
 }
+
+// MayLackSkipped reports whether the missing rows of the i-th table may be ones that slot.snapshot: skip leaves out, unless the first start has
+// recorded those. It is false for a window with a start of its own, which asks for them.
+func (f *Found) MayLackSkipped(i int) bool {
+	return f.Tables[i].Missing > 0 && f.sides[i].selection.mayHaveSkipped
+}

@@ -81,10 +81,19 @@ const (
 	identityColumns // those of table.identity begin here
 )
 
+// markedRows returns the condition for Counts.Marked. Before a takeover is recorded, those are all rows that it would cover, such as a row
+// with the status FAILED. A recovery says of marked rows that they may arrive twice, so it takes only those that are known to be done.
+func (s *side) markedRows() string {
+	if s.sql.MarkColumn() != "" && !s.Takeover.Recorded && !s.request.window.Recovery {
+		return s.sql.Settled()
+	}
+	return s.sql.KnownDone()
+}
+
 // rowsQuery returns the statement that fetches the rows of a comparison, in the table's order.
 func (s *side) rowsQuery() string {
 	origin := fmt.Sprintf("CASE WHEN %s THEN %d WHEN %s THEN %d ELSE %d END", s.selection.unsent, unsent, s.selection.unproven, unproven, sent)
-	columns := []string{s.stateOfRow(), outboxsql.AddressColumns, origin, "t.xmin", s.filter.rows, s.sql.KnownDone(), s.identity()}
+	columns := []string{s.stateOfRow(), outboxsql.AddressColumns, origin, "t.xmin", s.filter.rows, s.markedRows(), s.identity()}
 	where := outboxsql.And(s.selection.fetched, not(s.unreadRows()))
 
 	// The server cannot know when few rows are fetched, and would walk a whole index to save sorting them. A first key that is the same in

@@ -24,6 +24,8 @@ type selection struct {
 	edge *edge
 	// ageless means that nothing shows whether a row is older than the stream's first message.
 	ageless bool
+	// mayHaveSkipped means that only the record of the first start can tell the rows that it has skipped from the expected ones.
+	mayHaveSkipped bool
 }
 
 // selectRows decides how the rows of a table are treated. It reads nothing, and changes nothing. Each kind of selection has its case here.
@@ -84,7 +86,8 @@ func (f *facts) selectFrom(begins beginning, expected string, atRisk rowsAtRisk)
 	if f.stream.coveredBelow > 0 {
 		expected = all(expected, written("<", f.stream.coveredBelow))
 	}
-	if f.request.fromFirstMessage && begins.start == nil { // no message separates the skipped rows from the later ones
+	mayHaveSkipped := f.request.fromFirstMessage && begins.start == nil // no message separates the skipped rows from the later ones
+	if mayHaveSkipped {
 		expected = all(expected, not(f.skippedRows(atRisk)))
 	}
 
@@ -93,6 +96,7 @@ func (f *facts) selectFrom(begins beginning, expected string, atRisk rowsAtRisk)
 		ofAnyAge = atRisk.possible
 	}
 	s := selection{expected: outboxsql.Or(expected, ofAnyAge), doubtful: atRisk.possible, expired: "false", fetched: f.recentRows()}
+	s.mayHaveSkipped = mayHaveSkipped
 
 	if f.stream.isTrimmed() {
 		s.expired = not(begins.since)
