@@ -63,7 +63,13 @@ func (d *driftEnv) execInTx(t *testing.T, sql string) decoder.LSN {
 	if _, err := conn.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
-	dump, err := d.pg.Run(t.Context(), "pg_waldump", "--start="+before, "--xid="+xid, "--rmgr=Transaction")
+
+	// Without the names of files, pg_waldump takes their size from any one, and fails if that is not in use yet.
+	var first, last string
+	if err := conn.QueryRow(t.Context(), "SELECT pg_walfile_name($1::pg_lsn + 1), pg_walfile_name(pg_current_wal_lsn() - 1)", before).Scan(&first, &last); err != nil {
+		t.Fatal(err)
+	}
+	dump, err := d.pg.Run(t.Context(), "pg_waldump", "--start="+before, "--xid="+xid, "--rmgr=Transaction", first, last)
 	commit := regexp.MustCompile(`lsn: (\w+/\w+), prev \S+ desc: COMMIT`).FindStringSubmatch(fmt.Sprint(dump, err)) // the end of the WAL is an error
 	if commit == nil {
 		t.Fatalf("the WAL has no commit of %s after %s: %s%v", xid, before, dump, err)
