@@ -130,6 +130,7 @@ func (t *trial) write() map[string]error {
 		writes[name] = "SET LOCAL ROLE " + t.application + "; " + insert
 	}
 
+	t.must("DISCARD PLANS") // a trigger's old plan would hide the effect of a statement, until another test creates a schema
 	results := map[string]error{}
 	for name, sql := range writes {
 		_, results[name] = t.owner.Exec(t.Context(), "BEGIN; "+sql)
