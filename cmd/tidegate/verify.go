@@ -63,7 +63,8 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			"\n" +
 			"With --repair it publishes the missing rows in table order, marked Tidegate-Late: repair, and compares again. The running bridge\n" +
 			"publishes them. If there is none, one runs in this process until the repair is done. If you stop the repair, rows that it has already\n" +
-			"requested are still published. A complete repair closes an open gap. Exit code 3 if rows cannot be published.",
+			"requested are still published. A complete repair closes an open gap. Exit code 3 if rows cannot be published.\n" +
+			"Start the bridge with a new outbox before you repair it. Until then, the repair leaves it out if it has rows that may need no message.",
 		Example: "  tidegate verify\n" +
 			"  tidegate verify --since 2h\n" +
 			"  tidegate verify --aggregate order/1001 --list\n" +

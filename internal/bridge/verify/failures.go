@@ -64,8 +64,11 @@ func concernsOneOutbox(err error) bool {
 	if refusal, is := errors.AsType[*pgconn.PgError](err); is {
 		return refusal.Severity != "FATAL" && refusal.SeverityUnlocalized != "FATAL"
 	}
-	return errorpolicy.IsSchema(err) || kvrecord.Damage(err) != nil || errors.Is(err, errUnstarted) ||
-		errors.As(err, new(*missing.WindowError)) || errors.As(err, new(*publish.LostError))
+
+	isOfTable := errorpolicy.IsSchema(err) || errors.As(err, new(*missing.WindowError))
+	isOfRecord := kvrecord.Damage(err) != nil || errors.Is(err, errUnstarted)
+	isOfStream := errors.As(err, new(*publish.LostError))
+	return isOfTable || isOfRecord || isOfStream
 }
 
 // limitWait keeps a locked table from holding up a transaction for long, if other outboxes wait behind it.

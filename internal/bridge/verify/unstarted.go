@@ -46,8 +46,8 @@ func (v *verifying) wasPolled(ctx context.Context, o *source.Outbox) (bool, erro
 	return mapping != "", err
 }
 
-// checkUnstarted fails each table of which a repair would publish rows that its first start may yet leave out. For example, an old relay has
-// sent and marked a million rows. Until a start has recorded that, they look like rows whose messages were lost.
+// checkUnstarted keeps a repair away from a table whose missing rows may need no message. Only the table's first start records which rows those
+// are. For example, an old relay has sent and marked a million rows. Before the start they look lost, and a repair would send them all again.
 //
 // It returns nil if the repair can go on with other tables. cp may be nil.
 func (v *verifying) checkUnstarted(unstarted map[string]bool, cp *publish.Checkpoint, found *missing.Found) error {

@@ -41,6 +41,12 @@ func (f *Found) MissingOf(name string) iter.Seq2[MissingRow, error] {
 	}
 }
 
+// MayLackSkipped reports whether the missing rows of the i-th table may be ones that slot.snapshot: skip leaves out, unless the first start has
+// recorded those. It is false for a window with a start of its own, which asks for them.
+func (f *Found) MayLackSkipped(i int) bool {
+	return f.Tables[i].Missing > 0 && f.sides[i].selection.mayHaveSkipped
+}
+
 func (f *Found) sideOf(name string) int {
 	for i, s := range f.sides {
 		if s.Table.Name == name {
@@ -150,10 +156,4 @@ func (m *merger) Pop() any {
 	last := (*m)[len(*m)-1]
 	*m = (*m)[:len(*m)-1]
 	return last
-}
-
-// MayLackSkipped reports whether the missing rows of the i-th table may be ones that slot.snapshot: skip leaves out, unless the first start has
-// recorded those. It is false for a window with a start of its own, which asks for them.
-func (f *Found) MayLackSkipped(i int) bool {
-	return f.Tables[i].Missing > 0 && f.sides[i].selection.mayHaveSkipped
 }
