@@ -34,3 +34,11 @@ func RealClock(t testing.TB, awaited string) {
 		t.Skip("waits for " + awaited)
 	}
 }
+
+// CountsCost marks a test that sets up many outboxes only to count what they cost. It decides about no row, so -short leaves it out.
+func CountsCost(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("counts the cost of many outboxes")
+	}
+}

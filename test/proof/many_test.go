@@ -241,6 +241,7 @@ func (s *tenants) compare(ctx context.Context) (stored map[string]int64, failed 
 }
 
 func TestNoCostGrowsFasterThanTheNumberOfOutboxes(t *testing.T) {
+	testkit.CountsCost(t)
 	t.Parallel()
 	const few, many = 2, 7
 	// A bridge that is waited for is asked again and again, so the count of such requests depends on the clock.

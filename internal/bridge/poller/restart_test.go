@@ -12,6 +12,7 @@ import (
 
 // The workers share one description, and the records of all outboxes are read together.
 func TestARestartAsksTheSameForEachOutbox(t *testing.T) {
+	testkit.CountsCost(t)
 	t.Parallel()
 	const tenants = 12
 	e := newPollEnv(t)

@@ -114,6 +114,7 @@ func (s *tenants) publish(outboxes int) {
 }
 
 func TestAStartAsksOnceForAllOutboxes(t *testing.T) {
+	testkit.CountsCost(t)
 	t.Parallel()
 	const few, many = 2, 12
 	measure := func(outboxes int) (restart, beside startCost) {
