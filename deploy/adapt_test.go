@@ -121,21 +121,7 @@ func TestEachThresholdHasOneValueAndIsDocumented(t *testing.T) {
 	}
 }
 
-// Released rules link to sections of docs/deploy.md.
-func TestReleasedRunbookLinksLeadToTheirRunbooks(t *testing.T) {
-	page := read(t, "docs/deploy.md")
-	links := regexp.MustCompile(`(?m)^docs/deploy.md#(tidegate.*)$`).FindAllStringSubmatch(read(t, "docs/testdata/released-links.txt"), -1)
-	if len(links) == 0 {
-		t.Fatal("found no link")
-	}
-	for _, link := range links {
-		anchor := link[1]
-		if !regexp.MustCompile(`<a id="` + anchor + `"></a>\[[^]]+\]\(alerts.md#` + anchor + `\)`).MatchString(page) {
-			t.Errorf("docs/deploy.md#%s does not lead to its runbook", anchor)
-		}
-	}
-}
-
+// Dashboards and routes of Alertmanager use the names that the last release ships.
 func TestReleasedRuleNamesStay(t *testing.T) {
 	rules := read(t, "deploy/"+rulesFile)
 	for name := range strings.Lines(read(t, "deploy/testdata/released-rules.txt")) {

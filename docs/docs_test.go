@@ -21,7 +21,7 @@ type page struct{ path, text string }
 func pages(t *testing.T) []page {
 	t.Helper()
 	var list []page
-	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "upgrade/*.md", "../examples/*.md", "../examples/http/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
+	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -34,6 +34,12 @@ func pages(t *testing.T) []page {
 		t.Fatalf("found only %d pages", len(list))
 	}
 	return list
+}
+
+// pagesOfThePresent leaves out the changelog, which names what was removed.
+func pagesOfThePresent(t *testing.T) []page {
+	t.Helper()
+	return slices.DeleteFunc(pages(t), func(p page) bool { return p.path == "CHANGELOG.md" })
 }
 
 func read(t *testing.T, file string) string {
@@ -100,12 +106,12 @@ func anchors(text string) (list []string) {
 	return list
 }
 
-// explicitAnchor keeps a released link working after its section has moved.
+// explicitAnchor keeps a link of the last release working after its section has moved.
 var explicitAnchor = regexp.MustCompile(`<a id="([\w-]+)"></a>`)
 
 // TestPathsExist checks every code span that begins with a directory of the module.
 func TestPathsExist(t *testing.T) {
-	for _, p := range pages(t) {
+	for _, p := range pagesOfThePresent(t) {
 		for _, m := range code.FindAllStringSubmatch(p.text, -1) {
 			first, _, nested := strings.Cut(m[1], "/")
 			if _, err := os.Stat(filepath.Join("..", first)); err != nil || !nested || !folderPattern.MatchString(m[1]) || first == "bin" {
@@ -152,7 +158,7 @@ func codeIn(text string) string {
 
 func TestConfigurationKeysExist(t *testing.T) {
 	known := map[string]bool{}
-	for _, k := range append(config.Keys(), config.DeprecatedKeys()...) {
+	for _, k := range config.Keys() {
 		for path := k.Path; ; path = path[:strings.LastIndexByte(path, '.')] {
 			known[path] = true // the group of a key may be named too
 			if !strings.Contains(path, ".") {
@@ -164,7 +170,7 @@ func TestConfigurationKeysExist(t *testing.T) {
 		}
 	}
 	seen := 0
-	for _, p := range pages(t) {
+	for _, p := range pagesOfThePresent(t) {
 		for _, m := range code.FindAllStringSubmatch(p.text, -1) {
 			key, _, _ := strings.Cut(m[1], ":")
 			if key == "nats.go" || strings.HasSuffix(key, ".md") || !keyPattern.MatchString(key) {
@@ -297,8 +303,8 @@ func TestExitCodesAreExplained(t *testing.T) {
 	}
 }
 
-// TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. Installed releases link to
-// today's pages too: testdata/released-links.txt lists their links.
+// TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. The last release links to
+// today's pages too: testdata/released-links.txt lists its links.
 func TestLinksOfTheProductWork(t *testing.T) {
 	reference := regexp.MustCompile(`\bdocs/([a-z0-9/.-]+\.md)(?:#([\w-]+)|, \\"([^"\\]+))?`)
 	source := regexp.MustCompile(`\.(go|sql|ya?ml|json|tsx?|service|timer|tmpl|txt)$`)

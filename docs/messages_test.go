@@ -110,9 +110,9 @@ func TestHeadersAreAsDocumented(t *testing.T) {
 	if !slices.Equal(names, documented) {
 		t.Errorf("headers are %q, documented as %q", names, documented)
 	}
-	for _, p := range pages(t) {
+	for _, p := range pagesOfThePresent(t) {
 		for _, name := range headerPattern.FindAllString(p.text, -1) {
-			if !slices.Contains(names, name) && name != event.HeaderMarker && p.path != "docs/deprecated.md" {
+			if !slices.Contains(names, name) && name != event.HeaderMarker {
 				t.Errorf("%s: there is no header %s", p.path, name)
 			}
 		}

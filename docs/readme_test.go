@@ -124,7 +124,7 @@ func TestMapsPagePublishesAnEvent(t *testing.T) {
 }
 
 func TestReadmeNamesTheLastRelease(t *testing.T) {
-	version := submatch(`(?m)^## \[([\d.]+)]`, read(t, "../CHANGELOG.md"))
+	version := submatch(`the last release, ([\d.]+),`, read(t, "upgrade.md"))
 	commit := submatch(`(?m)^RELEASES := .* (\w+)$`, read(t, "../make/suites.mk"))
 	if want := "[" + version + "](CHANGELOG.md), is the commit `" + commit + "`"; !strings.Contains(read(t, "../README.md"), want) {
 		t.Errorf("the README does not say %q", want)

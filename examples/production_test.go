@@ -110,7 +110,7 @@ func (p *production) upgradeTable(t *testing.T) {
 	testkit.Exec(t, p.url, `DROP TABLE shop.processed;
 		CREATE TABLE shop.processed (msg_id text PRIMARY KEY, at timestamptz NOT NULL DEFAULT now());
 		INSERT INTO shop.processed VALUES ('old', now() - interval '1 year')`)
-	testkit.Exec(t, p.url, regexp.MustCompile("ALTER TABLE shop.processed[^`]*").FindString(readText(t, "../docs/upgrade/from-0.5.0.md")))
+	testkit.Exec(t, p.url, regexp.MustCompile("ALTER TABLE shop.processed[^`]*").FindString(readText(t, "../docs/upgrade.md")))
 }
 
 func (p *production) skipBadEvent(t *testing.T) {

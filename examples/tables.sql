@@ -21,7 +21,7 @@ CREATE TABLE IF NOT EXISTS shop.parcels (
     sent     int    NOT NULL DEFAULT 0
 );
 
--- The events that each consumer has applied. docs/upgrade/from-0.5.0.md says how to add the column consumer to a table that lacks it.
+-- The events that each consumer has applied. docs/upgrade.md says how to add the column consumer to a table that lacks it.
 CREATE TABLE IF NOT EXISTS shop.processed (
     consumer text        NOT NULL,
     msg_id   text        NOT NULL,

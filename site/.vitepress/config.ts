@@ -4,11 +4,8 @@ import path from "node:path";
 import { createMarkdownRenderer, defineConfig } from "vitepress";
 import { checkLinks } from "./links";
 import { markdown } from "./markdown";
-import { address, downloads, find, index, pages, place, repository, root, stubs } from "./pages";
+import { address, downloads, find, index, pages, place, repository, root } from "./pages";
 import { sidebar } from "./sidebar";
-
-// Old release notes would crowd out the pages that describe this release.
-const unsearched = [...stubs, "CHANGELOG.md"].map((file) => path.join(root, file));
 
 export default defineConfig({
   title: "tidegate",
@@ -42,11 +39,10 @@ export default defineConfig({
         miniSearch: {
           searchOptions: {
             combineWith: "AND",
-            // The notes on upgrading to each release rank below the guides. The browser gets only this function's text, so it can use no import.
-            boostDocument: (id: string) => (/^\/upgrade(\/|\.html#from-)/.test(id) ? 0.1 : 1),
+            // The steps for the data of earlier releases rank below the guides. The browser gets only this function's text, so it can use no import.
+            boostDocument: (id: string) => (id.startsWith("/upgrade.html#") ? 0.1 : 1),
           },
         },
-        _render: (text, env, md) => (unsearched.includes(env.path) ? "" : md.render(text, env)),
       },
     },
   },

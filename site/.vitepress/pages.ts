@@ -9,9 +9,6 @@ export const repository = "https://github.com/tidegate-cdc/tidegate";
 export const index = "docs/README.md";
 const home = "README.md";
 
-/** stubs only keep released links working. Neither the sidebar nor the search has them. */
-export const stubs = ["docs/incidents/failover-without-slot.md"];
-
 /** downloads are served as they are. */
 export const downloads = find("docs/*.json");
 

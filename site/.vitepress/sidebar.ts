@@ -1,5 +1,5 @@
 import type { DefaultTheme } from "vitepress";
-import { address, index, linkedFrom, pages, read, resolve, stubs } from "./pages";
+import { address, index, linkedFrom, pages, read, resolve } from "./pages";
 
 type Item = DefaultTheme.SidebarItem;
 
@@ -8,7 +8,7 @@ export function sidebar(): Item[] {
   const parts: Item[] = [];
   let part: Item[] = [];
   let group = part;
-  const reached = [index, ...stubs];
+  const reached = [index];
 
   for (const line of read(index).split("\n")) {
     const [, level, heading] = line.match(/^(#+) (.+)/) ?? [];

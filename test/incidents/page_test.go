@@ -36,8 +36,6 @@ type guide struct{ file, symptoms, steps string }
 const (
 	replayPage = "../replay.md"
 	natsPage   = "nats-lost-messages.md"
-	// forwardPage only leads to its guide. Releases print its path.
-	forwardPage = "failover-without-slot.md"
 )
 
 // sharedGuides lists the incidents that share a page with others.
@@ -143,11 +141,8 @@ func TestEveryGuideIsTestedAndInTheIndex(t *testing.T) {
 		}
 	}
 	for _, file := range files {
-		if name := filepath.Base(file); !run[name] && name != "README.md" && name != forwardPage {
+		if name := filepath.Base(file); !run[name] && name != "README.md" {
 			t.Errorf("%s is not run", name)
 		}
-	}
-	if text := readSection(t, forwardPage, ""); block.MatchString(text) || !strings.Contains(text, "("+replayPage+"#") {
-		t.Errorf("%s does not just lead to %s", forwardPage, replayPage)
 	}
 }
