@@ -10,7 +10,7 @@ import (
 )
 
 // The version table is not the whole truth. A capture or another migration tool creates objects without recording them, a reset drops
-// recorded ones, and an earlier release puts its own functions back. So the catalog is asked too.
+// recorded ones, and a function may have an earlier release's definition. So the catalog is asked too.
 
 const (
 	outboxVersion        = 1
@@ -22,12 +22,12 @@ const (
 	degreesVersion       = 9
 )
 
-// onlyDefinesFunction reports whether the migration only defines a function, and so must not lock earlier releases out.
+// onlyDefinesFunction reports whether the migration only defines a function. The catalog shows whether it is applied.
 func (m Migration) onlyDefinesFunction() bool {
 	return m.Version == previousPlaceVersion || m.Version == degreesVersion
 }
 
-// recordSQL returns the statement that records the migration, or "". Earlier releases refuse a database with a version that they do not know.
+// recordSQL returns the statement that records the migration, or "" if it only defines a function.
 func (m Migration) recordSQL() string {
 	if m.onlyDefinesFunction() {
 		return ""

@@ -12,7 +12,7 @@ import (
 // Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
 type Status struct {
 	Bridge slotmonitor.Bridge `json:"bridge"`
-	// Uptime is the age of the process in seconds, which shows a restart loop. It is 0 if an earlier release answers.
+	// Uptime is the age of the process in seconds, which shows a restart loop.
 	Uptime slotmonitor.Number `json:"uptime_seconds"`
 	// Slot is nil before the first report, and after a failed one.
 	Slot        *slotmonitor.Report `json:"slot"`

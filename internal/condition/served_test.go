@@ -11,7 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// The literals are what releases serve at /status.
+// The literals are what the last release serves at /status.
 func TestProblemsOfAReleasedBridgeAreUnderstood(t *testing.T) {
 	for want, p := range map[string]health.Problem{
 		startStandby:         {What: "lookup", Why: "commit of xid 731 waits for a synchronous standby"},

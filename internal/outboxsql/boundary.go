@@ -26,7 +26,7 @@ type Boundary struct {
 	// Left is how far the slot had come when the outbox was taken out of the configuration.
 	Left Moment `json:"left,omitzero"`
 
-	// Missing has a record of its own, because older releases would drop it from this one.
+	// Missing is stored in a record of its own.
 	Missing MissingRows `json:"-"`
 	// RewrittenBefore is set by Applicable if the table was rewritten since Withheld was read. A lower xmin then shows no UPDATE.
 	RewrittenBefore uint64 `json:"-"`

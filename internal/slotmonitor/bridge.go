@@ -26,7 +26,7 @@ type Bridge struct {
 
 	// NATSDown says why NATS is not connected. It is empty if it is.
 	NATSDown string `json:"nats_down,omitempty"`
-	// NATSFault names why NATS is not connected, or how it causes a problem. Release 0.11.0 and earlier send none.
+	// NATSFault names why NATS is not connected, or how it causes a problem.
 	NATSFault natsfault.Fault `json:"nats_fault,omitempty"`
 	// PostgresFault is set if PostgreSQL causes the problem session: unavailable, login, permission, standby, lock, slow or error.
 	PostgresFault string `json:"postgres_fault,omitempty"`

@@ -23,7 +23,7 @@ const (
 )
 
 // TryLock takes the start lock, or returns a *slotlock.HeldError. If the lock cannot be used, it logs a warning and returns nil: the checkpoint's
-// revision and the slot's LSN then protect the source, as they do beside an earlier release. The caller releases lock, also after an error.
+// revision and the slot's LSN then protect the source. The caller releases lock, also after an error.
 func (s *Source) TryLock(ctx context.Context, sql *pgx.Conn, lock *slotlock.Lock) error {
 	// Looking first spares a walsender, which the holder may need for its snapshot.
 	if err := slotlock.CheckFree(ctx, sql, s.Slot.Slot); err != nil {

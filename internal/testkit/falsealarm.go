@@ -10,7 +10,7 @@ var forbiddenAlarm string
 
 // ForbidFalseAlarms makes each bridge verify its work every second, and fails its test if it logs alarm. Pass selfcheck.MissingRowsWarning,
 // which this package cannot import. It is for the TestMain of a suite in which no row is lost silently. The programs of ProgramAt keep
-// their interval, because releases up to 0.5.0 refuse the setting.
+// their interval, because they may not know the setting.
 func ForbidFalseAlarms(alarm string) { forbiddenAlarm = alarm }
 
 // VerifiesOften reports whether ForbidFalseAlarms makes the bridges of the program verify every second.

@@ -86,7 +86,7 @@ func TestRowThatCannotBePublishedIsParked(t *testing.T) {
 	}
 }
 
-// The stored reason says "headers and body has", because other releases look for those words. No person has to read them.
+// The stored reason says "headers and body has", because those words are a stored format. No person has to read them.
 func TestTooLargeMessageIsDescribedInReadableWords(t *testing.T) {
 	t.Parallel()
 	s := sharedSystem(t)

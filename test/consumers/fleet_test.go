@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-// consumerUser has the permissions that inbox/README.md has required since release 0.7.0. A violation fails the test.
+// consumerUser has the permissions that inbox/README.md requires. A violation fails the test.
 const consumerUser = `no_auth_user: anyone
 authorization { users: [{user: anyone, password: anyone}, {user: consumer, password: consumer, permissions: {
 	subscribe: ["_INBOX.>"]

@@ -223,7 +223,7 @@ func TestWhatTheTablesSayAboutAWait(t *testing.T) {
 		want(value, "running", "")
 	}
 
-	// This role reads only the columns that release 0.7.0 has read.
+	// This role reads only the columns that a grant from release 0.7.0 names.
 	role := pgx.Identifier{must(pgx.ParseConfig(s.Role.URL)).User}.Sanitize()
 	testkit.Exec(t, s.URL, fmt.Sprintf(`REVOKE ALL ON tidegate_inbox.reader, tidegate_inbox.parked, tidegate_inbox.sharing FROM %[1]s;
 		GRANT SELECT (consumer, stream, seq, stored, seen, subjects, beat) ON tidegate_inbox.reader TO %[1]s;

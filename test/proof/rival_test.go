@@ -44,7 +44,7 @@ func TestSettingsOfAnInstanceWithoutTheSlotProveNothing(t *testing.T) {
 	}, "the first start is complete")
 	described, err := rival.Source.Describe(t.Context(), rival.SQL)
 	s.must(err)
-	s.must(rival.RecordBoundaries(t.Context(), described)) // as release 0.5.0 does before it asks for the slot
+	s.must(rival.RecordBoundaries(t.Context(), described)) // as a first start without the start lock does before it asks for the slot
 	s.exec(insert)
 
 	want := outboxsql.Selection{Only: map[string][]string{"aggregate_type": {"order", "cart"}}, Column: "status", Pending: []string{"NEW"}, Done: "SENT"}

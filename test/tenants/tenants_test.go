@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 // timeout ends a wait in which nothing moves. How long an outbox may wait is counted instead: see wait.
 const timeout = 30 * time.Second
 
-// shortSeeds are the seeds of the short form. Release 0.11.0 fails those that poll. Choose them again after a change of draw.
+// shortSeeds are the seeds of the short form. Choose them again after a change of draw.
 var shortSeeds = []uint64{
 	9,  // a slot: a lock, a backlog and a dropped outbox
 	49, // marks: two locks and a restart

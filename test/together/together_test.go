@@ -21,7 +21,7 @@ const (
 	endlessTimeout = 90 * time.Second
 )
 
-// shortSeeds are the seeds of the short form. Release 0.10.0 fails each. Choose them again after a change of draw.
+// shortSeeds are the seeds of the short form. Choose them again after a change of draw.
 var shortSeeds = []uint64{
 	26, // two recoveries of a polled source
 	96, // a replay after a failed repair
@@ -32,7 +32,7 @@ var shortSeeds = []uint64{
 // In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test.
 func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) { runSeeds(t, shortSeeds, draw) }
 
-// endlessSeeds are the seeds of the short form. Release 0.11.0 fails each.
+// endlessSeeds are the seeds of the short form.
 var endlessSeeds = []uint64{
 	6, // a first start waits for a statement while it has the start lock
 	8, // a restart does so

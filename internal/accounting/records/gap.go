@@ -22,7 +22,7 @@ import (
 const GapHint = incident.Command + " counts them, and with --yes publishes them and closes the gap"
 
 // OpenGap is the stored record of a gap: the rows that an incident may have left without a message. It is in the bucket of parked rows. It
-// is not part of the checkpoint, because an older release would drop the unknown field when it writes the checkpoint.
+// is not part of the checkpoint, which drops unknown fields when it is written.
 type OpenGap struct {
 	missing.Gap
 	// Dismissed is when an operator last decided not to publish the rows that may lack a message. It stays in the record after the gap is

@@ -50,7 +50,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 
 	// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
 	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= s.saved.Parked.Upto })
-	slices.Reverse(old) // a request before its answer: without the answer an older bridge would carry it out again
+	slices.Reverse(old) // a request before its answer: without the answer it would look unfinished
 	if err := s.settle(ctx, state.Last, old); err != nil {
 		if errors.Is(err, publish.ErrChanged) || isFull(err) { // another instance removes them, or none is left
 			return nil

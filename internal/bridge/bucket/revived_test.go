@@ -51,7 +51,7 @@ func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 	row("parked", parking.Parked)
 	open := put("request.app.open", &event.Message{Body: []byte(`{"action":"retry"}`)})
 	row("released", parking.Parked, parking.Waiting, parking.Released)
-	check(b.Conn.Purge(ctx, "row.app.earlier", row("earlier", parking.Parked, parking.Released))) // as an older bridge does
+	check(b.Conn.Purge(ctx, "row.app.earlier", row("earlier", parking.Parked, parking.Released))) // as an older bridge has left it
 	forgotten := []parking.Ref{{Name: "forgotten", Revision: row("forgotten", parking.Parked, parking.Discarded)}}
 	refused := map[int]string{}
 	if check(Forget(ctx, b, Polled(), forgotten, refused, func() {})); len(refused) > 0 {

@@ -27,8 +27,8 @@ type mappingRecord struct {
 	// then.
 	Mapping string `json:"mapping"`
 	Asked   bool   `json:"asked,omitempty"`
-	// Mark identifies the column that marks rows: see checkMarks. It is kept when Mapping changes. It is a field of its own, because pollers
-	// of earlier releases compare Mapping with theirs, and would take a longer text for another mapping.
+	// Mark identifies the column that marks rows: see checkMarks. It is kept when Mapping changes. It is a field of its own, because stored
+	// records are compared by Mapping, and a longer text would count as another mapping.
 	Mark             polled.SeenMark `json:"mark,omitzero"`
 	kvrecord.Version `json:"-"`
 }
@@ -226,7 +226,7 @@ func unlessChanged(err error) error {
 }
 
 // hasOriginalMapping reports whether the table is read in the same way as by the early releases that wrote no mapping record. Their batch
-// records and parked rows then need no change, and such a release may go on running beside this one.
+// records and parked rows then need no change.
 func (t *table) hasOriginalMapping() bool { return !t.sql.ByID && len(t.Table.Fields) == 0 }
 
 // isUnanswered reports whether the mapping record has stayed unchanged for longer than timeout since Asked was set. The instances with

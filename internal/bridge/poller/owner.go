@@ -23,8 +23,8 @@ const (
 	// A starting instance asks through PostgreSQL who else polls its tables, and running ones answer (see CheckNoOtherSource). listenEvery is
 	// how often the workers check for such a question. They check between outboxes, and while they rest. If all are busy, standIn does it.
 	listenEvery = askFor / 2
-	// askFor is how long a starting instance waits for such answers. Releases up to 0.5.0 wait for only 750 ms. listenEvery must stay
-	// below that, or they could miss a running instance.
+	// askFor is how long a starting instance waits for such answers. listenEvery must stay below it, or the start could miss a
+	// running instance.
 	askFor = 900 * time.Millisecond
 )
 

@@ -25,7 +25,7 @@ func (r *Removal) checkWaitingBridge(ctx context.Context) error {
 		return refusal(hint, "a bridge of source %s is running: PostgreSQL has its session %s (pid %d)", r.Source, name, pid)
 	}
 	if pid == 0 && r.ownsSlot() {
-		name = r.sessionName("guard") // of a monitor, or of a bridge up to 0.5.0
+		name = r.sessionName("guard") // of a monitor
 		pid, err = r.findSession(ctx, name)
 	}
 	if pid != 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// checkJetStream asks NATS for a fault of JetStream, if that would explain a problem for which the bridge names none. Earlier releases never do.
+// checkJetStream asks NATS for a fault of JetStream, if that would explain a problem for which the bridge names none.
 // It sets Facts.JetStreamFault only for a clear answer, and ignores every error.
 func (s *Summary) checkJetStream(ctx context.Context, cfg *config.Config, b *slotmonitor.Bridge) {
 	mayExplain := slices.ContainsFunc(b.Problems, b.NeedsJetStream)

@@ -4,7 +4,7 @@ package capture
 const placeDigest = `EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('tidegate') AND proname = 'place'
         AND left(encode(sha256(convert_to(regexp_replace(prosrc, '("([^"]|"")*"|[[:alnum:]_]+)[.]|[[:space:]]', '', 'g'), 'UTF8')), 'hex'), 16)`
 
-// SQL conditions that tidegate.place has the definition of an earlier release, whose program may put it back at any time.
+// SQL conditions that tidegate.place has the definition of an earlier release.
 const (
 	// UnprojectedPlace is that of 0.3.0 and earlier, which can choose another point than the bridge.
 	UnprojectedPlace = placeDigest + " = 'cf1d54c66263c72d')"

@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Releases have returned these errors unwrapped, so programs may assert their types.
+// These errors are returned unwrapped, so callers may assert their types.
 func TestAPublicErrorKeepsItsTypeWhenItIsMarked(t *testing.T) {
 	for _, err := range []error{&publish.LostError{}, &publish.StreamError{}, &slot.RefusedError{}, &slot.DriftError{}} {
 		marked := errkind.Purged.Mark(errkind.OnTable("public.t", err))

@@ -1,6 +1,6 @@
 package receiver
 
-// The tables of release 0.7.0 have no columns for two states, so these are times that a clock never shows. That release reads both correctly.
+// The tables of an inbox have no columns for two states, so these are stored as times that a clock never shows.
 const (
 	// OfferSQL is the beat of an instance that runs, but cannot reach its application. Any other instance may take over at once.
 	OfferSQL = `now() + interval '24 hours'`

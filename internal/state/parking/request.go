@@ -48,7 +48,7 @@ type Request struct {
 	Run string `json:"run,omitempty"`
 	// More is set if the command has more rows to publish. No other command may begin before them.
 	More bool `json:"more,omitempty"`
-	// Compared is where the stream ended when a repair found the rows missing. Releases up to 0.10.0 neither write nor read it.
+	// Compared is where the stream ended when a repair found the rows missing. It is nil in a request of 0.10.0 or earlier.
 	Compared *StreamEnd `json:"compared,omitempty"`
 
 	// For Copy: Table, Run, and optionally west, south, east and north. A refusal has index 0.

@@ -22,7 +22,7 @@ type Settled struct {
 	version kvrecord.Version
 }
 
-// settledRecord is among the answers, which every bridge may write. Older bridges take it for an unfinished one, and keep it.
+// settledRecord is among the answers, which every bridge may write.
 func settledRecord(source string) kvrecord.Record[Settled] {
 	key := answerKey + source + ".settled"
 	return kvrecord.Record[Settled]{Key: key, Holds: "the record of which parked rows and requests are finished", Step: "run: " + kvrecord.DeleteCommand(key)}

@@ -192,7 +192,7 @@ func TestRetryAfterTheKeyOrTheFilterChanged(t *testing.T) {
 	e.WantStates("discarded 2, parked 3")
 }
 
-// Plain mappings park the aggregate's type as text, as the releases do. As text, its padding would not match.
+// Plain mappings park the aggregate's type as text. As text, its padding would not match.
 func TestFilterJudgesAParkedRowByTheTypesOfItsTable(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

@@ -80,7 +80,7 @@ func TestInstanceThatLosesTheSlotRecordsNothing(t *testing.T) {
 	loser.Stop(t)
 }
 
-// Release 0.5.0 writes its selection before it tries to get the slot.
+// A first start without the start lock writes its selection before it tries to get the slot.
 func TestActiveBridgeRestoresItsSelection(t *testing.T) {
 	t.Parallel()
 	const own = `["order"]`

@@ -87,7 +87,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		}
 		return s.endLostHistory(ctx, sql, next)
 	}
-	// When to write these records depends on the mode. Instances of earlier releases take no start lock, and may
+	// When to write these records depends on the mode. Instances that cannot use the start lock go on, and may
 	// compete for a slot that is resumed. So a resuming start writes the records only after it has won the slot. Every
 	// other start writes them now, because it must save its checkpoint as soon as it holds the slot. Until then, those
 	// instances would mistake it for an unknown program that reads their slot.

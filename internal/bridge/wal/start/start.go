@@ -193,7 +193,7 @@ func (s *Starter) moreSerious(loadErr, lost error) error {
 // checkSameSlot returns ErrConcurrentStart if the slot has changed since this start inspected it. Call it after reading
 // something that looks like a loss. For example, this start finds no slot, another instance then creates the slot and
 // saves a checkpoint, and this start reads that checkpoint. The slot would seem to have been dropped. The start lock
-// does not rule this out, because earlier releases change the slot without taking the lock.
+// does not rule this out, because an instance that cannot use the lock goes on without it.
 func (s *Starter) checkSameSlot(ctx context.Context, sql *pgx.Conn, inspected *slot.State) error {
 	now, err := s.readSlot(ctx, sql)
 	if err == nil && !source.IsSameSlot(now, inspected) {

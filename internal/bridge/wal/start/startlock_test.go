@@ -20,7 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
-// disableStartLock makes all instances go on without the start lock, as those of an earlier release do.
+// disableStartLock makes all instances go on without the start lock.
 func disableStartLock(t *testing.T, url string) {
 	t.Helper()
 	if _, err := testkit.Connect(t, url).Exec(t.Context(), "SELECT pg_advisory_lock(hashtext('tidegate start'), hashtext('tidegate'))"); err != nil {
