@@ -42,7 +42,7 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-// olderPlace reports a tidegate.place that an earlier release has installed, or put back.
+// olderPlace reports a tidegate.place that an earlier release has installed.
 func olderPlace(ctx context.Context, f *Facts) []Finding {
 	var unprojected, indirect bool
 	err := f.sql.QueryRow(ctx, "SELECT "+capture.UnprojectedPlace+", "+capture.IndirectPlace).Scan(&unprojected, &indirect)
