@@ -78,7 +78,6 @@ lint: servers $(LINT) $(PAGE)/node_modules/.package-lock.json site/node_modules/
 	$(foreach module,$(MODULES),$(call lint_module,$(module)))
 	@# These files are hidden by the build tags of the lines above. Code that only cgo needs is not unused.
 	CGO_ENABLED=0 $(RUN_LINT) --tests=false --disable unused ./area ./geometry ./outbox
-	$(RUN_LINT) --build-tags released ./bench/consumer
 	$(RUN_LINT) --build-tags race ./internal/process/rawio
 	$(RUN_LINT) ./internal/testkit/race.go
 

@@ -65,20 +65,18 @@ test-gis: ## load, append to and overwrite published layers with ogr2ogr
 test-release: servers ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
-# The released commits, oldest first. The first has no inbox, and so no consumer.
-V0_3 := 70b98081
-V0_4 := 2b9f8d18
-V0_7 := 9bf97ec7
-V0_8 := a3de8b98
-RELEASES := 1e0e163 dedcfe5 8e3129e8 $(V0_3) $(V0_4) 5b5eae35 0c85c664 $(V0_7) $(V0_8) 43481b42 ca2df8c3 0fa3493b
+# The released commits, oldest first. A new release is added here, and the tests read this line. The first has no inbox, and so no consumer.
+RELEASES := 1e0e163 dedcfe5 8e3129e8 70b98081 2b9f8d18 5b5eae35 0c85c664 9bf97ec7 a3de8b98 43481b42 ca2df8c3 0fa3493b 458fa613
 releases_from = $(wordlist $(1),$(words $(RELEASES)),$(RELEASES))
-RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2)) bin/released/$(V0_7)/http
+# http is the example that preceded tidegate deliver. The command continues its consumers.
+RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2)) bin/released/9bf97ec7/http
 LAST_RELEASE := $(lastword $(RELEASES))
+LAST := bin/released/$(LAST_RELEASE)
 # ONLY chooses a release since dedcfe5. TESTS are then those that have a subtest for it, and need no other release.
 ONLY_RELEASE = $(patsubst last,$(LAST_RELEASE),$(ONLY))
-EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|TakeTurns|ContinuesBetween
+EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|Migrating|ContinuesBetween
 
-test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release and go back to those of format 3 under load, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
+test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release under load, run beside the last one and go back to it, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
 	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 6 -timeout 45m -v -tags upgrade \
 		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)') $(FLAGS) ./test/upgrade
 	$(if $(ONLY),,TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -v -tags upgrade -run ContinuesBetween ./test/deliver)
@@ -113,8 +111,10 @@ together: programs ## let replicas and commands meet at one source, with one hel
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),200) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/together TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),8) -v $(FLAGS) ./test/together
 
-tenants: programs $(POLLER) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path POLLER=path); logs of failures go to bin/tenants
-	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) POLLER=$(abspath $(POLLER)) \
+POLLER_PATH = $(patsubst last,$(LAST)/tidegate,$(POLLER))
+
+tenants: programs $(POLLER_PATH) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path POLLER=last or a path); logs of failures go to bin/tenants
+	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) POLLER=$(abspath $(POLLER_PATH)) \
 		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),4) -v $(FLAGS) ./test/tenants
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))

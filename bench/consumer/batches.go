@@ -1,5 +1,3 @@
-//go:build !released
-
 package main
 
 import (
@@ -8,12 +6,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
 )
-
-func batchStore(pool *pgxpool.Pool) inbox.Store { return inbox.PgxBatch(pool, applyAll) }
 
 func applyAll(ctx context.Context, tx pgx.Tx, events []*inbox.Event) error {
 	n := len(events)

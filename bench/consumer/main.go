@@ -1,5 +1,5 @@
 // Command consumer is the application that bench/drain measures: it inserts a row into the table effect for each event of the stream
-// OUTBOX. With the tag released, it builds with the inbox of a release that has neither batches nor partitions.
+// OUTBOX.
 package main
 
 import (
@@ -58,7 +58,7 @@ func run(ctx context.Context) error {
 	}
 	store := inbox.Pgx(pool, apply)
 	if *batches {
-		store = batchStore(pool)
+		store = inbox.PgxBatch(pool, applyAll)
 	}
 	consumer, err := inbox.New(js, store, inbox.Config{Name: "bench", Stream: "OUTBOX", Subjects: strings.Fields(*subject), Workers: *workers})
 	if err != nil {

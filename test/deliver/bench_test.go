@@ -27,7 +27,7 @@ type workload struct {
 	flags []string
 }
 
-// BenchmarkRate delivers each backlog with the command and with that of 0.8.0, in turn. It reports the slowest of three rounds.
+// BenchmarkRate delivers each backlog with the command and with that of the last release, in turn. It reports the slowest of three rounds.
 func BenchmarkRate(b *testing.B) {
 	for _, w := range []workload{
 		{name: "healthy", aggregates: 1000, events: 30_000},
@@ -42,7 +42,7 @@ func BenchmarkRate(b *testing.B) {
 			rates := map[string][]float64{}
 			for range 3 {
 				rates["command"] = append(rates["command"], w.measure(b, func(s *system) *testkit.Process { return s.start(w.flags...) }))
-				rates["release"] = append(rates["release"], w.measure(b, func(s *system) *testkit.Process { return s.startReleased(w.flags...) }))
+				rates["release"] = append(rates["release"], w.measure(b, func(s *system) *testkit.Process { return s.startReleased(testkit.LastRelease(b), w.flags...) }))
 			}
 			b.Logf("%.1f", rates["command"])
 			b.Logf("%.1f for the release", rates["release"])

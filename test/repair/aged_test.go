@@ -116,7 +116,7 @@ func (s *aged) compete(state string, rounds int, incident func()) {
 		for _, rival := range []struct {
 			name    string
 			program *testkit.Program
-		}{{"today", s.Program}, {"0.8.0", testkit.ProgramAt(s.b, released)}} {
+		}{{"today", s.Program}, {"release", lastRelease(s.b)}} {
 			incident()
 			s.insert(agedGap, "now()")
 			fmt.Printf("%7d %-8s %s: %s\n", s.rows, state, rival.name, s.recover(rival.program))

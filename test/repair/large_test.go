@@ -12,7 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-const released = "../../bin/released/a3de8b98/tidegate"
+func lastRelease(b testing.TB) *testkit.Program {
+	return testkit.Released(b, testkit.LastRelease(b), "tidegate")
+}
 
 // BenchmarkRecoverAStream copies a large outbox at a first start. Then it deletes the stream, and lets each program restore it for at most a minute.
 func BenchmarkRecoverAStream(b *testing.B) {
@@ -26,14 +28,14 @@ func BenchmarkRecoverAStream(b *testing.B) {
 	bridge.WaitLog(b, 10*time.Minute, "initial copy complete")
 	fmt.Printf("%-16s %5.1f s %6.0f rows/s %4d MiB\n", "first start", time.Since(began).Seconds(), rows/time.Since(began).Seconds(), bridge.PeakMemory(b)>>20)
 	env.Stop(b, bridge)
-	for i, program := range []*testkit.Program{s.Program, s.Program, testkit.ProgramAt(b, released)} {
+	for i, program := range []*testkit.Program{s.Program, s.Program, lastRelease(b)} {
 		if err := s.JS.DeleteStream(b.Context(), env.Stream); err != nil {
 			b.Fatal(err)
 		}
 		name, began := "recover --yes", time.Now()
 		p := program.Start(b, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config})
 		if i == 2 {
-			name = "0.8.0"
+			name = "last release"
 			defer time.AfterFunc(limit, func() { _ = syscall.Kill(p.PID(), syscall.SIGKILL) }).Stop()
 		}
 		peak := peakMemory(p)

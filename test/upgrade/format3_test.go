@@ -221,7 +221,9 @@ func (s *system) checkShown(p *testkit.Program, f state) {
 	}
 	for _, row := range f.Parked {
 		fields, _ := row.(map[string]any)
-		delete(fields, "changed_at") // when NATS stored the entry
+		for _, name := range []string{"attempts", "by_reference", "changed_at", "holds_up", "position", "what_to_do"} {
+			delete(fields, name) // today's program does not print these, and they repeat or derive from the others
+		}
 	}
 	checkContains(s, "parked show", s.shown(p), f.Parked)
 }

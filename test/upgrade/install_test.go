@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -19,18 +20,25 @@ import (
 
 // release is a released commit. The Makefile builds its programs.
 type release struct {
-	commit   string
-	config   string
-	features audit.Table // the feature outbox of its migrations
-	waiting  string      // the state of rows behind a parked row
-	noWait   string      // the flag with which parked retry and discard only leave a request
-	subjects []string    // of its consumer
+	commit    string
+	config    string
+	oldConfig string      // replaces config for the release's program, if that needs keys which today's refuses
+	features  audit.Table // the feature outbox of its migrations
+	waiting   string      // the state of rows behind a parked row
+	noWait    string      // the flag with which parked retry and discard only leave a request
+	subjects  []string    // of its consumer
 }
 
 var format1 = release{
 	commit: "1e0e163", waiting: "held", noWait: "--no-wait",
 	features: audit.Table{Source: source, Name: "public.feature_outbox", ID: "id", Collection: "features", AggregateID: "feature_id", OrderBy: "id"},
 	config: `
+outboxes:
+  - {table: public.outbox}
+  - {table: public.serial_outbox, subject: "serial.{aggregate_type}.{aggregate_id}"}
+  - {table: public.feature_outbox, kind: feature, feature: {table: public.features}, geometry: wal}
+`,
+	oldConfig: `
 park: {store: postgres, order: hold}
 publish: {mode: lanes}
 outboxes:
@@ -50,72 +58,44 @@ outboxes:
 `,
 }
 
-var format3 = release{
-	commit: "8e3129e8", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
+// ofFormat3 returns a release since 0.2.0.
+func ofFormat3(commit string) release {
+	r := format2
+	r.commit, r.subjects = commit, []string{partitioned}
+	return r
 }
 
-// release030 has format 3 too. It adds records that format3 does not know: see release030_test.go.
-var release030 = release{
-	commit: "70b98081", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
+// These releases have added to the stored data, and the file named after each opens its fixtures. Other releases need no name here.
+var (
+	format3     = ofFormat3("8e3129e8")
+	release030  = ofFormat3("70b98081")
+	release040  = ofFormat3("2b9f8d18")
+	release050  = ofFormat3("5b5eae35")
+	release060  = ofFormat3("0c85c664")
+	release070  = ofFormat3("9bf97ec7")
+	release080  = ofFormat3("a3de8b98")
+	release090  = ofFormat3("43481b42")
+	release0110 = ofFormat3("0fa3493b")
+	release0120 = ofFormat3("458fa613")
+)
+
+// since returns a release and all later ones.
+func since(t *testing.T, first release) []release {
+	t.Helper()
+	commits := testkit.Releases(t)
+	i := slices.Index(commits, first.commit)
+	if i < 0 {
+		t.Fatalf("%s is no release", first.commit)
+	}
+	all := []release{first}
+	for _, commit := range commits[i+1:] {
+		all = append(all, ofFormat3(commit))
+	}
+	return all
 }
 
-// release040 adds more records to format 3: see release040_test.go.
-var release040 = release{
-	commit: "2b9f8d18", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release050 adds the records of ids: see release050_test.go.
-var release050 = release{
-	commit: "5b5eae35", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release060 adds the records of verification and of consumers: see release060_test.go.
-var release060 = release{
-	commit: "0c85c664", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release070 adds fields to the records of verification and of takeovers: see release070_test.go.
-var release070 = release{
-	commit: "9bf97ec7", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release080 adds a cause of gaps, and the states of tidegate deliver: see release080_test.go.
-var release080 = release{
-	commit: "a3de8b98", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release090 adds the notes of an inbox, and a record of skipped rows: see release090_test.go.
-var release090 = release{
-	commit: "43481b42", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release0100 stores nothing new.
-var release0100 = release{
-	commit: "ca2df8c3", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// release0110 adds a field each to a boundary, a request and a mapping record: see release0110_test.go.
-var release0110 = release{
-	commit: "0fa3493b", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
-	subjects: []string{partitioned},
-}
-
-// ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040, release050, release060, release070, release080, release090, release0100, release0110}
-
-// sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
-func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {
-	eachRelease(t, append([]release{format2}, ofFormat3...), test)
-}
+// onlyLast returns the only release that may run beside today's program, or after it.
+func onlyLast(t *testing.T) []release { return []release{ofFormat3(testkit.LastRelease(t))} }
 
 // eachRelease runs a parallel subtest for each release, with a slot and with polling.
 func eachRelease(t *testing.T, releases []release, test func(t *testing.T, from release, kind string)) {
@@ -129,25 +109,25 @@ func eachRelease(t *testing.T, releases []release, test func(t *testing.T, from 
 	}
 }
 
-// bothWays runs a parallel subtest in which today's program follows that of the release, and one in which it precedes it.
-func (r release) bothWays(t *testing.T, test func(t *testing.T, first, second *testkit.Program)) {
-	t.Run(r.commit+"/upgrade", func(t *testing.T) {
+// handOver runs a parallel subtest for a release and each later one, in which today's program follows that of the release. For the last
+// release, it also runs one in which today's comes first.
+func handOver(t *testing.T, from release, test func(t *testing.T, first, second *testkit.Program)) {
+	for _, r := range since(t, from) {
+		t.Run(r.commit+"/upgrade", func(t *testing.T) {
+			t.Parallel()
+			test(t, r.program(t, "tidegate"), testkit.Binary(t))
+		})
+	}
+	last := testkit.LastRelease(t)
+	t.Run(last+"/back", func(t *testing.T) {
 		t.Parallel()
-		test(t, r.program(t, "tidegate"), testkit.Binary(t))
-	})
-	t.Run(r.commit+"/back", func(t *testing.T) {
-		t.Parallel()
-		test(t, testkit.Binary(t), r.program(t, "tidegate"))
+		test(t, testkit.Binary(t), testkit.Released(t, last, "tidegate"))
 	})
 }
 
 func (r release) program(t testing.TB, name string) *testkit.Program {
 	t.Helper()
-	path := filepath.Join("../../bin/released", r.commit, name)
-	if _, err := os.Stat(path); err != nil {
-		t.Fatalf("%v: run make test-upgrade", err)
-	}
-	return testkit.ProgramAt(t, path)
+	return testkit.Released(t, r.commit, name)
 }
 
 // installation is a system that a release has set up.
@@ -173,6 +153,10 @@ func install(t *testing.T, from release, kind string) *installation {
 	}
 	role := leastprivilege.New(t, pg, s.url)
 	role.Watch(t, server)
+	if from.oldConfig != "" {
+		s.configure(kind, role.URL, from.oldConfig)
+		s.ownConfigs = map[*testkit.Program]string{s.old: s.config}
+	}
 	s.configure(kind, role.URL, from.config)
 	s.migrate(s.old, "up")
 	s.exec(serialTable)

@@ -54,7 +54,7 @@ INSERT INTO feature_outbox (feature_id, feature_version, event_type, previous_pl
 // Both programs publish the same rows, each to a server of its own. With a slot, half of the rows are in the first copy.
 func TestExistingConfigurationsGiveTheSameMessages(t *testing.T) {
 	t.Parallel()
-	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+	eachRelease(t, since(t, format2), func(t *testing.T, from release, kind string) {
 		url := testkit.Postgres(t).Database(t)
 		old, today := newTwin(t, from.program(t, "tidegate"), "old", kind, url), newTwin(t, testkit.Binary(t), "today", kind, url)
 		old.command(old.program, "migrate", "up")

@@ -10,30 +10,40 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// An application that migrates at each start is updated and rolled back.
-func TestReleasesTakeTurnsInMigrating(t *testing.T) {
+func TestMigratingContinuesAfterEachRelease(t *testing.T) {
 	t.Parallel()
-	for _, from := range append([]release{format2}, ofFormat3...) {
+	for _, from := range since(t, format2) {
 		t.Run(from.commit, func(t *testing.T) {
 			s := install(t, from, "poll")
-			samePlace := slices.Contains([]string{ // they have today's tidegate.place
-				release050.commit, release060.commit, release070.commit, release080.commit, release090.commit, release0100.commit, release0110.commit,
-			}, from.commit)
-			for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
-				s.migrate(p, "up")
-				s.migrate(p, "status")
-				code, out := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "capture", "public.features", "--url", s.url}})
-				warns := p == s.today && from.commit != release040.commit && !samePlace
-				if code != 0 || strings.Contains(out, "0.3.0") != warns {
-					t.Fatalf("%s: exit code %d:\n%s", p.Path(), code, out)
-				}
-				_, script := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "sql"}})
-				s.exec(script)
-				_, out = s.today.Run(t, timeout, testkit.Call{Args: []string{"doctor"}, Config: s.config})
-				if strings.Contains(out, "tidegate.place is of") != (p == s.old && !samePlace) {
-					t.Errorf("doctor after %s:\n%s", p.Path(), out)
-				}
-			}
+			samePlace := slices.ContainsFunc(since(t, release050), func(r release) bool { return r.commit == from.commit })
+			s.checkMigrates(s.old, !samePlace)
+			s.checkMigrates(s.today, false)
 		})
+	}
+}
+
+// An application that migrates at each start is updated and rolled back.
+func TestLastReleaseTakesTurnsInMigrating(t *testing.T) {
+	t.Parallel()
+	last := onlyLast(t)[0]
+	t.Run(last.commit, func(t *testing.T) {
+		s := install(t, last, "poll")
+		for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
+			s.checkMigrates(p, false)
+		}
+	})
+}
+
+// checkMigrates lets a program migrate in each way. Today's doctor must then report tidegate.place if, and only if, olderPlace is set.
+func (s *installation) checkMigrates(p *testkit.Program, olderPlace bool) {
+	s.Helper()
+	s.migrate(p, "up")
+	s.migrate(p, "status")
+	s.migrate(p, "capture", "public.features")
+	_, script := p.Run(s, timeout, testkit.Call{Args: []string{"migrate", "sql"}})
+	s.exec(script)
+	_, out := s.today.Run(s, timeout, testkit.Call{Args: []string{"doctor"}, Config: s.config})
+	if strings.Contains(out, "tidegate.place is of") != olderPlace {
+		s.Errorf("doctor after %s:\n%s", p.Path(), out)
 	}
 }

@@ -17,64 +17,46 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-// since060 are the releases that know the records of these tests.
-var since060 = []release{release060, release070, release080, release090, release0100, release0110}
-
-// since070 also know of deleted rows, and of outboxes that have returned.
-var since070 = []release{release070, release080, release090, release0100, release0110}
-
 func TestVerificationContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, r := range since060 {
-		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			loseRow(t, first).checkVerificationContinues(second)
-		})
-	}
+	handOver(t, release060, func(t *testing.T, first, second *testkit.Program) {
+		loseRow(t, first).checkVerificationContinues(second)
+	})
 }
 
 func TestRemovedOutboxContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, r := range since060 {
-		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			removeOutbox(t, first).checkOutboxRejoins(second)
-		})
-	}
+	handOver(t, release060, func(t *testing.T, first, second *testkit.Program) {
+		removeOutbox(t, first).checkOutboxRejoins(second)
+	})
 }
 
 func TestLossOfAConsumerContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, r := range since060 {
-		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			loseEvents(t, first).checkLossIsRemembered(second)
-		})
-	}
+	handOver(t, release060, func(t *testing.T, first, second *testkit.Program) {
+		loseEvents(t, first).checkLossIsRemembered(second)
+	})
 }
 
 func TestReportOfADeletedRowContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, from := range since070 {
-		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			deleteLostRow(t, first).checkDeletionStaysReported(second)
-		})
-	}
+	handOver(t, release070, func(t *testing.T, first, second *testkit.Program) {
+		deleteLostRow(t, first).checkDeletionStaysReported(second)
+	})
 }
 
 func TestReturnedOutboxContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, from := range since070 {
-		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			lendOutbox(t, first).checkAbsenceIsRespected(second)
-		})
-	}
+	handOver(t, release070, func(t *testing.T, first, second *testkit.Program) {
+		lendOutbox(t, first).checkAbsenceIsRespected(second)
+	})
 }
 
 func TestDeliveryContinuesBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, from := range []release{release080, release090, release0100, release0110} {
-		from.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			interruptDelivery(t, first).checkDeliveryContinues(second)
-		})
-	}
+	handOver(t, release080, func(t *testing.T, first, second *testkit.Program) {
+		interruptDelivery(t, first).checkDeliveryContinues(second)
+	})
 }
 
 // withSmallStream returns an installation with serial_outbox, whose stream holds five messages.

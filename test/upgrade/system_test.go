@@ -3,6 +3,7 @@
 package upgrade_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -42,8 +43,10 @@ type system struct {
 	nats   *testkit.NATSServer
 	js     jetstream.JetStream
 	config string
-	env    map[string]string
-	tables []audit.Table
+	// ownConfigs replaces config for some programs.
+	ownConfigs map[*testkit.Program]string
+	env        map[string]string
+	tables     []audit.Table
 	// undated is set if the stream has message ids of format 1, which lack the @time of rows with an integer id. Ids are then compared
 	// without it, so a row that is stored under both is a duplicate.
 	undated bool
@@ -87,7 +90,7 @@ func (s *system) exec(sql string, args ...any) {
 
 func (s *system) start(p *testkit.Program, args ...string) *testkit.Process {
 	s.Helper()
-	return p.Start(s, testkit.Call{Args: args, Config: s.config, Env: s.env})
+	return p.Start(s, testkit.Call{Args: args, Config: cmp.Or(s.ownConfigs[p], s.config), Env: s.env})
 }
 
 // command runs a command that must succeed, and returns its output.

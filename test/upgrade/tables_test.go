@@ -63,13 +63,11 @@ func TestTableIsAddedAfterTheUpgrade(t *testing.T) {
 // Unlike the fixture of tables, this keeps the slot and the whole checkpoint.
 func TestCopyContinuesBetweenFormat3AndToday(t *testing.T) {
 	t.Parallel()
-	for _, r := range ofFormat3 {
-		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
-			s := newSystem(t, "wal", tablesConfig)
-			s.killDuringCopy(first)
-			s.checkCopyContinues(second)
-		})
-	}
+	handOver(t, format3, func(t *testing.T, first, second *testkit.Program) {
+		s := newSystem(t, "wal", tablesConfig)
+		s.killDuringCopy(first)
+		s.checkCopyContinues(second)
+	})
 }
 
 // killDuringCopy creates the tables of tablesConfig, and lets a program copy prices. It kills the bridge when the stream has the first

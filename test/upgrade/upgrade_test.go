@@ -39,45 +39,19 @@ func TestUpgradeFromFormat1LosesNothing(t *testing.T) {
 	}
 }
 
-// Today's standby leaves the state alone while the release's bridge is active.
-func TestStandbyTakesOverFromFormat1(t *testing.T) {
-	t.Parallel()
-	s := install(t, format1, "wal")
-	s.undated = true
-	// The default has changed. With the same prefix, today's permissions suffice for both programs.
-	s.env = map[string]string{"TIDEGATE_NATS_INBOX_PREFIX": "_INBOX"}
-	bridge := s.run(s.old)
-	s.park(retried)
-	end := s.write(announceMove)
-	s.migrate(s.today, "up")
-	s.grant(s.today)
-	standby := s.start(s.today, "run")
-	standby.WaitStandby(t, timeout)
-	s.park(discarded)
-	s.awaitProgress()
-	s.kill(bridge)
-
-	s.awaitActive(standby)
-	s.limitMessages(-1)
-	s.retry(s.today, retried)
-	s.discard(s.today, discarded)
-	end()
-	s.finish()
-}
-
 func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
-	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+	eachRelease(t, since(t, format2), func(t *testing.T, from release, kind string) {
 		install(t, from, kind).replaceUnderLoad(from.program(t, "consumer"), consumer)
 	})
 }
 
 // The programs swap roles: today's writes all state, and the release continues with it.
-func TestGoingBackToFormat3LosesNothing(t *testing.T) {
+func TestGoingBackToTheLastReleaseLosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
-	eachRelease(t, ofFormat3, func(t *testing.T, to release, kind string) {
+	eachRelease(t, onlyLast(t), func(t *testing.T, to release, kind string) {
 		s := install(t, to, kind)
 		s.migrate(s.today, "up")
 		s.grant(s.today)
@@ -116,11 +90,11 @@ func (s *installation) replaceUnderLoad(oldConsumer, newConsumer *testkit.Progra
 	s.awaitAll("inbox", s.applied)
 }
 
-// The release and today's program take over from each other, after a kill and after a clean stop. Each resolves rows that the other has
+// The last release and today's program take over from each other, after a kill and after a clean stop. Each resolves rows that the other has
 // parked, at the request of the other's command. With polling, both publish at the same time.
 func TestRollingUpgradeLosesNothing(t *testing.T) {
 	t.Parallel()
-	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+	eachRelease(t, onlyLast(t), func(t *testing.T, from release, kind string) {
 		s := install(t, from, kind)
 		active := s.run(s.old)
 		s.park(retried, discarded)
