@@ -2,8 +2,6 @@ package examples_test
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -20,38 +19,13 @@ const (
 	parkedEvents = "SELECT count(*) FROM tidegate_inbox.parked"
 )
 
-// sender is a running examples/http.
-type sender struct {
-	*testkit.Process
-	address string
-}
-
-func buildSender(t testing.TB) string {
+// startDeliver starts tidegate deliver for the endpoint at a port.
+func startDeliver(t testing.TB, url, natsURL, port string, flags ...string) *testkit.Process {
 	t.Helper()
-	program := absolute(t, "../bin/test/tidegate-http") // linked again only after a change
-	build(t, ".", "go", "build", "-ldflags=-s", "-o", program, "./http")
-	return program
-}
-
-func startSender(t testing.TB, program string, env []string, args ...string) *sender {
-	t.Helper()
-	p := testkit.Command(t, env, program, append([]string{"-name", "shipping", "-create-tables", "-listen", "127.0.0.1:0"}, args...)...)
+	args := []string{"deliver", "shipping", "--to", "http://127.0.0.1:" + port + "/events", "--inbox-url", url, "--nats-url", natsURL, "--create-tables"}
+	p := testkit.PlainBinary(t).Start(t, testkit.Call{Args: append(args, flags...), Env: map[string]string{"INBOX_TOKEN": httpToken}})
 	p.WaitLog(t, startTimeout, "consumer active")
-	return &sender{p, regexp.MustCompile(`"address":"([^"]+)"`).FindStringSubmatch(p.Log())[1]}
-}
-
-func (s *sender) get(t *testing.T, path string) string {
-	t.Helper()
-	response, err := http.Get("http://" + s.address + path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
+	return p
 }
 
 // startEndpoint starts a script like endpoint.js. It returns the port, which it chooses if port is "0".
@@ -87,15 +61,14 @@ func TestThroughHTTPEachEventTakesEffectOnceAndInOrder(t *testing.T) { throughHT
 func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 	t.Helper()
 	const aggregates, stepsAtOnce = 10, 20
-	program := buildSender(t)
 	buildTypeScript(t)
 	url, server, _ := startShop(t)
 	script := recordingEndpoint(t, url)
 	env := []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL(), "INBOX_TOKEN=" + httpToken}
 	endpoint, port := startEndpoint(t, script, env, "0")
 	// The inbox then allows a handler 30 s, which the long outage exceeds.
-	args := []string{"-url", "http://127.0.0.1:" + port + "/events", "-subjects", "outbox.shop_order.>", "-timeout", "5s", "-attempts", "1"}
-	s := startSender(t, program, env, args...)
+	flags := []string{"--subjects", "outbox.shop_order.>", "--timeout", "5s", "--attempts", "1"}
+	s := startDeliver(t, url, server.URL(), port, flags...)
 
 	steps := 0
 	count := func(query string) int { return testkit.Value[int](t, url, query) }
@@ -121,8 +94,8 @@ func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 		testkit.Drain(t, workTimeout, func() int { return max(0, aggregates*steps-waiting-applied()) }, "the events are applied")
 	}
 	for round := range kills {
-		killAtWork(s.Process) // the endpoint commits, and its answer is lost
-		s = startSender(t, program, env, args...)
+		killAtWork(s) // the endpoint commits, and its answer is lost
+		s = startDeliver(t, url, server.URL(), port, flags...)
 		drain(0)
 		killAtWork(endpoint)
 		began := time.Now()
@@ -131,11 +104,9 @@ func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 				t.Fatalf("the outage has parked %d events", n)
 			}
 			lasted := round > 0 || time.Since(began) >= outage
-			return lasted && strings.Contains(s.get(t, "/readyz"), "waiting for the application: no connection")
+			_, metrics := s.Get(t, "/metrics")
+			return lasted && regexp.MustCompile(`(?m)^tidegate_deliver_waiting\{cause="`+receiver.Unreachable+`".*\} 1$`).MatchString(metrics)
 		}, "the outage is reported")
-		if metrics := s.get(t, "/metrics"); !strings.Contains(metrics, `inbox_http_waiting{consumer="shipping",stream="OUTBOX"} 1`) {
-			t.Errorf("the metrics do not show the outage:\n%s", metrics)
-		}
 		endpoint, _ = startEndpoint(t, script, env, port)
 		drain(0)
 	}
@@ -160,7 +131,7 @@ func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 	drain(0)
 	wantFailingAlert(t, s, 0)
 
-	for _, p := range []*testkit.Process{s.Process, endpoint} {
+	for _, p := range []*testkit.Process{s, endpoint} {
 		p.Signal(t, syscall.SIGTERM)
 		if code := p.Wait(t, startTimeout); code != 0 {
 			t.Errorf("exit code %d: %s", code, p.Log())
@@ -174,11 +145,11 @@ func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 
 // wantFailingAlert waits until the metrics count the parked events. It then expects the shipped rules to fire as many alerts
 // if all metrics stay as they are for 20 minutes.
-func wantFailingAlert(t *testing.T, s *sender, parked int) {
+func wantFailingAlert(t *testing.T, s *testkit.Process, parked int) {
 	t.Helper()
 	var metrics string
 	testkit.Eventually(t, workTimeout, func() bool {
-		metrics = s.get(t, "/metrics")
+		_, metrics = s.Get(t, "/metrics")
 		return strings.Contains(metrics, fmt.Sprintf("tidegate_inbox_parked_events{consumer=\"shipping\",stream=\"OUTBOX\"} %d\n", parked))
 	}, "the metrics count %d parked events", parked)
 	var series strings.Builder

@@ -10,27 +10,29 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// BenchmarkTypeScript applies a backlog of new orders with consumer.ts, and with endpoint.ts through HTTP. The rate is that between the
+// BenchmarkTypeScript applies a backlog of new orders with consumer.ts, and with endpoint.ts through tidegate deliver. The rate is that between the
 // first and the last event, by the database's clock.
 //
 //	go test ./examples -run '^$' -bench TypeScript -benchtime 5000x
 func BenchmarkTypeScript(b *testing.B) {
-	program := buildSender(b)
 	buildTypeScript(b)
-	consumer := func(args ...string) func(*testing.B, []string) {
-		return func(b *testing.B, env []string) {
-			testkit.Command(b, env, "node", append([]string{absolute(b, "typescript/dist/consumer.js")}, args...)...)
+	env := func(url, natsURL string) []string {
+		return []string{"DATABASE_URL=" + url, "NATS_URL=" + natsURL, "INBOX_TOKEN=" + httpToken}
+	}
+	consumer := func(args ...string) func(b *testing.B, url, natsURL string) {
+		return func(b *testing.B, url, natsURL string) {
+			testkit.Command(b, env(url, natsURL), "node", append([]string{absolute(b, "typescript/dist/consumer.js")}, args...)...)
 		}
 	}
 	for _, way := range []struct {
 		name  string
-		start func(*testing.B, []string)
+		start func(b *testing.B, url, natsURL string)
 	}{
 		{"consumer", consumer()},
 		{"consumer-4-partitions", consumer("4")},
-		{"http", func(b *testing.B, env []string) {
-			_, port := startEndpoint(b, absolute(b, "typescript/dist/endpoint.js"), env, "0")
-			startSender(b, program, env, "-url", "http://127.0.0.1:"+port)
+		{"http", func(b *testing.B, url, natsURL string) {
+			_, port := startEndpoint(b, absolute(b, "typescript/dist/endpoint.js"), env(url, natsURL), "0")
+			startDeliver(b, url, natsURL, port)
 		}},
 	} {
 		b.Run(way.name, func(b *testing.B) {
@@ -47,7 +49,7 @@ func BenchmarkTypeScript(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			way.start(b, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL(), "INBOX_TOKEN=" + httpToken})
+			way.start(b, url, server.URL())
 			testkit.Drain(b, workTimeout, func() int { return events - testkit.Value[int](b, url, "SELECT count(*) FROM shop.parcels") }, "the orders are packed")
 			seconds := testkit.Value[float64](b, url, "SELECT extract(epoch FROM max(at) - min(at))::float8 FROM shop.processed")
 			b.ReportMetric(float64(b.N)/seconds, "events/s")

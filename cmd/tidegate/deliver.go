@@ -78,7 +78,6 @@ func newDeliverCmd(s *settings) *cobra.Command {
 func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	f := &deliverFlags{database: config.Consumer{DatabaseFlag: "--inbox-url"}}
 	app, in, flags := &f.Application, &f.Inbox, cmd.Flags()
-	app.URLFlag = "--to"
 
 	flags.StringVar(&app.URL, "to", "", "URL of the application's endpoint (required)")
 	flags.StringVar(&app.HealthPath, "health-path", "", "path at which a GET gets 2xx while the application is up (default: any answer at --to)")

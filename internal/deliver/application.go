@@ -29,8 +29,6 @@ const (
 // Options says how to reach an application.
 type Options struct {
 	URL string
-	// URLFlag is the name of the flag for URL, for messages. The other flags have its dashes.
-	URLFlag string
 	// HealthPath replaces the path of URL in a probe.
 	HealthPath string
 	// Token is a bearer token. TokenFile has one, and is read for each request.
@@ -39,8 +37,6 @@ type Options struct {
 	Workers          int
 	// Headers holds the arguments of --header: "Name: value", or "@path" for a file of such lines.
 	Headers []string
-	// ExampleHeaders selects the headers that examples/http has released. That program has no --header.
-	ExampleHeaders bool
 }
 
 // Application is the receiver of the events.
@@ -63,11 +59,11 @@ func NewApplication(o Options) (*Application, error) {
 	endpoint, err := url.Parse(o.URL)
 	switch {
 	case err != nil || endpoint.Hostname() == "":
-		return nil, fmt.Errorf("read %s: write it as http://host:port/path", o.URLFlag)
+		return nil, errors.New("read --to: write it as http://host:port/path")
 	case endpoint.Scheme != "http" && endpoint.Scheme != "https":
-		return nil, fmt.Errorf("read %s: begin it with http:// or https://", o.URLFlag)
+		return nil, errors.New("read --to: begin it with http:// or https://")
 	case endpoint.User != nil:
-		return nil, fmt.Errorf("read %s: remove the user and password, and set INBOX_TOKEN", o.URLFlag)
+		return nil, errors.New("read --to: remove the user and password, and set INBOX_TOKEN")
 	}
 
 	a := &Application{options: o, endpoint: *endpoint, health: *endpoint}
@@ -76,7 +72,7 @@ func NewApplication(o Options) (*Application, error) {
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
 	a.client = newClient(o)
-	a.pages = newPageWarner(o.URLFlag)
+	a.pages = newPageWarner()
 	a.metrics = NewRequestMetrics()
 
 	if a.header, err = o.extraHeader(); err != nil {
@@ -92,20 +88,15 @@ func NewApplication(o Options) (*Application, error) {
 func (o Options) Check() error {
 	switch {
 	case o.Token != "" && o.TokenFile != "":
-		return fmt.Errorf("set either %s or %s", o.flag("token"), o.flag("token-file"))
+		return errors.New("set either --token or --token-file")
 	case o.Timeout <= 0 || o.Timeout > time.Hour:
-		return fmt.Errorf("set %s to more than 0 and at most 1h", o.flag("timeout"))
+		return errors.New("set --timeout to more than 0 and at most 1h")
 	case o.Workers < 1 || o.Workers > 1000:
-		return fmt.Errorf("set %s to a number from 1 to 1000", o.flag("workers"))
+		return errors.New("set --workers to a number from 1 to 1000")
 	case o.HealthPath != "" && !strings.HasPrefix(o.HealthPath, "/"):
-		return fmt.Errorf("begin %s with a slash", o.flag("health-path"))
+		return errors.New("begin --health-path with a slash")
 	}
 	return nil
-}
-
-func (o Options) flag(name string) string {
-	dashes := len(o.URLFlag) - len(strings.TrimLeft(o.URLFlag, "-"))
-	return o.URLFlag[:dashes] + name
 }
 
 // currentToken returns the bearer token, or "" if none is configured. It reads TokenFile at each call.
@@ -114,11 +105,11 @@ func (a *Application) currentToken() (string, error) {
 	if a.options.TokenFile != "" {
 		text, err := os.ReadFile(a.options.TokenFile)
 		if err != nil { // The error quotes the name, which may be a token in the wrong flag.
-			return "", fmt.Errorf("read %s: %w", a.options.flag("token-file"), errors.Unwrap(err))
+			return "", fmt.Errorf("read --token-file: %w", errors.Unwrap(err))
 		}
 		token = strings.TrimSpace(strings.TrimPrefix(string(text), "\uFEFF"))
 		if token == "" {
-			return "", fmt.Errorf("read %s: it is empty", a.options.flag("token-file"))
+			return "", errors.New("read --token-file: it is empty")
 		}
 	}
 
@@ -133,7 +124,7 @@ func (a *Application) post(ctx context.Context, e *receiver.Event) reply {
 	defer cancel()
 
 	began := time.Now()
-	r := a.request(ctx, http.MethodPost, &a.endpoint, requestHeader(e, a.options.ExampleHeaders), e.Body, a.options.Timeout)
+	r := a.request(ctx, http.MethodPost, &a.endpoint, requestHeader(e), e.Body, a.options.Timeout)
 	a.metrics.record(r, time.Since(began))
 	return r
 }

@@ -16,7 +16,7 @@ import (
 var anyEvent = &receiver.Event{ID: "app/public.outbox/1", Subject: "outbox.order.1"}
 
 func defaultOptions() Options {
-	return Options{URL: "http://127.0.0.1:8080/events", URLFlag: "--to", Timeout: 30 * time.Second, Workers: 8}
+	return Options{URL: "http://127.0.0.1:8080/events", Timeout: 30 * time.Second, Workers: 8}
 }
 
 func mustApplication(t *testing.T, o Options) *Application {

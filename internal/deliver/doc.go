@@ -1,4 +1,4 @@
-// Package deliver posts the events of an inbox to an application, for tidegate deliver and examples/http.
+// Package deliver posts the events of an inbox to an application, for tidegate deliver.
 //
 // It promises that 2xx means done, that an event is never dropped, that a failing event delays only its aggregate, and that an outage
 // uses up no attempts. The inbox keeps the order and the state. This package decides when an event is sent, and what an answer means.

@@ -11,20 +11,17 @@ import (
 )
 
 // requestHeader returns an event's headers for HTTP. Those that a producer has named get a prefix, so that no server or proxy obeys them.
-// asExample selects the names that examples/http has released, which proxies may drop. Only the prefixed headers keep several values.
-func requestHeader(e *receiver.Event, asExample bool) http.Header {
+// Only the prefixed headers keep several values.
+func requestHeader(e *receiver.Event) http.Header {
 	header := make(http.Header, len(e.Header)+3)
 	for _, name := range slices.Sorted(maps.Keys(e.Header)) {
 		lower, field := strings.ToLower(name), encodeName(name)
-		if asExample {
-			field = percentEncode(name, keptInExampleName)
-		}
 
 		values := e.Header[name]
 		switch {
 		case len(values) == 0:
 		case strings.HasPrefix(lower, "nats-"): // instructions to the server
-		case lower == "ce-datacontenttype" && !asExample: // the HTTP binding of CloudEvents has only Content-Type
+		case lower == "ce-datacontenttype": // the HTTP binding of CloudEvents has only Content-Type
 			if header.Get("Content-Type") == "" {
 				header.Set("Content-Type", encodeValue(values[0]))
 			}
@@ -33,7 +30,7 @@ func requestHeader(e *receiver.Event, asExample bool) http.Header {
 		case strings.HasPrefix(lower, "tidegate-"), lower == "content-type", lower == "traceparent", lower == "tracestate":
 			header.Set(field, encodeValue(values[len(values)-1]))
 		default:
-			if header.Values("Event-Header-"+field) != nil && !asExample { // another name differs only in case
+			if header.Values("Event-Header-"+field) != nil { // another name differs only in case
 				field = escapeName(name)
 			}
 			for _, value := range values {
@@ -94,8 +91,6 @@ func encodeValue(value string) string {
 func keptInValue(b byte) bool { return b >= ' ' && b <= '~' && b != '%' }
 
 func keptInCloudEvent(b byte) bool { return keptInValue(b) && b != ' ' && b != '"' }
-
-func keptInExampleName(b byte) bool { return isAlphanumeric(b) || strings.IndexByte("-_.", b) >= 0 }
 
 func percentEncode(text string, kept func(byte) bool) string {
 	var encoded strings.Builder

@@ -106,7 +106,7 @@ func FuzzHeaderLines(f *testing.F) {
 			t.Errorf("%q arrives as %q: %v", header, arrived, err)
 		}
 
-		for name := range requestHeader(&receiver.Event{Header: header}, false) {
+		for name := range requestHeader(&receiver.Event{Header: header}) {
 			if header[name] != nil {
 				t.Errorf("%s replaces a header of an event", name)
 			}

@@ -32,10 +32,10 @@ type pageWarner struct {
 	loggedAt time.Time
 }
 
-func newPageWarner(urlFlag string) *pageWarner {
+func newPageWarner() *pageWarner {
 	return &pageWarner{
 		log:  slog.New(slog.DiscardHandler),
-		hint: "check that " + urlFlag + " names the endpoint, and that it answers 500 after an exception",
+		hint: "check that --to names the endpoint, and that it answers 500 after an exception",
 	}
 }
 

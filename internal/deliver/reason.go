@@ -36,14 +36,13 @@ func (a *Application) advice(status int, body string) string {
 
 // explainRedirect returns where a redirect leads, and what an operator can do.
 func (a *Application) explainRedirect(request *http.Request, location string, secrets []string) string {
-	advice := "correct " + a.options.URLFlag
+	advice := "correct --to"
 	target, err := request.URL.Parse(location)
 	if location == "" || err != nil {
 		return " (no redirect is followed: " + advice + ")"
 	}
 
-	hasHeaderFlag := !a.options.ExampleHeaders
-	if hasHeaderFlag && demandsHTTPS(request, target) {
+	if demandsHTTPS(request, target) {
 		advice = "add --header 'X-Forwarded-Proto: https', or " + advice
 	}
 	return " to " + a.showLocation(target, secrets) + " (no redirect is followed: " + advice + ")"

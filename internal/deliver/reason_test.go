@@ -34,8 +34,6 @@ func TestRedirectShowsWhereItLeads(t *testing.T) {
 		forward = " (no redirect is followed: add --header 'X-Forwarded-Proto: https', or correct --to)"
 		secure  = "https://127.0.0.1/events"
 	)
-	example := defaultOptions()
-	example.URLFlag, example.ExampleHeaders = "-url", true
 
 	for _, c := range []struct {
 		options        Options
@@ -48,7 +46,6 @@ func TestRedirectShowsWhereItLeads(t *testing.T) {
 		{withHeaders("X-Forwarded-Proto: https", "X-Version: 1"), secure, secure + correct},
 		{withHeaders("Host: app.example"), "https://app.example/events", "https://[hidden]/events" + forward},
 		{withHeaders("X-Key: s3 cret"), "/in/s3%20cret", "http://127.0.0.1:8080/in/[hidden]" + correct},
-		{example, secure, secure + " (no redirect is followed: correct -url)"},
 	} {
 		a := mustApplication(t, c.options)
 		a.client.Transport = handlerTransport(func(w http.ResponseWriter, _ *http.Request) {

@@ -38,22 +38,14 @@ func TestRequestHeaders(t *testing.T) {
 		"tenant_id": {"1"}, "tenant-id": {"2"}, "app.version": {"3"}, "Region": {"4"}, "region": {"5"}, "Nats-Rollup": {"all"},
 		"ce-id": {"a b"}, "ce-datacontenttype": {"text/plain"},
 	}}
-	for asExample, want := range map[bool]map[string]string{
-		false: {
-			"Event-Header-Tenant--Id": "1", "Event-Header-Tenant-Id": "2", "Event-Header-App---Version": "3", "Event-Header-Region": "4",
-			"Event-Header-" + escapeName("region"): "5", "Ce-Id": "a%20b", "Content-Type": "text/plain",
-		},
-		true: {
-			"Event-Header-tenant_id": "1", "Event-Header-Tenant-Id": "2", "Event-Header-app.version": "3", "Event-Header-Region": "4,5",
-			"Ce-Id": "a%20b", "Ce-Datacontenttype": "text/plain",
-		},
-	} {
-		want["Nats-Msg-Id"], want["Event-Subject"] = e.ID, e.Subject
-		got := requestHeader(e, asExample)
-		for name, value := range want {
-			if strings.Join(got.Values(name), ",") != value || len(got) != len(want) {
-				t.Errorf("as the example: %v: want %s: %s, and %d headers: %v", asExample, name, value, len(want), got)
-			}
+	want := map[string]string{
+		"Event-Header-Tenant--Id": "1", "Event-Header-Tenant-Id": "2", "Event-Header-App---Version": "3", "Event-Header-Region": "4",
+		"Event-Header-" + escapeName("region"): "5", "Ce-Id": "a%20b", "Content-Type": "text/plain", "Nats-Msg-Id": e.ID, "Event-Subject": e.Subject,
+	}
+	got := requestHeader(e)
+	for name, value := range want {
+		if strings.Join(got.Values(name), ",") != value || len(got) != len(want) {
+			t.Errorf("want %s: %s, and %d headers: %v", name, value, len(want), got)
 		}
 	}
 }
