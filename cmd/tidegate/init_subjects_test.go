@@ -52,7 +52,7 @@ func TestInitGivesTheDefaultSubjectOnlyToANewOutbox(t *testing.T) {
 	want("new", config.DefaultSubject, "")
 	want("new in the file", config.DefaultSubject, "outboxes: [{table: other}]", "--force")
 	want("new, with --force", config.DefaultSubject, "", "--force")
-	want("a script that cannot see NATS", byType, "", "--force", "--nats-url", testkit.NATS(t, testkit.NATSWithoutJetStream()).URL())
+	want("a script that cannot see NATS", config.DefaultSubject, "", "--force", "--nats-url", testkit.NATS(t, testkit.NATSWithoutJetStream()).URL())
 	want("the file of 0.6.0", byType, `outboxes: [{table: public.Outbox, subject: "`+byType+`"}]`, "--force")
 	testkit.Exec(t, url, `CREATE PUBLICATION tidegate FOR TABLE "Outbox"`)
 	want("published with the default", config.DefaultSubject, "outboxes: [{table: Outbox}]", "--force")

@@ -40,8 +40,6 @@ type Find struct {
 	Published bool
 	// FormerSubject is the template that releases up to 0.6.0 gave the table, if it gets the default now and may not have then.
 	FormerSubject string
-	// Queue means that the table is a job queue, and was taken only because one of its queues is named outbox.
-	Queue bool
 	// OfOtherSchema means that the table is an outbox, and was skipped only because of its schema.
 	OfOtherSchema bool
 	// Inherited means that other tables inherit from it. Only polling reads their rows as its own.

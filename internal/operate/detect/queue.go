@@ -30,7 +30,7 @@ func (g *guess) hasOutboxQueue() bool {
 }
 
 // withoutQueues separates the job queues that tidegate does not publish yet from the other guesses. If a database has no other outbox, a
-// queue that is named outbox is taken for it. That queue is in rest, and has Queue set.
+// queue that is named outbox is taken for it. That queue is in rest.
 func withoutQueues(taken []*guess) (rest, queues []*guess) {
 	isQueue := func(g *guess) bool { return g.isQueue() && !g.Streamed && !g.Polled }
 	alone := !slices.ContainsFunc(taken, func(g *guess) bool { return !isQueue(g) })
@@ -38,7 +38,7 @@ func withoutQueues(taken []*guess) (rest, queues []*guess) {
 		if isQueue(g) && (!alone || !g.hasOutboxQueue()) {
 			queues = append(queues, g)
 		} else {
-			g.Queue, rest = isQueue(g), append(rest, g)
+			rest = append(rest, g)
 		}
 	}
 	return rest, queues

@@ -161,12 +161,6 @@ func TestSubject(t *testing.T) {
 		return func(in *input) { in.NATS = NATS{Exists: true, Subjects: subjects} }
 	}
 	noStream := func(in *input) { in.NATS = NATS{IsMissing: true} }
-	neighbour := func(subject string) change {
-		return func(in *input) {
-			other := detect.Find{Table: "public.other", Kind: "event", Keys: map[string]any{"subject": subject}}
-			in.Database.Outboxes = append(in.Database.Outboxes, other)
-		}
-	}
 
 	rules := []rule{
 		{"a new outbox", nil, "", ""},
@@ -179,15 +173,13 @@ func TestSubject(t *testing.T) {
 		{"published, and the stream shows the default", given{streamed, stream("outbox.*.*")}, "", ""},
 		{"the stream takes the former subject", given{stream("outbox.>")}, former, kept},
 
-		{"a script, and no stream", given{force, noStream}, "", "Keep this file"},
-		{"its next start", given{force, stream("outbox.*.*")}, "", "Keep this file"},
+		{"a script, and no stream", given{force, noStream}, "", ""},
+		{"its next start", given{force, stream("outbox.*.*")}, "", ""},
 		{"its next start, published", given{force, streamed, stream("outbox.*.*")}, "", ""},
 		{"a script whose NATS has lost the stream", given{force, streamed, noStream}, former, kept},
-		{"a script of an earlier release", given{force, stream("outbox.>")}, former, kept},
-		{"a script that cannot see NATS", given{force}, former, "NATS does not show whether this outbox is new"},
-		{"a script with a stream of its own", given{force, stream("outbox.*", "outbox.*.*")}, former, "NATS does not show"},
-		{"a script whose next start could not tell", given{force, noStream, neighbour("outbox.{event_type...}")}, former, "another outbox"},
-		{"a neighbour with another prefix", given{force, noStream, neighbour("shop.{event_type...}")}, "", "Keep this file"},
+		{"a script whose stream takes the former subject", given{force, stream("outbox.>")}, former, kept},
+		{"a script whose stream takes a former subject of one token", given{force, stream("outbox.*", "outbox.*.*")}, former, kept},
+		{"a script that cannot see NATS", given{force}, "", ""},
 	}
 
 	// Only an outbox to which releases up to 0.6.0 gave another subject has a choice.
@@ -344,10 +336,7 @@ func TestNewPassword(t *testing.T) {
 	}, func(r *Result) (string, []string) { return r.NewPasswordFile, r.Report.Notes })
 }
 
-var (
-	jobQueue  = outbox(func(f *detect.Find) { f.Queue = true })
-	notPolled = outbox(func(f *detect.Find) { f.NotPolled = "it has no key" })
-)
+var notPolled = outbox(func(f *detect.Find) { f.NotPolled = "it has no key" })
 
 func TestOptionalSearchFallsBackToTheDefaultOutbox(t *testing.T) {
 	const example = "postgres://tidegate@localhost:5432/app"
@@ -356,7 +345,6 @@ func TestOptionalSearchFallsBackToTheDefaultOutbox(t *testing.T) {
 
 	check(t, []rule{
 		{"the database is away", given{optional, away}, example, "not searched for outboxes: connection refused"},
-		{"it has a job queue", given{optional, jobQueue}, example, "public.outbox is a job queue"},
 		{"its outbox cannot be used", given{optional, kind("poll"), notPolled}, example, "it has no key"},
 	}, valueOf("postgres.url"))
 }

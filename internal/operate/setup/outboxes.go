@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,21 +10,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
-// checkFinds fails if only tables were asked for and none can be published, or if an optional search has taken a job queue. Finding no outbox is
-// no error.
+// checkFinds fails if only tables were asked for and none can be published. Finding no outbox is no error.
 func (d *decision) checkFinds() error {
 	db := d.facts.Database
 
 	asksOnlyForTables := len(d.options.Tables) > 0 && len(d.options.Outboxes) == 0
 	if asksOnlyForTables && len(db.Tables) == 0 {
 		return noTable(db.Proposal)
-	}
-
-	// Scripts of 0.2.0 pass --postgres-url before they create public.outbox.
-	for _, outbox := range db.Outboxes {
-		if outbox.Queue && d.options.SearchIsOptional {
-			return fmt.Errorf("%s is a job queue", outbox.Table)
-		}
 	}
 	return nil
 }
