@@ -20,12 +20,12 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		return err
 	}
 
-	name, repeated, oldPlace := s.table.name, false, false
+	name, repeated := s.table.name, false
 	for _, c := range all {
 		if c.Table != name {
 			continue
 		}
-		repeated, oldPlace = c.Outbox == s.outbox.name, c.OldPlace
+		repeated = c.Outbox == s.outbox.name
 		if c.Features != s.features {
 			form := "with --columns"
 			if c.Features {
@@ -55,10 +55,6 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		s.warnings = append(s.warnings, reason+": "+hint)
 	}
 
-	if oldPlace && s.writesPlaces() {
-		s.warnings = append(s.warnings, "a bridge of 0.3.0 or earlier cannot read the previous places that the new triggers write, so consumers of an area "+
-			"would keep lines and polygons that have left it. Replace such a bridge now, or repeat this command with its program")
-	}
 	if w := s.table.warning(); w != "" {
 		s.warnings = append(s.warnings, w)
 	}

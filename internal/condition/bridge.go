@@ -104,9 +104,9 @@ func hasOwnFinding(b *slotmonitor.Bridge, p health.Problem) bool {
 // explained returns the finding for a problem of the bridge. It names the server that is the cause, if that is known.
 func (f *Facts) explained(p health.Problem) Finding {
 	found := problem(p)
-	switch fault := postgresFault(f.Bridge, p); {
-	case fault != "":
-		return withPostgresFault(found, fault)
+	switch {
+	case p.What == health.ProblemSession && f.Bridge.PostgresFault != "":
+		return withPostgresFault(found, f.Bridge.PostgresFault)
 	case f.hasNATSFault(p):
 		return f.withNATSFault(found)
 	case f.Bridge.NATSDown != "" && isFailedWrite(p): // a server with a full disk stays connected

@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -135,19 +134,6 @@ var postgresTitles = map[string]string{
 	errorpolicy.PostgresStandby:     "The bridge cannot publish, because PostgreSQL is a standby or read-only",
 	errorpolicy.PostgresLock:        "The bridge cannot publish, because another session holds a lock in PostgreSQL",
 	errorpolicy.PostgresSlow:        "The bridge cannot publish, because it waits for PostgreSQL",
-}
-
-// postgresFault returns how PostgreSQL causes a problem, or "". For a bridge of release 0.7.0 or earlier, only the text shows that.
-func postgresFault(b *slotmonitor.Bridge, p health.Problem) string {
-	if p.What != health.ProblemSession {
-		return ""
-	}
-
-	notConnected := strings.Contains(p.Why, pinned.OpenSQL) || strings.Contains(p.Why, pinned.OpenReplication)
-	if b.PostgresFault == "" && notConnected {
-		return errorpolicy.PostgresError
-	}
-	return b.PostgresFault
 }
 
 // withPostgresFault returns the finding for a problem that PostgreSQL causes.

@@ -133,7 +133,7 @@ func (f *Facts) consumers() (all []Finding) {
 	if f.Consumers == nil {
 		return nil
 	}
-	for _, c := range f.Consumers.Troubles() {
+	for _, c := range f.Consumers.Problems {
 		found := warning(c.Stream+" "+c.Name+" "+string(c.Kind), "consumer "+c.Name+": "+c.Problem, "tidegate consumers")
 		found.grave = c.Level == consumers.Critical
 		all = append(all, found)

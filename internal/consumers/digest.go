@@ -57,11 +57,3 @@ func (r *Report) Digest() *Digest {
 	d.Problems = d.Problems[:min(len(d.Problems), mostProblems)]
 	return d
 }
-
-// Troubles returns Problems, or Worst for a bridge of release 0.9.0 or earlier.
-func (d *Digest) Troubles() []Trouble {
-	if len(d.Problems) == 0 {
-		return d.Worst
-	}
-	return d.Problems
-}

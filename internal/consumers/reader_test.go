@@ -116,7 +116,7 @@ func TestEachConsumerIsJudgedByItsOwnRecords(t *testing.T) {
 			t.Errorf("%s: got %+v (%s), want %+v", c.Name, got, c.Problem, want[c.Name])
 		}
 	}
-	if d := report.Digest(); d.InTrouble != 10 || len(d.Troubles()) != 10 || !d.Incomplete {
+	if d := report.Digest(); d.InTrouble != 10 || len(d.Problems) != 10 || !d.Incomplete {
 		t.Errorf("the digest is %+v", d)
 	}
 }

@@ -6,12 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
-	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // neverSentBelow is the field of a boundary with which release 0.11.0 claims that the skipped rows have never had a message.
@@ -26,24 +23,15 @@ func (s *scene) storedBoundary() (fields map[string]json.RawMessage, revision ui
 	return fields, entry.Seq
 }
 
-// claimNeverSent makes the boundary one of release 0.11.0, and adds a field of a later release.
+// claimNeverSent makes the boundary one of release 0.11.0.
 func (s *scene) claimNeverSent() {
 	s.Helper()
 	fields, revision := s.storedBoundary()
 	fields[neverSentBelow] = json.RawMessage(testkit.Value[string](s, s.url, "SELECT pg_current_xact_id()::text"))
-	fields["newer"] = json.RawMessage("1")
 	data, err := json.Marshal(fields)
 	s.must(err)
 	_, err = s.conn.Put(s.Context(), parking.BoundaryKey("app", "public.outbox"), data, revision)
 	s.must(err)
-}
-
-// wantClaimDropped checks that release 0.11.0 would find no claim to believe, and that no other field has gone with it.
-func (s *scene) wantClaimDropped() {
-	s.Helper()
-	if fields, _ := s.storedBoundary(); fields[neverSentBelow] != nil || fields["newer"] == nil || fields["before_start"] == nil {
-		s.Errorf("the boundary is %s", fields)
-	}
 }
 
 // skippedScene has skipped two rows at its first start, and published a third.
@@ -70,9 +58,7 @@ func TestRecoverRestoresSkippedRowsThatHadAMessage(t *testing.T) {
 	s := skippedScene(t)
 	s.claimNeverSent()
 	s.runBridge()
-	s.wantClaimDropped()
 
-	s.claimNeverSent()
 	s.exec("INSERT INTO outbox (id, aggregate_type) VALUES ('excluded', 'invoice')")
 	s.purge()
 	plan := s.plan(flags{onlyPlan: true})
@@ -101,26 +87,6 @@ func TestDismissLeavesOutSkippedRowsAndCountsThem(t *testing.T) {
 
 	s.recover(flags{all: true})
 	s.wantStored("ancient skipped first")
-}
-
-// A bridge of release 0.11.0 may be running, and the repair may not get to its end.
-func TestRepairDropsTheClaimBeforeItPublishesSkippedRows(t *testing.T) {
-	t.Parallel()
-	s := skippedScene(t)
-	inprocess.Start(t, s.config())
-	s.exec(insertSQL("second", young))
-	testkit.Eventually(s, timeout, func() bool { return s.stream().CachedInfo().State.Msgs == 2 }, "the bridge has started")
-	s.claimNeverSent()
-
-	v, err := verify.New(s.config(), s.log())
-	s.must(err)
-	defer v.Close()
-	o := verify.RepairOptions{Late: event.LateRepair, OnPublished: func(verify.Published) { s.wantClaimDropped() }}
-	o.Window.All, o.Timeout = true, testkit.Patience(timeout)
-	repaired, err := v.Repair(t.Context(), o)
-	s.must(err)
-	s.must(repaired.Close())
-	s.wantStored("second ancient skipped")
 }
 
 // wantCost checks that one of some costs has a number of rows, and a text with some words.

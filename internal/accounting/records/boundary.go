@@ -23,9 +23,6 @@ func (s Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
 	return kvrecord.Record[outboxsql.Boundary]{
 		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
 		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
-		// Each write removes this field from the stored JSON. Release 0.11.0 takes it for proof that the rows which a first start skipped
-		// have never had a message, and then does not restore them after a loss: see DropRetiredFields.
-		Retired: "never_sent_below",
 	}
 }
 
@@ -84,26 +81,6 @@ func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 		return b
 	})
 	return errorpolicy.FromNATS(err)
-}
-
-// DropRetiredFields removes the field never_sent_below from the stored boundaries. It writes each boundary back unchanged, which drops the
-// field. A start does that too.
-//
-// Release 0.11.0 takes the field for proof that the rows which the first start skipped have never had a message. A repair makes that false,
-// so it must call DropRetiredFields before it publishes: the running bridge may be of that release.
-//
-// For example, the first start skips row 1, and a repair publishes it later. Then the stream loses the message. With the field still there,
-// a bridge of 0.11.0 would not restore row 1, and its event would stay lost.
-func (s Store) DropRetiredFields(ctx context.Context) error {
-	if s.source.Polls() {
-		return nil
-	}
-	for _, o := range s.source.Kept() {
-		if err := s.ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary { return b }); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Settle removes rows from the boundary of an outbox and from its lists of watched and missing rows, once they are published or dismissed.

@@ -119,10 +119,6 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 		return r, nil
 	}
 
-	if err := v.store().DropRetiredFields(ctx); err != nil {
-		return nil, errors.Join(errorpolicy.ToExit(err), r.Before.Close())
-	}
-
 	j := job{publisher: why.publisher, request: parking.Request{Late: o.Late}, rate: o.Rate, onPublished: o.OnPublished}
 	j.compared = endsOf(r.Before)
 	var tables []string

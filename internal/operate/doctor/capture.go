@@ -32,7 +32,7 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		} else if c.OldPlace {
 			all = append(all, found(Warn, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
-				step(Do, "once no bridge of 0.3.0 or earlier runs, %s", capture.Again(c.Table))).of(c.Table))
+				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		}
 	}
 

@@ -3,7 +3,7 @@
 //   - A value that cannot be decoded is damaged. It is never taken for an absent one, and is replaced only on purpose.
 //   - A write keeps the fields that this program does not know, so that a newer release can add some. Such a field must stay true
 //     while an older program rewrites the others. Fields within arrays are not kept. Nor are those of the checkpoint, which package
-//     publish writes: they would describe an older position. Nor is the one that Record.Retired names.
+//     publish writes: they would describe an older position.
 package kvrecord
 
 import (
@@ -34,9 +34,6 @@ type Record[T any] struct {
 	ZeroIsEmpty bool
 	// MayBeBlank is set if a release may write an object without any field that this program knows.
 	MayBeBlank bool
-	// Retired names a field of an earlier release that this program does not keep true, or is "". A write drops it, so that such a release
-	// cannot believe a stale value.
-	Retired string
 }
 
 // Version is the entry that a write replaces. The zero value means that the key does not exist.
@@ -45,8 +42,6 @@ type Version struct {
 	Revision uint64
 	// stored is the value, if it may have unknown fields.
 	stored string
-	// hasRetired is set if the value has the retired field. stored lacks it.
-	hasRetired bool
 }
 
 // Get returns the entry of a key, or nil if the key or the bucket does not exist.
@@ -83,14 +78,10 @@ func (r Record[T]) Decode(m *publish.Message) (none T, v Version, err error) {
 		return none, v, nil
 	}
 	value, err := r.decode(m.Data)
-	var kept []byte
-	if err == nil {
-		kept, v.hasRetired, err = withoutField(m.Data, r.Retired)
-	}
 	if err != nil {
 		return none, v, r.Damaged(m, err)
 	}
-	v.stored = string(kept)
+	v.stored = string(m.Data)
 	return value, v, nil
 }
 
@@ -173,9 +164,8 @@ func (r Record[T]) withUnknown(data []byte, over Version) ([]byte, error) {
 	return keepUnknown(json.RawMessage(over.stored), understood, data)
 }
 
-// Change stores what change makes of the value, unless that is the same and the entry has no retired field. It begins again if another
-// process has written the key. It leaves a damaged value as it is, and returns its error.
-// change may be called several times. It gets the zero value if the key is absent.
+// Change stores what change makes of the value, unless that is the same. It begins again if another process has written the key. It leaves
+// a damaged value as it is, and returns its error. change may be called several times. It gets the zero value if the key is absent.
 func (r Record[T]) Change(ctx context.Context, conn *publish.Conn, change func(T) T) error {
 	for {
 		was, version, err := r.Read(ctx, conn)
@@ -188,7 +178,7 @@ func (r Record[T]) Change(ctx context.Context, conn *publish.Conn, change func(T
 		}
 		next := change(was)
 		after, err := exactjson.Marshal(next)
-		if err != nil || (bytes.Equal(after, before) && !version.hasRetired) {
+		if err != nil || bytes.Equal(after, before) {
 			return err
 		}
 		if _, err = r.Write(ctx, conn, next, version); !errors.Is(err, publish.ErrChanged) {

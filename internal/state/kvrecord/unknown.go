@@ -30,20 +30,6 @@ func (f fields) get(name string) (exact string, has bool) {
 	return name, false
 }
 
-// withoutField returns a JSON value without one of its members, and whether it had that. With the name "", it returns data.
-func withoutField(data []byte, name string) (rest []byte, had bool, err error) {
-	if name == "" {
-		return data, false, nil
-	}
-	members := fieldsOf(data)
-	if _, had := members[name]; !had {
-		return data, false, nil
-	}
-	delete(members, name)
-	rest, err = json.Marshal(members)
-	return rest, true, err
-}
-
 // keepUnknown returns next with the members of stored that understood lacks, at any depth of objects. understood is stored after it was
 // decoded and encoded again. So a known field that next has cleared stays away, together with all that it held:
 //
