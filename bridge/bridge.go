@@ -47,12 +47,8 @@ func New(configuration string, log *slog.Logger) (*Bridge, error) {
 		log = slog.Default()
 	}
 	b := &Bridge{configuration: configuration, log: log}
-	_, origins, err := b.load()
-	if err != nil {
+	if _, _, err := b.load(); err != nil {
 		return nil, exported(err)
-	}
-	for _, p := range origins.Warnings() {
-		log.Warn("deprecated configuration key", "key", p.Key, "value", p.Value, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
 	}
 	b.serve(health.Stopped("Run has not been called"))
 	return b, nil

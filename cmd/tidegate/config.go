@@ -45,7 +45,7 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		Use:   "check",
 		Short: "Print everything that is wrong with the configuration",
 		Long: "Prints every problem with its key, value, origin and fix. It connects to no server. Exit code 2 if there is a problem.\n" +
-			"A deprecated key or a doubtful value gets a warning, which does not change the exit code.",
+			"A doubtful value gets a warning, which does not change the exit code.",
 		Args: noArgs,
 	}
 	asJSON := addJSON(cmd)
@@ -54,7 +54,6 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		cfg, origins, err := s.read(cmd)
 		warnings := []config.Problem{}
 		if err == nil {
-			warnings = append(warnings, origins.Warnings()...)
 			warnings = append(warnings, origins.Doubts()...)
 		}
 		if *asJSON {

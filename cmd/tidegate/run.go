@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"os"
 	"runtime/debug"
@@ -26,24 +25,14 @@ func newRunCmd(s *settings) *cobra.Command {
 	}
 	s.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, origins, err := s.load(cmd)
+		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err
 		}
-		logWarnings(cmd.ErrOrStderr(), cfg.Log, origins.Warnings())
 		limitMemory(cfg)
 		return runBridge(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
 	}
 	return cmd
-}
-
-// logWarnings logs the deprecated keys, at every log level: the bridge may not do what they ask for.
-func logWarnings(w io.Writer, c config.Log, warnings []config.Problem) {
-	c.Level = "warn"
-	log := newLogger(w, c)
-	for _, p := range warnings {
-		log.Warn("deprecated configuration key", "key", p.Key, "value", p.Value, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
-	}
 }
 
 // runBridge runs the configured bridge until ctx ends.

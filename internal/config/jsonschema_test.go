@@ -68,11 +68,6 @@ func keySchema(keys map[string]Key, path string) schema {
 
 	k := keys[path]
 	s := valueSchema(k).with("description", k.Doc)
-	if slices.ContainsFunc(DeprecatedKeys(), func(old Key) bool { return old.Path == path }) {
-		s["description"] = "Deprecated, and has no effect: " + k.Doc + "."
-		s["deprecationMessage"] = s["description"]
-	}
-
 	switch {
 	case json.Valid([]byte(k.Default)):
 		s["default"] = json.RawMessage(k.Default)

@@ -259,7 +259,7 @@ func Keys() []Key {
 	}
 }
 
-// keysByPath returns every key by its path, with the type of its field, also the deprecated ones and those that name the file of a secret.
+// keysByPath returns every key by its path, with the type of its field, also those that name the file of a secret.
 func keysByPath() map[string]Key {
 	keys := map[string]Key{}
 	for _, k := range Keys() {
@@ -267,10 +267,6 @@ func keysByPath() map[string]Key {
 		if k.Secret {
 			keys[k.Path+fileSuffix] = Key{Path: k.Path + fileSuffix, field: reflect.TypeFor[string]()}
 		}
-	}
-	for _, k := range DeprecatedKeys() {
-		k.field = reflect.TypeFor[string]()
-		keys[k.Path] = k
 	}
 	example := Config{Streams: make([]Stream, 1), Outboxes: make([]Outbox, 1), Tables: make([]Table, 1)}
 	eachKey(reflect.ValueOf(example), "", func(path string, field reflect.Value) {

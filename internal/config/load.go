@@ -75,7 +75,6 @@ func Load(o Options) (*Config, *Origins, error) {
 	l.derive(cfg)
 	l.check(cfg)
 	cfg.credentials = l.credentials()
-	warnings := l.checkDeprecated()
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()
 	}
@@ -89,7 +88,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	if !cfg.credentials.ofOtherUser {
 		l.warnOfReplacedPassword(cfg.Postgres)
 	}
-	return cfg, &Origins{l.values, warnings, l.warnings, l.pastedURL}, nil
+	return cfg, &Origins{l.values, l.warnings, l.pastedURL}, nil
 }
 
 // FlagValues returns the values that the flags of AddFlags set, by the path of their key. Its error is of type Problems.
@@ -148,16 +147,12 @@ func (l *loader) isFromFile(path string) bool {
 // Origins records where each value of a configuration came from.
 type Origins struct {
 	values    map[string]value
-	warnings  []Problem // of deprecated keys
 	doubts    []Problem // loader.warnings
 	pastedURL string
 }
 
 // NamedSchemas returns the schemas that postgres.url has named before it was converted.
 func (o *Origins) NamedSchemas() []string { return NamedSchemas(o.pastedURL) }
-
-// Warnings returns a problem for each deprecated key that was given. They do not make the configuration invalid.
-func (o *Origins) Warnings() []Problem { return o.warnings }
 
 // Doubts returns a warning for each valid value that may not mean what was intended.
 func (o *Origins) Doubts() []Problem { return o.doubts }

@@ -21,6 +21,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"key in the wrong group", "\nheartbeat_interval: 5s\n", nil, []string{"heartbeat_interval (tidegate.yaml:2): is not a configuration key -> did you mean slot.heartbeat_interval?"}},
 		{"misspelt group", "postgre: {url: ''}", nil, []string{"postgre (tidegate.yaml:1): is not a configuration key -> did you mean postgres?"}},
 		{"unknown key in a list", "outboxes:\n- tabel: public.outbox\n  table: public.outbox", nil, []string{"outboxes[0].tabel (tidegate.yaml:2): is not a configuration key -> did you mean outboxes[].table?"}},
+		{"key that an earlier release knew", "park: {order: hold}", nil, []string{"park.order (tidegate.yaml:1): is not a configuration key"}},
 		{"no similar key", "colour: blue", nil, []string{"colour (tidegate.yaml:1): is not a configuration key -> remove it; docs/configuration.md lists every key"}},
 		{"variable without its group", "", []string{"TIDEGATE_NOTIFY_URL=x"}, []string{"TIDEGATE_NOTIFY_URL (environment): is not a configuration key -> did you mean TIDEGATE_MONITOR_NOTIFY_URL?"}},
 		{"unknown variable", "", []string{"TIDEGATE_SLOT_NAM=x"}, []string{"TIDEGATE_SLOT_NAM (environment): is not a configuration key -> did you mean TIDEGATE_SLOT_NAME?"}},

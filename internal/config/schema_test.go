@@ -93,7 +93,7 @@ func fileWith(k config.Key, value string) string {
 }
 
 func allKeys() []config.Key {
-	keys := slices.Concat(config.Keys(), config.DeprecatedKeys())
+	keys := config.Keys()
 	for _, k := range config.Keys() {
 		if k.Secret {
 			keys = append(keys, config.Key{Path: k.Path + "_file"})
