@@ -3,8 +3,8 @@ package router
 import (
 	"strings"
 
+	"github.com/hbollon/go-edlib"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/text/spelling"
 )
 
 // tokenList returns the tokens that an outbox of this kind may use.
@@ -25,7 +25,7 @@ func nearest(name string, kind event.Kind) string {
 		if v.feature && kind != event.KindFeature {
 			continue
 		}
-		if d := spelling.DistanceWithoutSwaps(name, v.name); least < 0 || d < least {
+		if d := edlib.LevenshteinDistance(name, v.name); least < 0 || d < least {
 			best, least = v.name, d
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -180,7 +181,7 @@ func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []stri
 		reason = c.Wait.Reason
 	}
 	if reason != "" {
-		problem += ": " + screen.Shorten(reason, 200)
+		problem += ": " + short.Text(reason, 200)
 	}
 	return []string{c.Name, kind, c.Stream, c.State, behind, oldest, expires, failing, problem}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -231,7 +232,7 @@ func nextAttempt(e *inboxes.Event) string {
 func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
 	var table [][]string
 	for _, e := range events {
-		problem := screen.Shorten(e.Error, 200)
+		problem := short.Text(e.Error, 200)
 		if e.NotFailed {
 			problem = "none: it is waiting, and has not failed"
 		}
@@ -244,7 +245,7 @@ func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
 
 func shortAggregate(e *inboxes.Event) string {
 	parts := strings.SplitN(e.Aggregate, "/", 3) // source, table, and the aggregate
-	return screen.Shorten(parts[len(parts)-1], 60)
+	return short.Text(parts[len(parts)-1], 60)
 }
 
 func (c *inboxCmd) with(outcome string) []inboxes.Event {

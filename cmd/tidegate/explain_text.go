@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -106,7 +107,7 @@ func bodyText(body []byte, shown int) string {
 	if shown == 0 || utf8.RuneCountInString(text) <= shown {
 		return text
 	}
-	return fmt.Sprintf("%s (%d bytes: --full prints them all)", screen.Shorten(text, shown), len(body))
+	return fmt.Sprintf("%s (%d bytes: --full prints them all)", short.Text(text, shown), len(body))
 }
 
 // shownFates is how many consumers explain prints without --full.

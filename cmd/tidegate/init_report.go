@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 // printInitReport prints what was written, what each table will send, and what to do next.
@@ -149,14 +150,14 @@ func addSample(facts *screen.Facts, o *setup.Found) {
 	}
 	facts.AddValue(label, "subject "+m.Subject)
 	for _, h := range m.Headers {
-		facts.AddValue("", "header  "+screen.Shorten(h.Name+": "+h.Value, shownBody))
+		facts.AddValue("", "header  "+short.Text(h.Name+": "+h.Value, shownBody))
 	}
 
 	body := "in base64: " + m.Base64
 	if m.Body != nil {
 		body = *m.Body
 	}
-	facts.AddValue("", "body    "+screen.Shorten(body, shownBody))
+	facts.AddValue("", "body    "+short.Text(body, shownBody))
 }
 
 // printMatched prints one line for each table that a pattern has chosen.

@@ -158,7 +158,6 @@ var private = map[string][]string{
 	},
 	"outbox": {"internal/pg/pgquote"},
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
-	"router": {"internal/text/spelling"},
 
 	"internal/pg/pgrole":    {},
 	"internal/pg/privilege": {"internal/pg/pgquote"},

@@ -1,58 +1,22 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
-	"net/url"
-	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 // PostgresForm is the hint for an address that CheckPostgresURL refuses.
 const PostgresForm = "write it like postgres://user@host:5432/database?sslmode=verify-full, or with sslmode=disable on a network that you trust"
-
-// CheckPostgresURL returns what is wrong with a URL or keyword string, after PG* variables and the service file are applied. If
-// it is not certain which part is the password, details that may contain it are left out.
-// The form and the TLS files are checked first, because pgx would misread the one and reads the others without a limit. The error continues a
-// sentence that begins with the name of the key or flag.
-func CheckPostgresURL(conn string) error {
-	if err := checkForm(conn); err != nil {
-		return err
-	}
-	if err := checkTLSFiles(conn); err != nil {
-		return err
-	}
-
-	showDetails := maskPostgres(conn) != mask
-	c, err := pgconn.ParseConfig(conn)
-	if err != nil {
-		return explainParseError(err, showDetails)
-	}
-	if _, complete := splitAddress(conn); !complete && !urlParts.MatchString(conn) { // pgx takes any text before a = for a name
-		return errors.New("has text that is no setting: remove quotes or a prefix around it, and put a value with spaces in single quotes")
-	}
-	return checkTLS(c, showDetails)
-}
-
-// explainParseError returns why pgx cannot read an address, without the address.
-// It clears the address in err itself. Without showDetails it keeps only the text before the first colon or parenthesis, because the rest may
-// quote a password.
-func explainParseError(err error, showDetails bool) error {
-	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
-		parse.ConnString = ""
-	}
-	text := strings.TrimPrefix(err.Error(), "cannot parse ``: ")
-	text = strings.ReplaceAll(text, "failed to ", "cannot ")
-	if showDetails {
-		return fmt.Errorf("cannot be read: %s", shorten(text))
-	}
-	summary := text[:strings.IndexAny(text+":", ":(")]
-	return fmt.Errorf("cannot be read: %s; %s", strings.TrimSpace(summary), escapeAdvice)
-}
 
 const escapeAdvice = "special characters in a password need percent-encoding in a URL (%40 for @, %2F for /), and single quotes after password="
 
@@ -66,50 +30,95 @@ var (
 
 var errSemicolons = errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
 
-// checkForm refuses what pgx would misread. Parts of a password could become the host, user or database, which error messages show.
+// CheckPostgresURL returns what is wrong with a URL or keyword string, after PG* variables and the service file are applied.
+// Details that may contain a password are left out. The error continues a sentence that begins with the name of the key or flag.
+func CheckPostgresURL(conn string) error {
+	c, err := parseAddress(conn)
+	if err != nil {
+		return err
+	}
+	return checkTLS(c, !mayMisplacePassword(conn))
+}
+
+// parseAddress is pgconn.ParseConfig, but refuses what that would misread. Parts of a password could become the host, user or
+// database, which error messages show.
+func parseAddress(conn string) (*pgconn.Config, error) {
+	if err := cmp.Or(checkForm(conn), checkTLSFiles(conn)); err != nil {
+		return nil, err
+	}
+	c, err := pgconn.ParseConfig(conn)
+	if err != nil {
+		return nil, explainParseError(conn, err)
+	}
+
+	head, _, malformed := settingsOf(conn)
+	isURL := head != ""
+	if !isURL && malformed != "" { // pgconn takes any text before a = for a name
+		return nil, errors.New("has text that is no setting: remove quotes or a prefix around it, and put a value with spaces in single quotes")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
+		if anyDriversName.MatchString(name) { // pgconn would send it to the server, which refuses it
+			return nil, fmt.Errorf("has the setting %s, which PostgreSQL does not know: its names are host, port, dbname, user, password and sslmode", name)
+		}
+	}
+	return c, checkTarget(c, isURL)
+}
+
+// checkForm refuses the forms of other drivers, and a URL with further lines, one of which may be the password.
 func checkForm(conn string) error {
-	parts, complete := splitAddress(conn)
-	isURL := urlParts.MatchString(conn)
-	if !isURL && isMeantAsURL(conn, parts) {
+	head, settings, malformed := settingsOf(conn)
+	isURL := head != ""
+	beginsWithURL := len(settings) > 0 && !settings[0].isPassword() && driverURL.MatchString(CleanURL(settings[0].value)) // as in url=postgres://…
+	hasSemicolons := func(s setting) bool {
+		isFreeText := len(settings) > 1 && (s.name == "application_name" || s.name == "options")
+		return !s.isPassword() && !isFreeText && semicolons.MatchString(s.value)
+	}
+
+	switch {
+	case !isURL && (anyScheme.MatchString(conn) || beginsWithURL):
 		return errors.New("does not begin with postgres:// or postgresql://")
-	}
-	if !complete && semicolons.MatchString(conn) {
+	case slices.ContainsFunc(settings, hasSemicolons), malformed != "" && semicolons.MatchString(conn):
 		return errSemicolons
-	}
-
-	for _, p := range parts {
-		if p.isPassword() { // it may contain anything
-			continue
-		}
-
-		// pgx reads "Host=a;Port=1" as one setting. Free text, as in application_name, may rightly contain semicolons if other settings stand beside it.
-		beginsSemicolonList := p.namesTarget() || anyDriversName.MatchString(p.name) || len(parts) == 1
-		isOfOtherDriver := anyDriversName.MatchString(p.name) && !commonName.MatchString(p.name) // pgx would send it to the server, which refuses it
-		switch {
-		case beginsSemicolonList && semicolons.MatchString(p.value):
-			return errSemicolons
-		case isOfOtherDriver:
-			return fmt.Errorf("has the setting %s, which PostgreSQL does not know: its names are host, port, dbname, user, password and sslmode", p.name)
-		case p.namesTarget() && strings.Contains(strings.ToLower(p.value), "password="):
-			return fmt.Errorf("has the password inside its %s: a value or separator before it is missing", p.name)
-		case isURL && p.namesTarget() && strings.ContainsAny(p.value, "\r\n"):
-			return errors.New("has more than one line")
-		case isURL && p.hasEndOfLogin():
-			return errors.New("has an @ after the login: " + escapeAdvice)
-		}
+	case isURL && strings.ContainsAny(conn, "\r\n"):
+		return errors.New("has more than one line")
 	}
 	return nil
 }
 
-// isMeantAsURL reports whether conn begins with any scheme, or with a setting whose value is a URL, as in url=postgres://….
-func isMeantAsURL(conn string, parts []part) bool {
-	if anyScheme.MatchString(conn) {
-		return true
+// explainParseError returns why pgconn cannot read an address, without the address. It clears the address in err itself.
+// If the rest may quote a password, it keeps only the text before the first colon or parenthesis.
+func explainParseError(conn string, err error) error {
+	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
+		parse.ConnString = ""
 	}
-	if len(parts) == 0 || parts[0].isPassword() {
-		return false
+	text := strings.TrimPrefix(err.Error(), "cannot parse ``: ")
+	text = strings.ReplaceAll(text, "failed to ", "cannot ")
+
+	if !mayMisplacePassword(conn) {
+		return fmt.Errorf("cannot be read: %s", short.Line(text, 200))
 	}
-	return driverURL.MatchString(CleanURL(parts[0].value))
+	summary := text[:strings.IndexAny(text+":", ":(")]
+	return fmt.Errorf("cannot be read: %s; %s", strings.TrimSpace(summary), escapeAdvice)
+}
+
+// checkTarget refuses a host, user or database into which other parts of the address have slipped.
+func checkTarget(c *pgconn.Config, isURL bool) error {
+	fields := [][2]string{{"user", c.User}, {"dbname", c.Database}, {"host", c.Host}}
+	for _, other := range c.Fallbacks {
+		fields = append(fields, [2]string{"host", other.Host})
+	}
+
+	for _, field := range fields {
+		switch name, value := field[0], field[1]; {
+		case semicolons.MatchString(value):
+			return errSemicolons
+		case strings.Contains(strings.ToLower(value), "password="):
+			return fmt.Errorf("has the password inside its %s: a value or separator before it is missing", name)
+		case isURL && name == "host" && matches(`^[^/]*@`, value), isURL && name == "dbname" && matches(`@.*[/:]`, value):
+			return errors.New("has an @ after the login: " + escapeAdvice)
+		}
+	}
+	return nil
 }
 
 // checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it. It refuses a pipe too, because pgx
@@ -126,18 +135,6 @@ func checkTLSFiles(conn string) error {
 		}
 	}
 	return nil
-}
-
-// TLSFile returns the file that a setting such as sslcert names, or "". The last setting in conn overrides the PG* variable.
-func TLSFile(conn, name string) string {
-	file := os.Getenv("PG" + strings.ToUpper(name))
-	parts, _ := splitAddress(conn)
-	for _, p := range parts {
-		if p.name == name {
-			file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
-		}
-	}
-	return file
 }
 
 // checkTLS refuses a connection to another machine that is tried both with and without TLS. An attacker in between could refuse

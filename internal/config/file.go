@@ -1,15 +1,15 @@
 package config
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"strings"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // maxFile is the size of the largest configuration, secret, key or certificate file.
@@ -27,21 +27,8 @@ func ReadText(r io.Reader, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("%w of %s", errTooLarge, formatSize(limit))
 	}
 
-	var order binary.ByteOrder // of UTF-16
-	switch {
-	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xff, 0xfe}): // as PowerShell writes files
-		order = binary.LittleEndian
-	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xfe, 0xff}):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(data, []byte("\ufeff")), nil
-	}
-
-	units := make([]uint16, len(data)/2-1)
-	for i := range units {
-		units[i] = order.Uint16(data[2+2*i:])
-	}
-	return []byte(string(utf16.Decode(units))), nil
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	return text, err
 }
 
 // ReadFile opens a file, and reads it with ReadText. Its error is an *fs.PathError.

@@ -2,14 +2,20 @@ package config
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 )
 
 const mask = "*****"
 
+const hostPattern = `(?:\[[\w:.%]+\]|[\pL\w.%${}-]*)(?::\d*)?`
+
 var (
 	secretSign = regexp.MustCompile(`(?s)://.*@|(?i:password|passwd|\bpass|pwd|token)\s*[=:]|---BEGIN|^S[UAO][A-Z2-7]{50}|^eyJ[\w-]+\.`)
+	// plainHead matches the beginning of a PostgreSQL URL in which the login is certain.
+	plainHead  = regexp.MustCompile(`^\w+://(?:[^:@/;=\s]*(?::[^@/]*)?@)?` + hostPattern + `(?:,` + hostPattern + `)*(?:/[^@;=\s]*)?\??$`)
+	commonName = regexp.MustCompile(`^(host|port|user|dbname|database|passfile|service|options|application_name|search_path|` +
+		`connect_timeout|target_session_attrs|channel_binding|require_auth|ssl(mode|cert|key|rootcert|sni|negotiation)?)$`)
+	natsLogin = regexp.MustCompile(`[^/,]*@`)
 	// plainServer matches the address of a NATS server in which the login is certain: scheme, user or token, password, host.
 	plainServer = regexp.MustCompile(`^(\s*(?i:(?:nats|tls|wss?|https?)://)?)(?:([^:/?#]*)(:[^/?#]*)?@)?(` + hostPattern + `(?:/[\w/.-]*)?\s*)$`)
 )
@@ -40,37 +46,41 @@ func maskSecret(k Key, value string) string {
 	}
 }
 
-// maskPostgres masks the passwords in a URL or keyword string, or all of it if it is not certain where they begin and end.
+// maskPostgres masks the passwords in a URL or keyword string. It masks all of one that is refused, or whose password may lie elsewhere.
 func maskPostgres(conn string) string {
-	parts, complete := splitAddress(conn)
-	if !complete {
-		return mask
-	}
-	if urlParts.MatchString(conn) && strings.ContainsAny(conn, "\r\n") { // a further line of a file may be the password
+	if _, err := parseAddress(conn); err != nil || mayMisplacePassword(conn) {
 		return mask
 	}
 
-	first := slices.IndexFunc(parts, part.isPassword)
-	for i, p := range slices.Backward(parts) { // so that the offsets of the remaining parts stay right
-		followsPassword := first >= 0 && i > first
+	head, settings, _ := settingsOf(conn)
+	masked := urlPassword.ReplaceAllString(head, "$1:"+mask+"@")
+	for _, s := range settings {
+		if s.isPassword() {
+			s.value = mask
+		}
+		masked += s.text()
+	}
+	return masked
+}
+
+// mayMisplacePassword reports whether a password, or a part of one, may have slipped into another part of an address.
+func mayMisplacePassword(conn string) bool {
+	head, settings, malformed := settingsOf(conn)
+	followsPassword := urlPassword.MatchString(head)
+	for _, s := range settings {
+		hasStrayAt := s.name != "user" && strings.Contains(s.value, "@")
 		switch {
-		case p.isPassword():
-			conn = conn[:p.valueStart] + mask + conn[p.end():]
-		case p.mayHoldSecret():
-			return mask
-		case followsPassword && !commonName.MatchString(p.name): // it may be the rest of a password
-			return mask
+		case s.isPassword():
+			followsPassword = true
+		case hasStrayAt, strings.Contains(s.value, ";"), secretSign.MatchString(s.name + "=" + s.value), followsPassword && !commonName.MatchString(s.name):
+			return true
 		}
 	}
-	return conn
+	return malformed != "" || head != "" && !plainHead.MatchString(head)
 }
 
-// mayHoldSecret reports whether a setting looks as if a password has slipped into it.
-func (p part) mayHoldSecret() bool {
-	text := p.name + "=" + p.value
-	hasStrayAt := p.name != "user" && strings.Contains(text, "@")
-	return secretSign.MatchString(text) || strings.Contains(text, ";") || hasStrayAt
-}
+// WithoutNATSLogins removes the users, passwords and tokens from a list of NATS servers.
+func WithoutNATSLogins(servers string) string { return natsLogin.ReplaceAllString(servers, "") }
 
 // maskNATS masks passwords, and user names without a password, which NATS uses as tokens. If in doubt, it masks everything.
 func maskNATS(s string) string {

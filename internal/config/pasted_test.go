@@ -42,6 +42,17 @@ func TestPastedValuesMeanTheSameAsCleanOnes(t *testing.T) {
 	}
 }
 
+func TestSizesAreExact(t *testing.T) {
+	for size, want := range map[string]int64{
+		"512KiB": 512 << 10, "64Mi": 64 << 20, "1.5GiB": 3 << 29, "2 tib": 2 << 40, "4.1MB": 4_100_000, "100kB": 100_000, "+70000 B": 70_000, "0100KB": 100_000,
+	} {
+		cfg, _ := mustLoad(t, "publish: {max_in_flight_bytes: 4TiB, max_row: "+quote(size)+"}")
+		if cfg.Publish.MaxRow != want {
+			t.Errorf("%s is %d bytes, want %d", size, cfg.Publish.MaxRow, want)
+		}
+	}
+}
+
 func TestRefusalsNameTheCause(t *testing.T) {
 	for yaml, want := range map[string]string{
 		"postgres: {url: 'Host=h;Password=p'}":               "semicolons",
@@ -49,6 +60,8 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		"postgres: {url: 'host=localhost Password=p'}":       "the setting Password",
 		"postgres: {url: 'host=localhost passwd=p'}":         "the setting passwd",
 		"postgres: {url: 'PGHOST=h PGPASSWORD=p'}":           "the setting PGHOST",
+		"postgres: {url: 'sslmode=disable;password=p'}":      "semicolons",
+		"postgres: {url: 'dbname=postgres://u:p@h/db'}":      "does not begin with postgres://",
 		"postgres: {url: 'PG:host=h dbname=db'}":             "quotes or a prefix",
 		`postgres: {url: '"host=h dbname=db"'}`:              "quotes or a prefix",
 		"postgres: {url: 'db.url=jdbc:postgresql://h/db'}":   "does not begin with postgres://",
@@ -61,6 +74,8 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		"nats:\n  token: {{ token }}":                        "not expanded",
 		"nats:\n  token: !abc":                               "needs quotes",
 		"publish: {max_row: '1,5MiB'}":                       "is not a size",
+		"publish: {max_row: 16M}":                            "is not a size",
+		"publish: {max_row: 70000.5}":                        "is not a size",
 		"retention: {keep: 1M}":                              "is not a duration",
 		"postgres: {url_file: /dev/zero}":                    "limit of 1MiB",
 		"postgres: {url: 'host=h sslrootcert=/dev/zero'}":    "limit of 1MiB",

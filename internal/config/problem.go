@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hbollon/go-edlib"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/text/spelling"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 // Problem is one thing that is wrong with a configuration. Secrets are masked.
@@ -127,19 +128,7 @@ func (l *loader) sorted() Problems {
 }
 
 // shorten makes a value fit into a line of a message.
-func shorten(value string) string {
-	const longest = 80
-	value = strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
-			return ' '
-		}
-		return r
-	}, value)
-	if runes := []rune(value); len(runes) > longest {
-		return string(runes[:longest]) + "…"
-	}
-	return value
-}
+func shorten(value string) string { return short.Line(value, 80) }
 
 // nearest returns the candidate that word most likely stands for; "" if none is close. They may be paths, variables or values. Close means at
 // most one edit, plus one for every three bytes of word. A wrong or missing group counts as two edits. In a tie, the first candidate wins.
@@ -150,8 +139,8 @@ func nearest(word string, candidates []string) string {
 	}
 	best, bestDistance := "", len(word)/3+2
 	for _, c := range candidates {
-		d := spelling.Distance(word, c)
-		if name := spelling.Distance(lastName(word), lastName(c)); name <= len(c)/8 {
+		d := edlib.OSADamerauLevenshteinDistance(word, c)
+		if name := edlib.OSADamerauLevenshteinDistance(lastName(word), lastName(c)); name <= len(c)/8 {
 			d = min(d, name+2)
 		}
 		if withoutGroup(c) == word {

@@ -51,14 +51,14 @@ func (l *loader) addFile(named, text string) bool {
 		return true
 	}
 
-	if wrong, hint := checkEncoding(data); wrong != "" {
-		l.sourceProblem(name, wrong, hint)
-		return true
-	}
 	o := outline{lines: map[string]int{}}
 	values, err := parseFile(data, &o)
 	if err != nil {
-		l.sourceProblem(name, yamlReason(data, err), "fix the YAML; docs/configuration.md has an example")
+		hint := yamlHint
+		if len(o.open) > 0 {
+			hint = "delete the line with " + questionTag + " where you have chosen an answer"
+		}
+		l.sourceProblem(name, yamlReason(string(data), err), hint)
 		return true
 	}
 

@@ -2,12 +2,13 @@ package config
 
 import (
 	"fmt"
-	"math/big"
 	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // valueError is what is wrong with a value, and how to write it.
@@ -99,7 +100,8 @@ func asList(raw any) []any {
 
 var (
 	durationTerm = regexp.MustCompile(`([\d.]+)\s*(\pL+)\s*`)
-	sizeForm     = regexp.MustCompile(`^\+?(\d{1,30}(?:\.\d{1,30})?)\s*([A-Za-z]*)$`)
+	// sizeForm refuses what humanize would guess at: 1,5MiB, a part of a byte, and a bare M, which is decimal in Kubernetes and binary in Docker.
+	sizeForm = regexp.MustCompile(`(?i)^\+?(\d{1,30}\s*b?|\d{1,30}(?:\.\d{1,30})?\s*[kmgt](?:b|ib?))$`)
 )
 
 // ParseDuration is time.ParseDuration, but also accepts days and weeks, spaces, and units as words: 7d, 1d12h, 1 day, 5 min. A
@@ -130,26 +132,6 @@ func ParseDuration(s string) (time.Duration, error) {
 	}))
 }
 
-// sizeUnits returns the bytes of each unit.
-func sizeUnits() map[string]int64 {
-	return map[string]int64{
-		"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40,
-		"kB": 1e3, "KB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12,
-	}
-}
-
-// sizeUnit returns the bytes of a unit in any case, or 0 if there is no such unit. Mi stands for MiB. A bare M is decimal in
-// Kubernetes and binary in Docker, so it is refused.
-func sizeUnit(written string) int64 {
-	for name, bytes := range sizeUnits() {
-		isShortBinary := strings.HasSuffix(name, "iB") && strings.EqualFold(written+"B", name)
-		if strings.EqualFold(written, name) || isShortBinary {
-			return bytes
-		}
-	}
-	return 0
-}
-
 // parseSize sets v to the bytes of a size such as 1.5GiB, rounded down. "" is 0.
 func parseSize(v *int64, text string) *valueError {
 	if text == "" { // not given
@@ -162,15 +144,10 @@ func parseSize(v *int64, text string) *valueError {
 	if m == nil {
 		return noSize
 	}
-	number, unit := m[1], sizeUnit(m[2])
-	splitsByte := unit == 1 && strings.Contains(number, ".")
-	if unit == 0 || splitsByte {
+	n, err := humanize.ParseBigBytes(m[1]) // ParseBytes uses floats, and makes 4.1MB a byte too small
+	if err != nil {
 		return noSize
 	}
-
-	size, _ := new(big.Rat).SetString(number)
-	size.Mul(size, big.NewRat(unit, 1))
-	n := new(big.Int).Quo(size.Num(), size.Denom())
 	if !n.IsInt64() {
 		return &valueError{"is too large a size", "write a smaller one"}
 	}
@@ -202,10 +179,12 @@ func formatDuration(d time.Duration) string {
 
 // formatSize uses the largest binary unit without a remainder.
 func formatSize(n int64) string {
-	for _, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		if bytes := sizeUnits()[unit]; n != 0 && n%bytes == 0 {
-			return strconv.FormatInt(n/bytes, 10) + unit
+	unit := ""
+	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
+		if n == 0 || n%1024 != 0 {
+			break
 		}
+		n, unit = n/1024, larger
 	}
-	return strconv.FormatInt(n, 10)
+	return strconv.FormatInt(n, 10) + unit
 }

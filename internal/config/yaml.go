@@ -1,15 +1,14 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 // Limits of a YAML document. Decoding compares each key of a group with every other one.
@@ -24,9 +23,13 @@ var (
 	leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([1-9][0-9_]+)$`)
 	thousands    = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
 	tabIndent    = regexp.MustCompile(`(?m)^[ -]*[\t\x{a0}][ \t]*[^\s#]`)
+	// quotation matches a value, a key or an anchor in an error of the decoder, but no sign such as ':'.
+	quotation = regexp.MustCompile("(?s:`.*`)|\".*\"|'(?:\\w|[^' ]{2,})'")
 )
 
 const noBreakSpace = "a no-break space (U+00A0), as copied from a web page, where YAML needs a space"
+
+const yamlHint = "fix the YAML: save the file as UTF-8, and put a value that begins with a sign such as * or ! in quotes; docs/configuration.md has an example"
 
 // outline is what a YAML document says beyond its values.
 type outline struct {
@@ -150,53 +153,24 @@ func isOmitted(n *yaml.Node) bool { return n.Tag == "!!null" && n.Value == "" }
 // isLiteral reports whether a number, boolean or date at path is taken as it is written.
 func isLiteral(path string) bool { return literalPath.MatchString(path) || listItem.MatchString(path) }
 
-// checkEncoding returns why data is not the text of a YAML file, with the line, which the decoder does not name.
-// Both results are "" if nothing is wrong.
-func checkEncoding(data []byte) (reason, hint string) {
-	const save = `save the file as UTF-8: in Notepad with "Save as" and the encoding UTF-8, or with iconv -t UTF-8`
-	line := 1
-	for i := 0; i < len(data); {
-		r, size := utf8.DecodeRune(data[i:])
-		switch {
-		case r == 0:
-			return fmt.Sprintf("line %d: has a zero byte, as a file in UTF-16 or UTF-32 has", line), save
-		case r == utf8.RuneError && size == 1:
-			return fmt.Sprintf("line %d: has the byte 0x%02X, which is not UTF-8", line, data[i]), save
-		case r == '\n', r == '\r' && !bytes.HasPrefix(data[i:], []byte("\r\n")):
-			line++
-		case unicode.IsControl(r) && !unicode.IsSpace(r), r == '\v', r == '\f':
-			return fmt.Sprintf("line %d: has the control character %U, which YAML does not allow", line, r), "remove it, or type the line again"
-		}
-		i += size
+// yamlReason returns why data is not YAML: the decoder's error, with what it quotes masked.
+// The decoder does not name three kinds of characters that come from editors and web pages, so those are looked for first.
+func yamlReason(data string, err error) string {
+	switch tab := tabIndent.FindStringIndex(data); {
+	case strings.HasPrefix(data, "```"):
+		return "line 1: begins with a Markdown fence (```)"
+	case strings.Contains(data, ":\u00a0"):
+		return "has " + noBreakSpace
+	case tab != nil:
+		return fmt.Sprintf("line %d: is indented with a tab or a no-break space, and YAML allows only spaces", 1+strings.Count(data[:tab[0]], "\n"))
 	}
-	return "", ""
+	return short.Line(quotation.ReplaceAllStringFunc(strings.TrimPrefix(err.Error(), "yaml: "), maskQuotation), 200)
 }
 
-// yamlReason explains why data is not YAML. It leaves out what the decoder quotes of a value, which may be a secret.
-// The causes are guessed from data and from the decoder's wording, and the first that fits is given.
-func yamlReason(data []byte, err error) string {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	tab := tabIndent.FindIndex(data)
-	switch {
-	case strings.HasPrefix(string(data), "```"):
-		return "line 1: begins with a Markdown fence (```)"
-	case strings.Contains(string(data), ":\u00a0"):
-		return "has " + noBreakSpace
-	case strings.Contains(text, "unknown anchor"):
-		return "an alias has no anchor: a value that begins with * needs quotes"
-	case strings.Contains(text, "`") || strings.Contains(text, "invalid map key"):
-		return "a value does not fit its tag or place: one that begins with ! or { needs quotes"
-	case strings.Contains(text, "already defined") && strings.Contains(string(data), ": "+questionTag):
-		return "has a key twice: delete the line with " + questionTag + " where you have chosen an answer"
-	case strings.Contains(text, "already defined"):
-		text = regexp.MustCompile(`".*"`).ReplaceAllStringFunc(text, func(name string) string {
-			if nearest(strings.Trim(name, `"`), keysAndGroups()) == "" {
-				return mask
-			}
-			return name
-		})
-	case tab != nil:
-		return fmt.Sprintf("line %d: is indented with a tab or a no-break space, and YAML allows only spaces", 1+strings.Count(string(data[:tab[0]]), "\n"))
+// maskQuotation masks what an error of the decoder quotes, which may be a secret. Only keys have double quotes, and one of ours stays.
+func maskQuotation(quoted string) string {
+	if strings.HasPrefix(quoted, `"`) && nearest(strings.Trim(quoted, `"`), keysAndGroups()) != "" {
+		return quoted
 	}
-	return shorten(text)
+	return mask
 }

@@ -8,9 +8,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/hbollon/go-edlib"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/tidegate-cdc/tidegate/internal/text/spelling"
 )
 
 const (
@@ -192,7 +191,7 @@ func isNear(a, b string) bool {
 	case b == a+"s", b == a+"es", b == strings.TrimSuffix(a, "y")+"ies":
 		return true
 	}
-	return len(b) >= shortestTypo && spelling.Distance(a, b) == 1
+	return len(b) >= shortestTypo && edlib.OSADamerauLevenshteinDistance(a, b) == 1
 }
 
 func isSeparator(r rune) bool { return r == '_' || r == '-' }

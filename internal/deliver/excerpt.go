@@ -3,7 +3,8 @@ package deliver
 import (
 	"slices"
 	"strings"
-	"unicode"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 // maxExcerpt is how many characters of an answer are kept.
@@ -21,16 +22,5 @@ func excerpt(text string, secrets []string) string {
 
 // shortLine returns the beginning of a text as one line of printable characters.
 func shortLine(text string) string {
-	text = strings.Map(func(r rune) rune {
-		if unicode.IsGraphic(r) {
-			return r
-		}
-		return ' '
-	}, strings.ToValidUTF8(text, "?"))
-
-	characters := []rune(strings.Join(strings.Fields(text), " "))
-	if len(characters) > maxExcerpt {
-		return string(characters[:maxExcerpt]) + "..."
-	}
-	return string(characters)
+	return short.Line(strings.Join(strings.Fields(text), " "), maxExcerpt)
 }

@@ -67,7 +67,7 @@ func TestExcerptIsTheGistOfAnAnswer(t *testing.T) {
 		"key long-enough, version 1":              "key [hidden], version 1",
 		"connect to postgres://app:pw@db/app":     "connect to postgres://app:[hidden]@db/app",
 		"host=db password='a b' user=app":         "host=db password=[hidden] user=app",
-		strings.Repeat("ü", maxExcerpt-3) + token: strings.Repeat("ü", maxExcerpt-3) + "[hi...",
+		strings.Repeat("ü", maxExcerpt-3) + token: strings.Repeat("ü", maxExcerpt-3) + "[h…",
 	} {
 		if got := excerpt(text, secrets); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
@@ -81,7 +81,7 @@ func FuzzExcerpt(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, after string) {
 		got := excerpt(before+token+after, []string{token})
 		isPlain := utf8.ValidString(got) && !strings.ContainsFunc(got, func(r rune) bool { return !unicode.IsGraphic(r) })
-		if !isPlain || strings.Contains(got, token) || utf8.RuneCountInString(got) > maxExcerpt+3 {
+		if !isPlain || strings.Contains(got, token) || utf8.RuneCountInString(got) > maxExcerpt {
 			t.Errorf("the excerpt is %q", got)
 		}
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -144,15 +145,12 @@ func (s *Server) event(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// properties returns names and values as text, because a browser would round long numbers. Values are cut after 500 characters.
+// properties returns names and values as text, because a browser would round long numbers. Values have at most 500 characters.
 func properties(values map[string]json.RawMessage) (all [][2]string) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		text := string(values[name])
 		_ = json.Unmarshal(values[name], &text) // only a string is decoded
-		if short := fmt.Sprintf("%.500s", text); len(short) < len(text) {
-			text = short + "…"
-		}
-		all = append(all, [2]string{name, text})
+		all = append(all, [2]string{name, short.Text(text, 500)})
 	}
 	return all
 }

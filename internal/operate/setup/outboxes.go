@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -113,7 +114,7 @@ func (d *decision) checkSchemas() error {
 	}
 
 	problem := "no outbox was found in schema " + strings.Join(d.facts.Database.Schemas, ", ") + ", which the URL names; " +
-		"skipped in other schemas: " + screen.Shorten(strings.Join(others, ", "), 200)
+		"skipped in other schemas: " + short.Text(strings.Join(others, ", "), 200)
 	hint := "if this bridge is to publish " + screen.Printable(others[0]) + ", run: " + d.options.Command + " --outbox " + shquote.Word(others[0])
 	return usage(screen.Printable(problem), hint)
 }

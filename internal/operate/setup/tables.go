@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -75,7 +76,7 @@ func (d *decision) tellUnaskedOutboxes() {
 	if len(names) == 1 {
 		flags = "--outbox " + shquote.Word(names[0])
 	}
-	text := "Found " + units.Count(len(names), "outbox", "outboxes") + ", which --table leaves out: " + screen.Shorten(strings.Join(names, ", "), 200) + ". " +
+	text := "Found " + units.Count(len(names), "outbox", "outboxes") + ", which --table leaves out: " + short.Text(strings.Join(names, ", "), 200) + ". " +
 		"To publish " + units.Agree(len(names), "it", "them") + " too, run init again and add " + flags
 	if d.options.File != Stdout {
 		text += ", and --force, which overwrites the file"
@@ -128,6 +129,6 @@ func (d *decision) noteLayers() {
 	}
 
 	number := units.Count(len(layers), "layer", "layers")
-	d.note("Found " + number + " with a geometry: " + screen.Shorten(strings.Join(layers, ", "), 200) + ". " +
+	d.note("Found " + number + " with a geometry: " + short.Text(strings.Join(layers, ", "), 200) + ". " +
 		"To publish one without an outbox, run init again with --force --table NAME, which overwrites the file.")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 const (
@@ -30,7 +31,7 @@ func (s *story) narrate(text string) { s.out.Labelled(screen.Plain, indent, text
 func (s *story) prompt(command string) { s.out.Exact(screen.Doubtful, indent+"$ "+command, "") }
 
 func (s *story) showEvent(m jetstream.Msg) {
-	s.narrate(shorten(m.Subject()+"  "+gist(m.Headers(), m.Data()), eventWidth))
+	s.narrate(short.Line(m.Subject()+"  "+gist(m.Headers(), m.Data()), eventWidth))
 }
 
 // command runs a command of tidegate, and shows its output. It fails unless the command ends with the exit code want.

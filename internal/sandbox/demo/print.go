@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/short"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // line formats an event for the terminal: its arrival time, subject, and the essence of its body.
 func line(at time.Time, subject string, header nats.Header, body []byte) string {
-	return fmt.Sprintf("%s  %-*s  %s\n", at.Format("15:04:05.000"), subjectWidth, subject, shorten(gist(header, body), bodyWidth))
+	return fmt.Sprintf("%s  %-*s  %s\n", at.Format("15:04:05.000"), subjectWidth, subject, short.Line(gist(header, body), bodyWidth))
 }
 
 // gist returns the essence of a message.
@@ -61,15 +61,4 @@ func featureGist(body []byte) (string, bool) {
 		gist += " (geometry " + f.Status + ")"
 	}
 	return gist, true
-}
-
-// shorten returns s as one line of at most width characters.
-func shorten(s string, width int) string {
-	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
-			return ' '
-		}
-		return r
-	}, s)
-	return screen.Shorten(s, width)
 }
