@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // GeoJSON returns the area of a GeoJSON object: a geometry of any type, a Feature, or a collection with all its members. A surface
@@ -13,9 +16,14 @@ import (
 // neighbouring positions are more than 180 degrees apart and no position lies on the antimeridian itself. A ring that runs around
 // the world encloses the pole that it is nearer to. Collections may be nested 32 deep.
 func GeoJSON(text []byte) (*Area, error) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	if err != nil {
+		return nil, fmt.Errorf("read GeoJSON: %w", err)
+	}
+
 	a := &Area{}
 	var o object
-	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &o); err != nil {
+	if err := json.Unmarshal(text, &o); err != nil {
 		return nil, fmt.Errorf("read GeoJSON: %w", err)
 	}
 	if err := a.read(o, 0); err != nil {

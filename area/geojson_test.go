@@ -1,6 +1,7 @@
 package area_test
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -96,6 +97,16 @@ func covers(t *testing.T, c *area.Cover, p h3.LatLng) bool {
 		}
 	}
 	return false
+}
+
+func TestGeoJSONMayBeginWithAByteOrderMark(t *testing.T) {
+	const point = `{"type": "Point", "coordinates": [13.4, 52.5]}`
+	want, _ := area.GeoJSON([]byte(point))
+	for _, text := range []string{"\ufeff" + point, "\xff\xfe" + strings.Join(strings.Split(point, ""), "\x00") + "\x00"} {
+		if got, err := area.GeoJSON([]byte(text)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q is read as %v (%v), want %v", text, got, err, want)
+		}
+	}
 }
 
 func TestNestingIsLimited(t *testing.T) {
