@@ -107,7 +107,7 @@ func (a *Application) currentToken() (string, error) {
 		if err != nil { // The error quotes the name, which may be a token in the wrong flag.
 			return "", fmt.Errorf("read --token-file: %w", errors.Unwrap(err))
 		}
-		token = strings.TrimSpace(strings.TrimPrefix(string(text), "\uFEFF"))
+		token = strings.TrimSpace(decodeFile(text))
 		if token == "" {
 			return "", errors.New("read --token-file: it is empty")
 		}

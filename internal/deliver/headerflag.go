@@ -61,21 +61,23 @@ func addHeaderFile(header http.Header, path string) error {
 	}
 	defer file.Close()
 
-	text, err := io.ReadAll(io.LimitReader(file, maxHeaderFile+1))
+	data, err := io.ReadAll(io.LimitReader(file, maxHeaderFile+1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("read its file: %w", errors.Unwrap(err))
-	case len(text) > maxHeaderFile:
+	case len(data) > maxHeaderFile:
 		return fmt.Errorf("its file is larger than %d KiB", maxHeaderFile>>10)
-	case !utf8.Valid(text):
+	}
+
+	text := decodeFile(data)
+	if !utf8.ValidString(text) {
 		return errors.New("save its file as UTF-8")
 	}
-	return addHeaderLines(header, string(text))
+	return addHeaderLines(header, text)
 }
 
 // addHeaderLines adds a header for each line of a file, except blank lines and comments.
 func addHeaderLines(header http.Header, text string) error {
-	text = strings.TrimPrefix(text, "\uFEFF")
 	if strings.TrimSpace(text) == "" {
 		return errors.New("its file is empty")
 	}

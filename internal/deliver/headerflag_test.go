@@ -58,6 +58,13 @@ func TestExtraHeadersArriveWithEventsAndProbes(t *testing.T) {
 	}
 }
 
+func TestHeaderFileMayBeUTF16(t *testing.T) {
+	header, path := http.Header{}, strings.TrimPrefix(headerFile(t, "\xff\xfeA\x00:\x00b\x00\r\x00\n\x00"), "@")
+	if err := addHeaderFile(header, path); err != nil || header.Get("A") != "b" {
+		t.Errorf("got %v and %v, want A: b", header, err)
+	}
+}
+
 func TestWrongHeaderIsRefusedWithoutQuotingIt(t *testing.T) {
 	for argument, want := range map[string]string{
 		"":                       "number 2: write a header as",
@@ -76,7 +83,7 @@ func TestWrongHeaderIsRefusedWithoutQuotingIt(t *testing.T) {
 
 		headerFile(t, "A: a\n\ns3cret"):                     "line 3",
 		headerFile(t, "\r\n"):                               "empty",
-		headerFile(t, "\xff\xfeA\x00"):                      "UTF-8",
+		headerFile(t, "A: s3cret\xe4"):                      "UTF-8",
 		headerFile(t, strings.Repeat("a", maxHeaderFile+1)): "larger",
 	} {
 		o := withHeaders("User-Agent: shop", argument)
@@ -90,7 +97,7 @@ func TestWrongHeaderIsRefusedWithoutQuotingIt(t *testing.T) {
 
 func FuzzHeaderLines(f *testing.F) {
 	for _, name := range []string{"X-Key", "ce-id", "Tidegate-Version", "content-type", "traceparent", "tracestate", "Event-Subject", "Event-Header-A"} {
-		f.Add("\uFEFFA: b\r\n\n#\nC;\n" + name + ": d")
+		f.Add("A: b\r\n\n#\nC;\n" + name + ": d")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		header := http.Header{}
