@@ -67,9 +67,8 @@ cd $(1) && go mod tidy -diff && $(RUN_LINT) ./...
 endef
 
 lint: servers $(LINT) $(PAGE)/node_modules/.package-lock.json site/node_modules/.package-lock.json ## check the format, the lint rules and go.mod of every module
-	scripts/bundle.sh check
 	@scripts/setup.sh lint
-	shellcheck .ci/run bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/part.sh scripts/repeat.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
+	shellcheck .ci/run bench/stages deploy/packages/tidegate-exec scripts/part.sh scripts/repeat.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd examples/drizzle && npm ci --no-audit --no-fund && npx tsc && ../typescript/node_modules/.bin/biome lint --error-on-warnings *.ts
 	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.ts src/*.tsx

@@ -71,3 +71,8 @@ func ParsePosition(s string) (Position, error) {
 		Index:    binary.BigEndian.Uint32(raw[12:]),
 	}, nil
 }
+
+// IsUnannounced reports whether p may be the position of a feature's change without an outbox row, which only stored data of format 1
+// has. Such a change has its position as its id. It is also true for an outbox row that the bridge has renumbered, because the tables'
+// publication was dropped.
+func (p Position) IsUnannounced() bool { return p.Index >= 1<<31 }

@@ -46,33 +46,21 @@ type Checkpoint struct {
 	AcceptedAt time.Time
 	Parked     Parked
 	// Catalog is the last verified state of tables and publication, as JSON that is opaque to this package. It is nil if nothing
-	// was verified yet, or if an older version wrote the checkpoint.
+	// was verified yet.
 	Catalog json.RawMessage
 	// Tables is the state of published tables, as JSON that is opaque to this package. Unless it is nil, programs that do not know tables
 	// refuse the checkpoint, because they would confirm changes that they have not read.
 	Tables json.RawMessage
 	// Horizon records which transactions are known to be published, as JSON that is opaque to this package. It is nil if that is not
-	// known, or if an older version wrote the checkpoint.
+	// known.
 	Horizon json.RawMessage
-	// Server names the running server from which the source is published, as JSON that is opaque to this package. It is nil if an older
-	// version wrote the checkpoint.
+	// Server names the running server from which the source is published, as JSON that is opaque to this package. It is nil if that is not
+	// known.
 	Server    json.RawMessage
 	WrittenAt time.Time
 
-	// format1 is set if the checkpoint was read from an entry of version 1.
-	format1 bool
-
-	// Deprecated: Use Position.
-	W event.Position
-	// Deprecated: Use Fingerprints.
-	Witnesses map[string]Fingerprint
-	// Deprecated: Use ForeignUpTo.
-	OtherHistory map[string]uint64
-	// Floor is where the WAL ended when the caller last parked rows in PostgreSQL. It is saved and loaded.
-	//
-	// Deprecated: The bridge parks rows in NATS: see Parked.
-	Floor  event.Position
-	agreed renamed
+	// format1 is nil unless the checkpoint was read from an entry of version 1.
+	format1 *format1
 }
 
 // Parked records what ParkedBucket held, so that the next session notices rows that were removed by hand.
@@ -92,13 +80,13 @@ func (cp *Checkpoint) Behind(known *Checkpoint) bool {
 	if c := cp.AcceptedAt.Compare(known.AcceptedAt); c != 0 {
 		return c < 0
 	}
-	return cp.Confirmable < known.Confirmable || cp.Normalized().Position.Compare(known.Normalized().Position) < 0
+	return cp.Confirmable < known.Confirmable || cp.Position.Compare(known.Position) < 0
 }
 
 // Newest returns the highest stream sequence that the checkpoint records for a stream, 0 if there is none. The stream's mark may be
 // lower.
 func (cp *Checkpoint) Newest(stream string) uint64 {
-	return max(cp.Streams[stream].Seq, cp.Normalized().Fingerprints[stream].Seq)
+	return max(cp.Streams[stream].Seq, cp.Fingerprints[stream].Seq)
 }
 
 // Identity identifies the slot to which a source's outbox positions belong. A database that was restored from a dump has another
@@ -139,7 +127,6 @@ type checkpointEntry struct {
 	Position     string                 `json:"w,omitempty"`
 	CommittedAt  *time.Time             `json:"committed_at,omitempty"`
 	Confirmable  string                 `json:"confirmable"`
-	Floor        string                 `json:"parked_upto,omitempty"`
 	Streams      map[string]Mark        `json:"streams"`
 	Passed       json.RawMessage        `json:"passed,omitempty"`
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
@@ -163,11 +150,6 @@ type checkpointEntry struct {
 // encode returns the entry for NATS, and leaves cp unchanged. The version is tablesVersion only with Tables, so that programs that do not
 // know tables can read all other entries.
 func (cp *Checkpoint) encode(writer string) ([]byte, error) {
-	cp, err := cp.normalize()
-	if err != nil {
-		return nil, fmt.Errorf("encode checkpoint of source %q: %w", cp.Source, err)
-	}
-
 	e := checkpointEntry{
 		Version:      checkpointVersion,
 		Source:       cp.Source,
@@ -197,9 +179,6 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	if !cp.Position.IsZero() {
 		e.Position = cp.Position.String()
 	}
-	if !cp.Floor.IsZero() {
-		e.Floor = cp.Floor.String()
-	}
 	if !cp.CommittedAt.IsZero() {
 		e.CommittedAt = &cp.CommittedAt
 	}
@@ -211,7 +190,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	return data, nil
 }
 
-// decodeCheckpoint reads an entry of any supported version, and returns it normalized. writer identifies the process that wrote it.
+// decodeCheckpoint reads an entry of any supported version. writer identifies the process that wrote it.
 func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	if err := checkVersion(data); err != nil {
 		return nil, "", err
@@ -253,16 +232,11 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	if cp.Confirmable, err = decoder.ParseLSN(e.Confirmable); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
 	}
-	if e.Floor != "" {
-		if cp.Floor, err = event.ParsePosition(e.Floor); err != nil {
-			return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
-		}
-	}
 	if e.Position == "" {
-		return cp.Normalized(), e.Writer, nil
+		return cp, e.Writer, nil
 	}
 	if cp.Position, err = event.ParsePosition(e.Position); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
 	}
-	return cp.Normalized(), e.Writer, nil
+	return cp, e.Writer, nil
 }

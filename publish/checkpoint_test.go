@@ -70,7 +70,7 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, got := openCheckpoints(t, c); !reflect.DeepEqual(got, want.Normalized()) {
+	if _, got := openCheckpoints(t, c); !reflect.DeepEqual(got, want) {
 		t.Fatalf("got  %+v\nwant %+v", got, want)
 	}
 	bare := &Checkpoint{Source: "app.prod"}
@@ -239,7 +239,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 			}
 			refuseFirstRequest(t, c, refusal)
 			cp, err := k.Load(testContext(t), "app.prod")
-			if err != nil || !reflect.DeepEqual(cp, testCheckpoint().Normalized()) {
+			if err != nil || !reflect.DeepEqual(cp, testCheckpoint()) {
 				t.Fatalf("got %+v, %v", cp, err)
 			}
 			if err := k.Save(testContext(t), testCheckpoint()); err != nil {

@@ -145,7 +145,7 @@ func (c *Checkpoints) gone() error {
 }
 
 // copied returns a shallow copy. That is enough, because the maps of a checkpoint are replaced and never changed.
-func copied(cp *Checkpoint) *Checkpoint { return cp.Normalized() }
+func copied(cp *Checkpoint) *Checkpoint { return new(*cp) }
 
 // Save writes the checkpoint. The error is a *ConflictError if another process has written the entry, and a *LostCheckpointError if
 // the entry was deleted or set back. After any other error the outcome is unknown, and the next Save resolves it.

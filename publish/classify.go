@@ -110,10 +110,9 @@ func isVerdict(err error) bool {
 		stolen  *ConflictError
 		foreign *ForeignAckError
 		forged  *ForgedAckError
-		dup     *DuplicateError
 	)
 	return errors.As(err, &lost) || errors.As(err, &point) || errors.As(err, &stolen) || errors.As(err, &foreign) ||
-		errors.As(err, &forged) || errors.As(err, &dup)
+		errors.As(err, &forged)
 }
 
 // classifyCode classifies a refusal of JetStream. errCode is its specific error code and decides first. code is its HTTP-like status.

@@ -26,21 +26,33 @@ func checkVersion(data []byte) error {
 	return nil
 }
 
+// format1 holds what only an entry of version 1 has.
+type format1 struct{ parkedUpTo event.Position }
+
 // Format1 reports whether the checkpoint was read from an entry of version 1, whose parked rows are in PostgreSQL. parkedUpTo is
 // the end of the WAL when they last changed, zero if there never were any. Save always writes the current version. cp may be nil.
 func (cp *Checkpoint) Format1() (parkedUpTo event.Position, ok bool) {
-	if cp == nil || !cp.format1 {
+	if cp == nil || cp.format1 == nil {
 		return event.Position{}, false
 	}
-	return cp.Floor, true
+	return cp.format1.parkedUpTo, true
 }
 
-// decodeFormat1 reads the field that has another name in version 1.
+// decodeFormat1 reads the fields that only version 1 has.
 func (cp *Checkpoint) decodeFormat1(data []byte) error {
-	var e struct{ Witnesses map[string]Fingerprint }
+	var e struct {
+		Witnesses  map[string]Fingerprint `json:"witnesses"`
+		ParkedUpTo string                 `json:"parked_upto"`
+	}
 	err := json.Unmarshal(data, &e)
+	if err != nil {
+		return err
+	}
 	cp.Fingerprints = e.Witnesses
-	cp.format1 = true
+	cp.format1 = &format1{}
+	if e.ParkedUpTo != "" {
+		cp.format1.parkedUpTo, err = event.ParsePosition(e.ParkedUpTo)
+	}
 	return err
 }
 

@@ -21,8 +21,6 @@ type Row struct {
 	Position event.Position
 	// OutOfOrder is set for a row that is published out of order: later rows of its aggregate may be stored already.
 	OutOfOrder bool
-	// Deprecated: Use OutOfOrder.
-	Late bool
 	// Missing is set if the stream is known not to have the row. If the stream calls it a duplicate, the original is gone.
 	Missing bool
 	// Varies is set if subject and body depend on data that was looked up, and may differ when the row is sent again.

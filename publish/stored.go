@@ -23,23 +23,12 @@ type Message struct {
 	Data []byte
 	// At is when the message was stored, by the server's clock.
 	At time.Time
-
-	// Deprecated: Only ReadMessages fills this. Use At.
-	StoredAt time.Time
-	// Deprecated: Only ReadMessages fills this. Use ID.
-	Table, Run string
-	// Deprecated: Only ReadMessages fills this. Use ID.
-	Left bool
-	// Deprecated: Only ReadMessages fills this. Use Aggregate.
-	AggregateType, AggregateID string
-	// Deprecated: Only ReadMessages fills this. Use Header with event.HeaderLate.
-	Late string
 }
 
 // MsgID returns the Nats-Msg-Id, "" if there is none.
 func (m *Message) MsgID() string { return m.Header.Get(event.HeaderMsgID) }
 
-// hasID reports whether the message has an id from a checkpoint. Earlier releases did not store the bytes that are not UTF-8.
+// hasID reports whether the message has an id from a checkpoint. A stored checkpoint may lack the bytes that are not UTF-8.
 func (m *Message) hasID(id string) bool { return exactjson.Matches(m.MsgID(), id) }
 
 // ID returns the parsed Nats-Msg-Id. ok is false if the message does not belong to the source.

@@ -64,11 +64,6 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	}
 
 	r.addConstant(event.HeaderLate, ev.Late)
-	// An outbox row that the bridge has renumbered has such a position too, but an id of its own.
-	//nolint:staticcheck // for callers of the deprecated Binding.FillUnannounced
-	if ev.Position.IsUnannounced() && string(ev.ID) == ev.Position.String() {
-		r.addConstant(event.HeaderUnannounced, "1")
-	}
 	if r.marker {
 		r.addValue(event.HeaderMarker, ev.EventType)
 	} else if ev.PayloadNull {

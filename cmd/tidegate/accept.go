@@ -70,7 +70,7 @@ func acceptPlan(cmd *cobra.Command, s *settings, a *accept.Acceptance, flags acc
 	printAcceptance(s.out, a, *flags.list, accepted)
 	if s.json {
 		if err := printJSON(cmd.OutOrStdout(), map[string]any{
-			"source": a.Source, "findings": findingsJSON(a.Findings), "events": a.Events,
+			"source": a.Source, "findings": append([]history.Finding{}, a.Findings...), "events": a.Events,
 			"continues_from": a.From, "accepted": accepted, "gap": a.Gap(), "needs_replay": a.NoSlot != nil,
 		}); err != nil {
 			return err

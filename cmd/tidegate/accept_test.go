@@ -51,5 +51,5 @@ func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
 	if err := acceptPlan(cmd, s, &accept.Acceptance{Plan: plan}, acceptFlags{&no, &no}); exitcode.Code(err) != exitcode.Found || !json.Valid(out.Bytes()) {
 		t.Errorf("%v: %s", err, &out)
 	}
-	wantAll(t, out.String(), []string{`"continues_from": "0/5100"`, `"accepted": false`, `"lost": "25 events"`, `"given_up": "25 events"`, "app/t/24"})
+	wantAll(t, out.String(), []string{`"continues_from": "0/5100"`, `"accepted": false`, `"lost": "25 events"`, "app/t/24"})
 }

@@ -84,7 +84,7 @@ func printProblems(w io.Writer, warnings []config.Problem, err error) error {
 	if err != nil && !errors.As(err, &problems) {
 		return err
 	}
-	if err := printJSON(w, map[string]any{"problems": problemsJSON(problems), "warnings": warnings}); err != nil {
+	if err := printJSON(w, map[string]any{"problems": problems, "warnings": warnings}); err != nil {
 		return err
 	}
 	if len(problems) > 0 {

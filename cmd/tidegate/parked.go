@@ -151,7 +151,6 @@ func newParkedListCmd(s *settings) *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s.warnOfEmpty(emptyFlags(cmd, "aggregate", "table"))
-		*states = currentStates(s.errs, *states)
 		for _, state := range *states {
 			if known := []string{"parked", "waiting", "discarded", "released"}; !slices.Contains(known, state) {
 				return usage(fmt.Sprintf("--state %q is unknown", state), "one of "+strings.Join(known, ", "))

@@ -81,9 +81,6 @@ func (r *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	r.filter.addFlags(cmd)
 	cmd.Flags().BoolVar(&r.all, "all", false, "every "+string(r.state)+" row")
 	cmd.Flags().DurationVar(&r.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
-	if r.action != parking.Forget {
-		r.addNoWait(cmd)
-	}
 	r.json = addJSON(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if chosen := r.all || r.filter != (parkedFilter{}); chosen == (len(args) > 0) {
@@ -196,15 +193,9 @@ func (r *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 
 	w := cmd.OutOrStdout()
 	answered := outcome.Answered
-	switch {
-	case *r.json && r.action == parking.Forget:
+	if *r.json {
 		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})
-	case *r.json:
-		err = printJSON(w, map[string]any{
-			"rows": len(rows), "refused": refused, "answered": answered,
-			"wish": r.action, "note": requestNote(answered), // deprecated
-		})
-	default:
+	} else {
 		r.printAnswer(rows, refused, answered)
 	}
 	unanswered := "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows"

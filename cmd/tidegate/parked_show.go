@@ -48,7 +48,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 				return natsError(err)
 			}
 			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), p.shownRow(r, blocker))
+				return printJSON(cmd.OutOrStdout(), render.Content(r, blocker))
 			}
 			shown := shownValue
 			if *full {

@@ -130,7 +130,7 @@ func (p *Publisher) Open(cp *publish.Checkpoint, t *publish.Tail) {
 	if cp == nil {
 		cp = &none
 	}
-	p.tracker.open(t, cp.Streams[t.Stream.Name], cp.Normalized().Position)
+	p.tracker.open(t, cp.Streams[t.Stream.Name], cp.Position)
 }
 
 // Add queues a row for sending. Rows must be added in the order of their positions, because checkpoints cover them in
@@ -291,17 +291,11 @@ func (p *Publisher) Again(r *Row, now time.Time) {
 	p.pump(now)
 }
 
-// Rename resends a row under a new message id, which contains the row's position. Call it for a row that Ack has
-// returned with a *DuplicateError, after VerifyDuplicate has found that the stored message with this id is a different
-// event. Rename returns false, and sends nothing, if the row has no position or was renamed before. Such a row has to
-// wait until the id has left the stream's duplicate window.
-func (p *Publisher) Rename(r *Row, now time.Time) bool {
-	return !r.Position.IsZero() && p.RenameAt(r, r.Position, now)
-}
-
-// RenameAt is Rename for a row without a position. The new id contains at, which may be zero. It must be the same whenever
-// the row is sent, or the stream could store the row twice.
-func (p *Publisher) RenameAt(r *Row, at event.Position, now time.Time) bool {
+// Rename resends a row under a new message id, which contains at. That may be zero, but must be the same whenever the row is sent, or
+// the stream could store the row twice. Call it for a row that Ack has returned with a *DuplicateError, after VerifyDuplicate has
+// found that the stored message with this id is a different event. Rename returns false, and sends nothing, if the row was renamed
+// before. Such a row has to wait until the id has left the stream's duplicate window.
+func (p *Publisher) Rename(r *Row, at event.Position, now time.Time) bool {
 	own := event.OwnMsgID(r.Msg.ID)
 	if own != r.Msg.ID {
 		return false

@@ -234,7 +234,7 @@ func TestRowWithAReusedIDIsSentUnderItsPosition(t *testing.T) {
 	if _, err := pub.Ack(answer(s.takeSent()[0], `{"stream":"S","seq":9,"duplicate":true}`), start); err == nil {
 		t.Fatal("the row is done")
 	}
-	if !pub.Rename(r, start) {
+	if !pub.Rename(r, r.Position, start) {
 		t.Fatal("the row is not renamed")
 	}
 	sent := s.takeSent()
@@ -244,13 +244,8 @@ func TestRowWithAReusedIDIsSentUnderItsPosition(t *testing.T) {
 	if _, err := pub.Ack(answer(sent[0], `{"stream":"S","seq":9,"duplicate":true}`), start); err == nil {
 		t.Fatal("the row is done")
 	}
-	if pub.Rename(r, start) {
+	if pub.Rename(r, r.Position, start) {
 		t.Error("the row is renamed a second time")
-	}
-	fromTable := testRow("b", 0)
-	fromTable.Position = event.Position{}
-	if pub.Rename(fromTable, start) {
-		t.Error("a row without a position is renamed")
 	}
 }
 
@@ -823,7 +818,7 @@ func TestBothMessagesOfARowWithoutAPositionAreRenamedOnce(t *testing.T) {
 			if _, err := pub.Ack(answer(s.takeSent()[0], `{"stream":"S","seq":9,"duplicate":true}`), start); err == nil {
 				t.Fatal("the row is done")
 			}
-			renamed := pub.RenameAt(r, at, start)
+			renamed := pub.Rename(r, at, start)
 			if id := "src/t/1;at=" + at.String(); renamed != want || r.Msg.ID != id || r.First.ID != id+event.LeftMark {
 				t.Fatalf("renamed: %t, to %s and %s; want %t, to %s", renamed, r.First.ID, r.Msg.ID, want, id)
 			}

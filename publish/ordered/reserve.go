@@ -5,7 +5,6 @@ import "time"
 // Reserve takes over a row like Add, but does not send it. No checkpoint covers this row, or rows that are reserved or added
 // later, until it is stored after Enqueue, or MarkDone is called.
 func (p *Publisher) Reserve(r *Row) {
-	r.OutOfOrder = r.OutOfOrder || r.Late //nolint:staticcheck // the deprecated name still works
 	r.acks = p.tracker.acksOf(r.Stream)
 	r.ord = p.tracker.add(r)
 }

@@ -255,7 +255,7 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 		if w.publisher.Confirm(d.Row, d.Seq, now) {
 			w.stored(d.Row, now)
 		}
-	case err == nil && inBatch && w.publisher.RenameAt(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
+	case err == nil && inBatch && w.publisher.Rename(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
 		w.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 	default:
 		// While a command publishes by itself, notice.InResult keeps this warning out of its output. The command shows the wait once, as

@@ -58,7 +58,6 @@ func (r *run) takeMessage(i int, stored *publish.Message, id *event.MsgID) error
 	m := r.describe(i, stored, id)
 	afterSnapshot := position.Commit >= r.Upto && m.seq > s.ForeignUpTo
 	// A renumbered outbox row has such a position too, but an id of its own.
-	//nolint:staticcheck // such messages of format 1 never had a row
 	neverHadRow := position.IsUnannounced() && stored.Header.Get(event.HeaderID) == position.String()
 	if afterSnapshot || neverHadRow {
 		m.flags |= unseen

@@ -26,11 +26,6 @@ type Row struct {
 	Reason        string        `json:"reason"`
 	ParkedAt      string        `json:"parked_at"`
 	CommittedAt   string        `json:"committed_at"` // "" if unknown
-
-	// These fields are deprecated.
-	Position  string `json:"position"` // the same as Name
-	Attempts  int    `json:"attempts"` // 1 if the row has failed, else 0: retries are not counted
-	ChangedAt string `json:"changed_at"`
 }
 
 // Rows returns the JSON of parked rows, never null.
@@ -43,15 +38,10 @@ func Rows(rows []*parking.Row) []Row {
 }
 
 func rowOf(r *parking.Row) Row {
-	row := Row{
+	return Row{
 		ID: r.Queue, Name: r.Name, State: r.State, Table: r.Table, RowID: r.ID, AggregateType: r.AggregateType, AggregateID: r.AggregateID,
 		EventType: r.EventType, Reason: r.Reason, ParkedAt: Time(r.ParkedAt), CommittedAt: Time(r.Content.CommittedAt),
-		Position: r.Name, ChangedAt: Time(r.ChangedAt),
 	}
-	if r.Reason != "" {
-		row.Attempts = 1
-	}
-	return row
 }
 
 // RowContent is a parked row with its values.

@@ -107,7 +107,6 @@ func checkWholeRow(b *testBucket) {
 		b.write(want)
 		got, err := Load(b.Context(), b.conn, b.source, "n")
 		b.must(err)
-		got.ChangedAt = time.Time{}
 		if !reflect.DeepEqual(got, want) {
 			b.Errorf("got %.500s", fmt.Sprintf("%+.20v", got))
 		}

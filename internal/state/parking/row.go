@@ -68,9 +68,7 @@ type Row struct {
 	Queue    uint64
 	Revision uint64
 	ParkedAt time.Time
-	// ChangedAt is when the entry was written. Read sets it.
-	ChangedAt time.Time
-	Content   Content
+	Content  Content
 	// Parts is the number of separate entries that hold the content if that is too large for one message, and otherwise 0.
 	Parts int
 }
@@ -346,7 +344,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 		Table: get(headerTable), Key: get(headerKey), Run: get(headerRun), Late: get(event.HeaderLate),
 		State: State(get(headerState)), Reason: get(headerReason), Aggregate: get(headerAggregate),
 		ID: get(event.HeaderID), AggregateType: get(event.HeaderAggregateType), AggregateID: get(event.HeaderAggregateID),
-		EventType: get(event.HeaderEventType), Marker: get(event.HeaderMarker) != "", Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
+		EventType: get(event.HeaderEventType), Marker: get(event.HeaderMarker) != "", Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At,
 	}
 	if !named || r.State == "" {
 		return nil, false

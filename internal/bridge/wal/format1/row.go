@@ -98,7 +98,7 @@ func (s *State) readContent(ctx context.Context, r *row) error {
 // restoreColumns gives the content the types of its table. Format 1 parked most columns as text, but the type of the id decides
 // the message id.
 func (r *row) restoreColumns(o *source.Outbox, table []event.Column) {
-	if r.Position.IsUnannounced() { //nolint:staticcheck // only format 1 has such rows
+	if r.Position.IsUnannounced() {
 		r.shapeLike(o, table)
 	}
 	for _, c := range table {
@@ -109,8 +109,8 @@ func (r *row) restoreColumns(o *source.Outbox, table []event.Column) {
 	}
 }
 
-// shapeLike turns a change of a feature that had no outbox row into a row of the outbox. Such a change was parked with the columns of
-// event.Table.Unannounced, in that order. They get the outbox's names, and its other columns are added as NULL.
+// shapeLike turns a change of a feature that had no outbox row into a row of the outbox. Such a change was parked with the columns id,
+// feature_id, event_type, feature_version, created_at and previous_routing_key, in that order. They get the outbox's names, and its other columns are added as NULL.
 func (r *row) shapeLike(o *source.Outbox, table []event.Column) {
 	c := o.Table.Columns
 	for i, name := range []string{c.ID, c.FeatureID, c.EventType, c.FeatureVersion, c.CreatedAt, c.PreviousRoutingKey} {

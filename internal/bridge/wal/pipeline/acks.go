@@ -136,8 +136,8 @@ func (s *Session) verifyDuplicate(d *ordered.DuplicateError) {
 }
 
 // duplicateVerified applies the result of verifyDuplicate in the loop. same means that the stream's message is the row's own. Confirm
-// returns false if only the first of the row's two messages is stored. Rename returns false for a row that cannot get another id, which
-// then waits until the stream has forgotten its id.
+// returns false if only the first of the row's two messages is stored. A row without a position, or one that was renamed before, cannot get
+// another id. It waits until the stream has forgotten its id.
 func (s *Session) duplicateVerified(d *ordered.DuplicateError, same bool, err error, now time.Time) error {
 	switch {
 	case errors.Is(err, publish.ErrForgotten):
@@ -148,7 +148,7 @@ func (s *Session) duplicateVerified(d *ordered.DuplicateError, same bool, err er
 		if s.Publisher.Confirm(d.Row, d.Seq, now) {
 			s.stored(d.Row, now)
 		}
-	case s.Publisher.Rename(d.Row, now):
+	case !d.Row.Position.IsZero() && s.Publisher.Rename(d.Row, d.Row.Position, now):
 		s.Log.Info("message id already used by another event; publishing the row under a new id",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "position", d.Row.Position.String())
 	default:
