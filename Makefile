@@ -76,7 +76,7 @@ lint: servers $(LINT) $(PAGE)/node_modules/.package-lock.json site/node_modules/
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(foreach module,$(MODULES),$(call lint_module,$(module)))
 	@# These files are hidden by the build tags of the lines above. Code that only cgo needs is not unused.
-	CGO_ENABLED=0 $(RUN_LINT) --tests=false --disable unused ./area ./geometry ./outbox
+	CGO_ENABLED=0 $(RUN_LINT) --tests=false --disable unused ./area ./internal/geometry ./outbox
 	$(RUN_LINT) --build-tags race ./internal/process/rawio
 	$(RUN_LINT) ./internal/testkit/race.go
 

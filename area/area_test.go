@@ -12,7 +12,7 @@ import (
 	"github.com/uber/h3-go/v4"
 
 	"github.com/tidegate-cdc/tidegate/area"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // region is a followed bounding box: west, south, east, north.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // DefaultMax is the maximum number of filters of a cover if Options.Max is not set.

@@ -5,6 +5,8 @@
 //
 // Protocol: PostgreSQL documentation, "Logical Replication Message Formats", protocol version 1 without streaming, as
 // used by PostgreSQL 13 to 19.
+//
+// No name of this package is promised to stay from one release to the next.
 package decoder
 
 import (

@@ -1,4 +1,6 @@
 // Package event turns an outbox row, read from the WAL or by SQL, into an Event.
+//
+// Only [ParseMsgID] and [MsgID] are promised to stay from one release to the next.
 package event
 
 import "time"

@@ -23,7 +23,7 @@ LONG = PART= $(GOTEST) -timeout 45m
 # These have targets of their own, which run more of them than `make test-long` does.
 SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/together ./test/tenants ./test/retention ./test/upgrade
 # The race detector also watches the packages that run a bridge or a publisher in their own process.
-RACED = ./publish/ordered ./internal/bridge/relay ./internal/bridge/service ./internal/geo/features ./internal/operate/accept \
+RACED = ./internal/ordered ./internal/bridge/relay ./internal/bridge/service ./internal/geo/features ./internal/operate/accept \
 	$(addprefix ./internal/bridge/wal/,parker start drift tablecopy) $(CONCURRENT)
 
 test-long: test-long-race test-long-sim test-long-slow test-long-quick test-long-faults ## run every test in its long form (HISTORIES=1000 SEED=1 for the simulation)

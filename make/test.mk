@@ -70,7 +70,7 @@ QUICK = $(call longest_first,$(filter-out $(SLOW) $(CONCURRENT),$(PACKAGES)))
 PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
 LONGEST := ./internal/bridge/poller ./test/proof ./internal/bridge/wal/start ./internal/accounting/unsent ./internal/accounting/selfcheck \
-	./test/together ./internal/bridge/wal/parker ./internal/bridge/wal/tablecopy ./publish/ordered
+	./test/together ./internal/bridge/wal/parker ./internal/bridge/wal/tablecopy ./internal/ordered
 
 # `make test` leaves these out. They test the built program as a whole, how it is installed and upgraded, commands that only
 # explain, or the repository and its tools.

@@ -1,6 +1,8 @@
 // Package migrations creates the tables that tidegate provides: the outboxes, an example table of features, and the table of
 // applied migrations in schema tidegate. It adds missing columns to the outboxes of an earlier release, and changes no other existing
 // table. It has no down migrations: tables with an application's rows must be dropped by hand.
+//
+// Only [Up], with its [Options], its [Result] and its errors, is promised to stay from one release to the next.
 package migrations
 
 import (

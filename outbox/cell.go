@@ -2,7 +2,7 @@
 
 package outbox
 
-import "github.com/tidegate-cdc/tidegate/geometry"
+import "github.com/tidegate-cdc/tidegate/internal/geometry"
 
 // cell returns the H3 cell of a position in degrees, or "" if it is not on Earth.
 func cell(lon, lat float64, resolution int) string {

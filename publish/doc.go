@@ -6,5 +6,7 @@
 //
 // Conn is the connection to NATS. Checkpoint records in NATS how far rows are stored, and the next session resumes from it. Tail
 // holds what a stream already has after the checkpoint. Verifier checks that a stream still holds what it acknowledged. Package
-// ordered decides which message is sent when.
+// internal/ordered decides which message is sent when.
+//
+// No name of this package is promised to stay from one release to the next.
 package publish

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // place is where a feature was: its routing key, empty if unknown, and its H3 cell, 0 if unknown.

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // The event of a table's change is defined by package internal/tables/changes. Its payload holds members of the body, and is NULL in a marker.

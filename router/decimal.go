@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // decimalCellLen is the number of decimal digits of every H3 cell.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 func TestDecimalCellCountsOnlyWhereNoOtherIsKnown(t *testing.T) {

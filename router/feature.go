@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // appendFeature appends the body of a feature's message: a JSON object with its members in a fixed order.

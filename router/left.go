@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // actionLeft is the action of a message that reports where its feature no longer is.

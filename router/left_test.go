@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // The cells of berlin, and of a place nearby.

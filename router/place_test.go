@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // wasInBerlin returns now as the geometry of a feature whose row has Berlin as its previous place.

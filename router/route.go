@@ -3,6 +3,8 @@
 //
 // Begin with [New], which parses the subject template of one outbox, and call [Route.Fill] for each event. The package's Example prints the
 // message of one event. The example JetStream of [github.com/tidegate-cdc/tidegate/slot] routes the rows of a replication slot.
+//
+// Only [AppendToken] is promised to stay from one release to the next.
 package router
 
 import (
@@ -13,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // DefaultMaxSubject is the longest subject, in bytes, that fits into NATS's default control line of 4,096 bytes

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

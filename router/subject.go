@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // locate determines the routing key and the cell of ev. If neither the row nor the geometry provides them, the previous

@@ -88,7 +88,7 @@ test_nats_server() {
 		own+='|^TestGrantsAreNotThoseOfTheLeafsLink$' # nor does it tell a user its permissions
 	fi
 	run publish -test.skip "$own"
-	run publish/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
+	run internal/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
 	run test/versions
 	run_faults
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 // wal builds the bytes of a stream: pgoutput messages, each in XLogData in CopyData.

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 // kindOf returns the class of an error that callers distinguish.

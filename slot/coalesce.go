@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 const (

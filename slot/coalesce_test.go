@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 func TestReadsAreGatheredOnlyWhileTheStreamIsBusyAndBehind(t *testing.T) {

@@ -7,6 +7,8 @@
 // Begin with [Connect] and [Handler]. The package's first Example prints the inserts into a table. The example JetStream goes the whole way:
 // it reads a row, routes it, stores it, and then confirms its LSN. To publish an outbox in production, use
 // [github.com/tidegate-cdc/tidegate/bridge].
+//
+// No name of this package is promised to stay from one release to the next.
 package slot
 
 import (

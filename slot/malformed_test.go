@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 func TestMalformedMessagesEndTheStream(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
 // System identifies the server at the other end of a Stream, as returned by IDENTIFY_SYSTEM.

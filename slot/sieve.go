@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 // partHandler is a Handler that receives some columns of inserts, updates and deletes above Config.MaxRow.

@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 // partLog wants the second and third of three columns. The third is the key.

@@ -11,7 +11,7 @@ import (
 
 // A confirm can fail before or after PostgreSQL has applied it, and a crash can undo an applied one.
 // position_test.go checks that a session never confirms less than before, or more than the server
-// has. publish/ordered/steps_test.go covers publishing, publish/checkpoint_steps_test.go the checkpoint.
+// has. internal/ordered/steps_test.go covers publishing, publish/checkpoint_steps_test.go the checkpoint.
 
 // confirmFailure is one way in which a confirm fails.
 type confirmFailure struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 )
 
 // Handler receives the messages of a replication stream. Its methods must not block, because the goroutine that calls

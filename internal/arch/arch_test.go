@@ -12,7 +12,7 @@ import (
 type ban struct{ path, reason string }
 
 // pure lists the packages whose results depend only on their arguments.
-var pure = []string{"decoder", "event", "geometry", "router", "area"}
+var pure = []string{"decoder", "event", "internal/geometry", "router", "area"}
 
 var impure = []ban{
 	{"os", "reads files or the environment"},
@@ -37,11 +37,11 @@ var impure = []ban{
 var banned = map[string][]ban{
 	"decoder": {{module, "it only decodes bytes"}},
 	"event": {
-		{module + "/geometry", "an event does not need a geometry"},
+		{module + "/internal/geometry", "an event does not need a geometry"},
 		{module + "/router", "the import must go the other way"},
 		{"github.com/uber/h3-go", "package geometry computes cells"},
 	},
-	"geometry": {
+	"internal/geometry": {
 		{module + "/event", "a geometry does not depend on an event"},
 		{module + "/decoder", "a geometry does not depend on a message"},
 		{module + "/router", "the import must go the other way"},
@@ -66,11 +66,11 @@ var banned = map[string][]ban{
 		{"github.com/uber/h3-go", "a message is routed before it is published"},
 		{"github.com/twpayne/go-geom", "a message is routed before it is published"},
 		{module + "/slot", "the destination does not depend on the source"},
-		{module + "/geometry", "a message is routed before it is published"},
+		{module + "/internal/geometry", "a message is routed before it is published"},
 		{module + "/router", "a message is routed before it is published"},
 		{module + "/internal", "the import must go the other way"},
 	},
-	"publish/ordered": {
+	"internal/ordered": {
 		{"github.com/jackc", "the destination does not depend on the source"},
 		{module + "/slot", "the destination does not depend on the source"},
 		{module + "/router", "a message is routed before it is published"},
@@ -148,7 +148,7 @@ var private = map[string][]string{
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/process/errkind", "internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
 		"internal/process/certfault",
-		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio",
+		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio", "internal/pg/wire",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote",
@@ -156,12 +156,14 @@ var private = map[string][]string{
 		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser", "internal/process/natstier",
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},
-	"outbox": {"internal/pg/pgquote"},
+	"outbox": {"internal/pg/pgquote", "internal/geometry"},
 	"event":  {"internal/text/jsonpath", "internal/text/wildcard"},
+	"router": {"internal/geometry"},
+	"area":   {"internal/geometry"},
 
 	"internal/pg/pgrole":    {},
 	"internal/pg/privilege": {"internal/pg/pgquote"},
-	"publish/ordered":       {"internal/retry"},
+	"internal/ordered":      {"internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},

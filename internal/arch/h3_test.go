@@ -2,6 +2,7 @@ package arch
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,7 +51,7 @@ import (
 	"github.com/uber/h3-go/v4"
 
 	"` + module + `/area"
-	"` + module + `/geometry"
+	"` + module + `/internal/geometry"
 )
 
 func main() {
@@ -79,6 +80,8 @@ func TestNewerH3CompilesAndItsErrorsAreReported(t *testing.T) {
 		files[name] = string(text)
 	}
 	files["go.mod"] += "\nreplace github.com/uber/h3-go/v4 => " + filepath.Join(dir, "h3") + "\n"
+	// Only a package of the module may import an internal one.
+	files["overlay.json"] = fmt.Sprintf(`{"Replace": {"internal/arch/probe/main.go": %q}}`, filepath.Join(dir, "probe", "main.go"))
 	for name, text := range files {
 		path := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
@@ -86,7 +89,7 @@ func TestNewerH3CompilesAndItsErrorsAreReported(t *testing.T) {
 		}
 	}
 
-	command := exec.Command("go", "run", "-modfile", filepath.Join(dir, "go.mod"), filepath.Join(dir, "probe", "main.go"))
+	command := exec.Command("go", "run", "-modfile", filepath.Join(dir, "go.mod"), "-overlay", filepath.Join(dir, "overlay.json"), "./internal/arch/probe")
 	command.Dir, command.Env = "../..", append(os.Environ(), "CGO_ENABLED=1")
 	if out, err := command.CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("the build fails, or errors are dropped: %v\n%s", err, out)

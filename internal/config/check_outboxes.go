@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/tidegate-cdc/tidegate/geometry"
+import "github.com/tidegate-cdc/tidegate/internal/geometry"
 
 // NoH3 is why a program without H3 refuses map features, and GetH3 is what to do.
 const (

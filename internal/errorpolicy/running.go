@@ -12,12 +12,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
 // Policy decides which errors of consecutive sessions end the process. Until the bridge is running, the function Fatal decides, so that

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // configured returns the source of a configuration that lacks only the database.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // SameCell reports whether two geometries of a feature have the same H3 cell. Unlike map tiles, the cell is computed at full precision, so

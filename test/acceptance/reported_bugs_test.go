@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

@@ -1,4 +1,4 @@
-// Package goapi tests that the Go API of every release still exists.
+// Package goapi tests that the Go names that the last release has promised still exist.
 package goapi
 
 import (
@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,50 +23,44 @@ import (
 )
 
 const (
-	module = "github.com/tidegate-cdc/tidegate/"
-	root   = "../.."
-	page   = "docs/deprecated.md"
-	// contradicted is the only release with exceptions, because the next one declared some of its names differently.
-	contradicted = "1e0e163"
+	module     = "github.com/tidegate-cdc/tidegate/"
+	root       = "../.."
+	recordFile = "testdata/api.txtar"
 )
 
-var (
-	record = flag.String("record", "", "first write the API of the release with this name to testdata")
-	from   = flag.String("from", root, "the checkout that -record reads")
-)
+// promised lists the promised names by their folder. A folder without names is promised as a whole.
+var promised = map[string][]string{
+	"area":            nil,
+	"bridge":          nil,
+	"inbox":           nil,
+	"inbox/inboxprom": nil,
+	"outbox":          nil,
+	"event":           {"ParseMsgID", "MsgID"},
+	"migrations":      {"Up", "Options", "Result", "Migration", "Daily", "Hourly", "ErrNewer", "ErrNoPostGIS"},
+	"router":          {"AppendToken"},
+}
+
+var record = flag.Bool("record", false, "first replace the record with the present API")
 
 // api holds public packages by their folder.
 type api map[string]*types.Package
 
-func TestAPIOnlyGrows(t *testing.T) {
-	if *record != "" {
-		write(t, *from, "testdata/"+*record+".txtar")
+func TestPromisedNamesStay(t *testing.T) {
+	today, dependencies := load(t)
+	if *record {
+		write(t, today, dependencies)
 	}
-	today, dependencies := load(t, root)
-	paths, err := filepath.Glob("testdata/*.txtar")
-	if err != nil || len(paths) < 2 {
-		t.Fatalf("releases in testdata: %q, %v", paths, err)
+	archive, err := txtar.ParseFile(recordFile)
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, path := range paths {
-		release := strings.TrimSuffix(filepath.Base(path), ".txtar")
-		t.Run(release, func(t *testing.T) {
-			archive, err := txtar.ParseFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			found := breaks(read(t, archive, dependencies), today)
-			if release == contradicted {
-				for _, name := range exceptions(t) {
-					if found[name] == "" {
-						t.Errorf("%s lists %s, which has not changed", page, name)
-					}
-					delete(found, name)
-				}
-			}
-			for _, name := range slices.Sorted(maps.Keys(found)) {
-				t.Errorf("%s: %s; keep it as it was released, and mark it deprecated", name, found[name])
-			}
-		})
+	released := read(t, archive, dependencies)
+	if len(released) != len(promised) {
+		t.Errorf("the record has %d packages, want %d", len(released), len(promised))
+	}
+	found := breaks(released, today)
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		t.Errorf("%s: %s; restore it, or give the upgrade step in CHANGELOG.md and run this test with -record", name, found[name])
 	}
 }
 
@@ -108,37 +101,18 @@ func breaks(before, after api) map[string]string {
 	return found
 }
 
-// exceptions returns the names in the first column of the page's table.
-func exceptions(t *testing.T) (names []string) {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, page))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllSubmatch(text, -1) {
-		names = append(names, string(row[1]))
-	}
-	return names
-}
+type listed struct{ ImportPath, Export string }
 
-type listed struct {
-	ImportPath, Name, Export string
-	GoFiles                  []string
-}
-
-// load returns the public packages of a checkout, and an importer of what they depend on. It reads the compiler's output with the
+// load returns the packages with promised names, and an importer of what they depend on. It reads the compiler's output with the
 // standard library, which always understands its own version of Go.
-func load(t *testing.T, checkout string) (api, types.Importer) {
+func load(t *testing.T) (api, types.Importer) {
 	t.Helper()
-	private := regexp.MustCompile(`(^|/)(internal|test|examples)(/|$)`)
 	var public []string
-	for _, p := range list(t, checkout, "-find", "./...") {
-		if p.Name != "main" && len(p.GoFiles) > 0 && !private.MatchString(p.ImportPath) {
-			public = append(public, p.ImportPath)
-		}
+	for folder := range promised {
+		public = append(public, module+folder)
 	}
 	compiled := map[string]string{}
-	for _, p := range list(t, checkout, append([]string{"-export", "-deps"}, public...)...) {
+	for _, p := range list(t, public) {
 		compiled[p.ImportPath] = p.Export
 	}
 	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
@@ -156,17 +130,18 @@ func load(t *testing.T, checkout string) (api, types.Importer) {
 		folder := strings.TrimPrefix(path, module)
 		packages[folder] = pkg
 		// go test caches a result until something changes that the test itself has read.
-		if _, err := os.ReadDir(filepath.Join(checkout, folder)); err != nil {
+		if _, err := os.ReadDir(filepath.Join(root, folder)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return packages, imports
 }
 
-func list(t *testing.T, checkout string, args ...string) (packages []listed) {
+// list compiles some packages, and returns them with all that they import.
+func list(t *testing.T, paths []string) (packages []listed) {
 	t.Helper()
-	command := exec.Command("go", append([]string{"list", "-json=ImportPath,Name,Export,GoFiles"}, args...)...)
-	command.Dir, command.Stderr = checkout, t.Output()
+	command := exec.Command("go", append([]string{"list", "-json=ImportPath,Export", "-export", "-deps"}, paths...)...)
+	command.Dir, command.Stderr = root, t.Output()
 	out, err := command.Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)

@@ -41,33 +41,34 @@ func read(t *testing.T, archive *txtar.Archive, dependencies types.Importer) api
 	return packages
 }
 
-// write records the API of a checkout. It fails unless apidiff finds the record equal to the real packages.
-func write(t *testing.T, checkout, path string) {
+// write records the promised names. It fails unless apidiff finds the record equal to the real packages.
+func write(t *testing.T, packages api, dependencies types.Importer) {
 	t.Helper()
-	packages, dependencies := load(t, checkout)
-	archive := &txtar.Archive{Comment: []byte("The Go API of a release, written by go test -record. DO NOT EDIT.\n")}
+	archive := &txtar.Archive{Comment: []byte("The promised Go API of the last release, written by go test -record. DO NOT EDIT.\n")}
+	whole := api{}
 	for _, folder := range slices.Sorted(maps.Keys(packages)) {
-		text, err := format.Source([]byte(declarations(packages[folder])))
+		names := promised[folder]
+		if names == nil {
+			whole[folder] = packages[folder]
+			names = packages[folder].Scope().Names()
+		}
+		text, err := format.Source([]byte(declarations(packages[folder], names)))
 		if err != nil {
 			t.Fatalf("%s: %v", folder, err)
 		}
-		if slices.ContainsFunc(packages[folder].Scope().Names(), token.IsExported) {
-			archive.Files = append(archive.Files, txtar.File{Name: folder, Data: text})
-		} else {
-			delete(packages, folder)
-		}
+		archive.Files = append(archive.Files, txtar.File{Name: folder, Data: text})
 	}
 	recorded := read(t, archive, dependencies)
-	if missing, extra := breaks(packages, recorded), breaks(recorded, packages); len(missing)+len(extra) > 0 {
+	if missing, extra := breaks(whole, recorded), breaks(recorded, packages); len(missing)+len(extra) > 0 {
 		t.Fatalf("the record differs from the packages: %v %v", missing, extra)
 	}
-	if err := os.WriteFile(path, txtar.Format(archive), 0o644); err != nil {
+	if err := os.WriteFile(recordFile, txtar.Format(archive), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// declarations returns a source file with what a package exports.
-func declarations(pkg *types.Package) string {
+// declarations returns a source file with those of some names that a package exports.
+func declarations(pkg *types.Package, names []string) string {
 	imports := map[string]bool{}
 	qualify := func(other *types.Package) string {
 		if other == pkg {
@@ -77,7 +78,7 @@ func declarations(pkg *types.Package) string {
 		return other.Name()
 	}
 	var lines []string
-	for _, name := range pkg.Scope().Names() {
+	for _, name := range names {
 		if object := pkg.Scope().Lookup(name); object.Exported() {
 			lines = append(lines, compilerName.ReplaceAllString(declaration(object, qualify), "_ "))
 		}

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// TestRoutesAndJSONFieldsOnlyGrow reads the source, because a running program prints many fields only during a fault. It follows the
+// TestRoutesAndJSONFieldsStay reads the source, because a running program prints many fields only during a fault. It follows the
 // calls from main, and names JSON after the command and the route that lead to it, so Go names and packages may change. It does not
 // follow calls through interfaces.
-func TestRoutesAndJSONFieldsOnlyGrow(t *testing.T) {
+func TestRoutesAndJSONFieldsStay(t *testing.T) {
 	w := &jsonWalk{programSource: loadProgram(t), routes: offers{}, fields: offers{}, seen: map[[2]string]bool{}}
 	w.function("", programPackage+".main")
-	t.Run("routes", func(t *testing.T) { onlyGrows(t, "routes", w.routes) })
-	t.Run("json", func(t *testing.T) { onlyGrows(t, "json", w.fields) })
+	t.Run("routes", func(t *testing.T) { keeps(t, "routes", w.routes) })
+	t.Run("json", func(t *testing.T) { keeps(t, "json", w.fields) })
 }
 
 // jsonWalk collects routes and JSON fields. An owner is a command, or a command and a route: "tidegate run GET /readyz". The fields of

@@ -19,8 +19,8 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-// TestCommandsAndFlagsOnlyGrow reads the help of the program. So a deprecated command or flag must not be hidden.
-func TestCommandsAndFlagsOnlyGrow(t *testing.T) {
+// TestCommandsAndFlagsStay reads the help of the program. So no command or flag may be hidden.
+func TestCommandsAndFlagsStay(t *testing.T) {
 	flags := regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\w+))?`)
 	commands := regexp.MustCompile(`(?m)^  ([a-z-]+) +[A-Z]`)
 	program, now := testkit.Binary(t), offers{}
@@ -42,7 +42,7 @@ func TestCommandsAndFlagsOnlyGrow(t *testing.T) {
 		}
 	}
 	visit("tidegate")
-	onlyGrows(t, "commands", now)
+	keeps(t, "commands", now)
 }
 
 func TestExitCodesStay(t *testing.T) {
@@ -53,10 +53,10 @@ func TestExitCodesStay(t *testing.T) {
 	} {
 		now.add(name, fmt.Sprint(code))
 	}
-	onlyGrows(t, "exit-codes", now)
+	keeps(t, "exit-codes", now)
 }
 
-func TestConfigurationKeysOnlyGrow(t *testing.T) {
+func TestConfigurationKeysStay(t *testing.T) {
 	now := offers{"the file": {config.DefaultFile, config.FileVariable}}
 	for _, k := range append(config.Keys(), config.DeprecatedKeys()...) {
 		now.add(k.Path, strings.Fields(k.Env())...)
@@ -67,7 +67,7 @@ func TestConfigurationKeysOnlyGrow(t *testing.T) {
 			now.add(k.Path + "_file")
 		}
 	}
-	onlyGrows(t, "keys", now)
+	keeps(t, "keys", now)
 }
 
 // tableRows returns the cells of the rows that begin with a name, in one section of a page. Other tests keep these tables equal to what the
@@ -85,17 +85,17 @@ func tableRows(t *testing.T, page, heading string) (rows [][]string) {
 	return rows
 }
 
-func TestMetricsAndLabelsOnlyGrow(t *testing.T) {
+func TestMetricsAndLabelsStay(t *testing.T) {
 	now := offers{}
 	page := strings.ReplaceAll(fileText(t, "../../docs/metrics.md"), "`", "")
 	for _, m := range regexp.MustCompile(`(?m)^\| (\w+) \|\n\| \*(\w+)\*(?: by ([\w, ]+))?:`).FindAllStringSubmatch(page, -1) {
 		name, kind, labels := m[1], m[2], m[3]
 		now.add(kind+" "+name, strings.Fields(strings.ReplaceAll(labels, ",", ""))...)
 	}
-	onlyGrows(t, "metrics", now)
+	keeps(t, "metrics", now)
 }
 
-func TestMessageHeadersAndFieldsOnlyGrow(t *testing.T) {
+func TestMessageHeadersAndFieldsStay(t *testing.T) {
 	now := offers{}
 	for _, row := range tableRows(t, "messages.md", "Headers") {
 		now.add("headers", row[0])
@@ -104,15 +104,15 @@ func TestMessageHeadersAndFieldsOnlyGrow(t *testing.T) {
 	for _, m := range regexp.MustCompile(`"(\w+)":`).FindAllStringSubmatch(fileText(t, "../../router/feature.go"), -1) {
 		now.add("body of a feature", m[1])
 	}
-	onlyGrows(t, "messages", now)
+	keepsForGood(t, "messages", now)
 }
 
-func TestDoctorChecksOnlyGrow(t *testing.T) {
+func TestDoctorChecksStay(t *testing.T) {
 	now := offers{}
 	for _, row := range tableRows(t, "doctor.md", "Doctor checks") {
 		now.add("checks and levels", row[0])
 	}
-	onlyGrows(t, "doctor", now)
+	keeps(t, "doctor", now)
 }
 
 func TestReleasedMigrationsAreUnchanged(t *testing.T) {
@@ -124,12 +124,12 @@ func TestReleasedMigrationsAreUnchanged(t *testing.T) {
 	for _, file := range files {
 		now.add(filepath.Base(file), fmt.Sprintf("%x", sha256.Sum256([]byte(fileText(t, file)))))
 	}
-	onlyGrows(t, "migrations", now)
+	keepsForGood(t, "migrations", now)
 }
 
-// TestSQLFunctionsOnlyGrow compares the result of each function, the place, name and type of its parameters, and with how many
+// TestSQLFunctionsStay compares the result of each function, the place, name and type of its parameters, and with how many
 // arguments it can be called. So a new parameter must come last, and have a default.
-func TestSQLFunctionsOnlyGrow(t *testing.T) {
+func TestSQLFunctionsStay(t *testing.T) {
 	ctx, url := t.Context(), testkit.SharedPostgres(t).Database(t)
 	if _, err := migrations.Up(ctx, url, migrations.Options{}); err != nil {
 		t.Fatal(err)
@@ -148,5 +148,5 @@ func TestSQLFunctionsOnlyGrow(t *testing.T) {
 	if _, err := pgx.ForEachRow(rows, []any{&name, &items}, func() error { now.add(name, items...); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	onlyGrows(t, "functions", now)
+	keeps(t, "functions", now)
 }

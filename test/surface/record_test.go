@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var recordRelease = flag.Bool("record", false, "add the present surface to the records in testdata/released")
+var recordRelease = flag.Bool("record", false, "replace the snapshot in testdata/released with the present surface")
 
 // offers holds the items of each subject: the flags of a command, the labels of a metric, the fields of a JSON object. A record has
 // one line for each subject: "subject: item item".
@@ -48,24 +48,37 @@ func (o offers) lacks(record string) offers {
 	return gone
 }
 
-// onlyGrows fails if the record with a name has something that now lacks. Even -record removes nothing.
-func onlyGrows(t *testing.T, name string, now offers) {
+// keeps fails if the snapshot with a name has something that now lacks. With -record it replaces the snapshot, whose diff then shows
+// each removal.
+func keeps(t *testing.T, name string, now offers) {
 	t.Helper()
-	file := "testdata/released/" + name + ".txt"
-	record := fileText(t, file)
-	if gone := now.lacks(record); len(gone) > 0 {
-		t.Fatalf("released, but gone or changed; restore it (see The public surface in CONTRIBUTING.md):\n%s", gone)
+	if len(now) == 0 {
+		t.Fatalf("found no %s", name)
 	}
 	if *recordRelease {
-		record = now.String()
-		if err := os.WriteFile(file, []byte(record), 0o644); err != nil {
+		if err := os.WriteFile(snapshotFile(name), []byte(now.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+	record := fileText(t, snapshotFile(name))
 	if record == "" {
-		t.Fatalf("%s is empty", file)
+		t.Fatalf("%s is empty", snapshotFile(name))
+	}
+	if gone := now.lacks(record); len(gone) > 0 {
+		t.Fatalf("released, but gone or changed; restore it, or give the upgrade step in CHANGELOG.md and run this test with -record:\n%s", gone)
 	}
 }
+
+// keepsForGood is keeps for stored data, from which even -record removes nothing.
+func keepsForGood(t *testing.T, name string, now offers) {
+	t.Helper()
+	if gone := now.lacks(fileText(t, snapshotFile(name))); len(gone) > 0 {
+		t.Fatalf("released, but gone or changed; restore it:\n%s", gone)
+	}
+	keeps(t, name, now)
+}
+
+func snapshotFile(name string) string { return "testdata/released/" + name + ".txt" }
 
 func fileText(t *testing.T, file string) string {
 	t.Helper()

@@ -1,7 +1,7 @@
 package inflight
 
 import (
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 )
 

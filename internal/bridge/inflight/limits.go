@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // The elements of a previous place, as tidegate.previous_place writes them after those of a geometry.Place.

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
 // Row is one outbox row on its way to a stream, with its buffers. It is used again once it is finished.

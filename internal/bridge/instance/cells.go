@@ -4,8 +4,8 @@ import (
 	"log/slog"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // Computing a cell is a call into C. So the first cellsAtStart rows are compared, and then one in cellInterval.

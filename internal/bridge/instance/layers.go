@@ -3,8 +3,8 @@ package instance
 import (
 	"sync"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // layers holds what the geometries of each outbox and published table have shown since the process started.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 )
 
 // errAtomicRefused ends a batch early, because the stream has refused an atomic batch: a group of messages that JetStream is asked to

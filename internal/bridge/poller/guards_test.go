@@ -13,9 +13,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
 // silentServer answers no message.

@@ -171,7 +171,7 @@ func TestPreviousGeometryEqualsThePublishedOne(t *testing.T) {
 	s := newFeatureEnv(t, lookupAndWALTables+"ALTER TABLE features REPLICA IDENTITY FULL",
 		`- {table: public.wal_geom, kind: feature, subject: "outbox.{h3}", geometry: wal, feature: {table: public.features}}`)
 	b := s.run(t)
-	file, err := os.ReadFile("../../../geometry/testdata/geometries.jsonl")
+	file, err := os.ReadFile("../../geometry/testdata/geometries.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func TestGeometryIsTheSameFromWALLookupAndRepair(t *testing.T) {
 // the same events into the look-up outboxes.
 func references(t *testing.T) (insertWAL, insertLookup string, n uint64) {
 	t.Helper()
-	file, err := os.ReadFile("../../../geometry/testdata/geometries.jsonl")
+	file, err := os.ReadFile("../../geometry/testdata/geometries.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // atMapEdge reports whether a bounding box reaches the antimeridian or a pole, or is wider than half the world.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 )
 

@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // reference is one of the shared reference geometries.
@@ -116,7 +116,7 @@ func (f *fixture) wantSameCell(t *testing.T, g *geometry.Feature) {
 
 func readReference(t *testing.T) (cases []reference) {
 	t.Helper()
-	file, err := os.Open("../../../geometry/testdata/geometries.jsonl")
+	file, err := os.Open("../../geometry/testdata/geometries.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 const (

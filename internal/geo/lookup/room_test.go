@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

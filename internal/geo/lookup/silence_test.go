@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

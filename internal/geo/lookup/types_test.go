@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
 // everyType has a shape of each type of PostGIS. The # stands for its dimensions.

@@ -12,10 +12,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 

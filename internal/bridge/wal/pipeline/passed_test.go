@@ -11,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
 func TestEndsArePassedOnceALaterLSNIsFinished(t *testing.T) {

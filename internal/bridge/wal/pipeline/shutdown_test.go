@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/publish/ordered"
 )
 
 // broker acknowledges every message at once.
