@@ -98,7 +98,7 @@ func (r *Route) appendTiles(dst []byte, g *geometry.Feature) []byte {
 	if len(boxes) == 0 {
 		return dst
 	}
-	r.tiles = geometry.AppendBufferedTiles(r.tiles[:0], r.config.Tiles.Zooms, r.config.Tiles.Max, r.config.TileBuffer, boxes...)
+	r.tiles = geometry.AppendTiles(r.tiles[:0], r.config.Tiles.Zooms, r.config.Tiles.Max, r.config.TileBuffer, boxes...)
 	dst = append(dst, `,"tiles":`...)
 	before := byte('[')
 	for _, tile := range r.tiles {

@@ -256,16 +256,3 @@ func (c creation) terminate(ctx context.Context) error {
 		}
 	}
 }
-
-// DropSlot drops the slot. If the slot does not exist, the error is a *MissingSlotError; if it is in use, an *ActiveError.
-func DropSlot(ctx context.Context, conn *pgx.Conn, slot string) error {
-	if _, err := conn.Exec(ctx, `SELECT pg_drop_replication_slot($1)`, slot); err != nil {
-		return fmt.Errorf("drop slot %s: %w", slot, classify(err, Config{Slot: slot}))
-	}
-	return nil
-}
-
-// CreateSlotSQL returns the statement that creates a slot by hand.
-func CreateSlotSQL(name string) string {
-	return fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', '%s')", name, Plugin)
-}

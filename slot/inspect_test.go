@@ -85,9 +85,7 @@ func TestRoleNeedsOnlyTheReplicationAttribute(t *testing.T) {
 	rec := &recorder{confirms: true}
 	r := startSession(t, c, rec)
 	r.stop(t)
-	if err := DropSlot(t.Context(), testkit.Connect(t, c.URL), c.Slot); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Exec(t, c.URL, "SELECT pg_drop_replication_slot('"+c.Slot+"')")
 }
 
 func TestRoleWithoutReplicationIsRefused(t *testing.T) {

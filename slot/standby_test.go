@@ -65,9 +65,6 @@ func TestMissingSlotIsReported(t *testing.T) {
 	if _, err := connect(t, c).Start(t.Context()); !errors.As(err, &missing) {
 		t.Fatalf("Start: %v", err)
 	}
-	if err := DropSlot(t.Context(), testkit.Connect(t, c.URL), c.Slot); !errors.As(err, &missing) {
-		t.Fatalf("DropSlot: %v", err)
-	}
 }
 
 func TestStandbyStopsWaitingWhenCancelled(t *testing.T) {

@@ -9,6 +9,9 @@ type Tile struct{ Z, X, Y int }
 // MaxZoom is the finest zoom of a Tile.
 const MaxZoom = 24
 
+// tileExtent is the width of a tile in the units of a buffer, as in ST_AsMVTGeom.
+const tileExtent = 4096
+
 // AppendTiles appends the tiles that contain a position of any of the boxes. Each box is a published bounding box: west, south,
 // east, north, with west greater than east if it crosses the antimeridian. Positions beyond the edge of the map, at 85 degrees,
 // belong to its outermost row.
@@ -16,15 +19,9 @@ const MaxZoom = 24
 // zooms must ascend. For each zoom at most limit tiles are appended. If a zoom needs more, the tiles of the next lower zoom that
 // needs no more are used instead, and are appended only once. So the tiles of the highest appended zoom that is not above Z cover
 // the boxes as seen at zoom Z. limit must be at least 1. The work is bounded by limit, not by the size of the boxes.
-func AppendTiles(dst []Tile, zooms []int, limit int, boxes ...[4]float64) []Tile {
-	return AppendBufferedTiles(dst, zooms, limit, 0, boxes...)
-}
-
-// tileExtent is the width of a tile in the units of a buffer, as in ST_AsMVTGeom.
-const tileExtent = 4096
-
-// AppendBufferedTiles is AppendTiles for tiles that reach beyond their edges by buffer 4096ths of their width, as a renderer cuts them.
-func AppendBufferedTiles(dst []Tile, zooms []int, limit, buffer int, boxes ...[4]float64) []Tile {
+//
+// A tile reaches beyond its edges by buffer 4096ths of its width, as a renderer cuts it.
+func AppendTiles(dst []Tile, zooms []int, limit, buffer int, boxes ...[4]float64) []Tile {
 	margin := 0.0
 	if buffer > 0 {
 		margin = float64(buffer+1) / tileExtent // a renderer rounds positions to its units

@@ -45,7 +45,7 @@ func TestTilesMatchTheReference(t *testing.T) {
 		for name, z := range map[string]int{"tiles_z8": 8, "tiles_z12": 12, "tiles_z14": 14} {
 			if want, ok := row[name]; ok {
 				listed++
-				tiles := AppendTiles(nil, []int{z}, 64, boxes[i])
+				tiles := AppendTiles(nil, []int{z}, 64, 0, boxes[i])
 				if got := triples(tiles); !reflect.DeepEqual(got, read[[][3]int](t, want)) {
 					t.Errorf("%s of %s: %v, want %s", name, row["id"], got, want)
 				}
@@ -81,10 +81,10 @@ func checkTileCount(t *testing.T, id string, box [4]float64, z, want int) {
 	if want > 1e6 {
 		return // too many to list
 	}
-	if all := AppendTiles(nil, []int{z}, want, box); len(all) != want || all[0].Z != z {
+	if all := AppendTiles(nil, []int{z}, want, 0, box); len(all) != want || all[0].Z != z {
 		t.Errorf("%s: a limit of %d gives %d tiles", id, want, len(all))
 	}
-	if less := AppendTiles(nil, []int{z}, want-1, box); len(less) >= want || less[0].Z != z-1 {
+	if less := AppendTiles(nil, []int{z}, want-1, 0, box); len(less) >= want || less[0].Z != z-1 {
 		t.Errorf("%s: a limit of %d gives %d tiles of zoom %d", id, want-1, len(less), less[0].Z)
 	}
 }
@@ -111,7 +111,7 @@ func TestTooManyTilesLowerTheZoom(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got := map[int]int{}
-			tiles := AppendTiles(nil, c.zooms, c.limit, c.box)
+			tiles := AppendTiles(nil, c.zooms, c.limit, 0, c.box)
 			for _, tile := range tiles {
 				got[tile.Z]++
 			}
@@ -137,16 +137,16 @@ func checkDistinct(t *testing.T, tiles []Tile) {
 // TestTilesOfTwoBoxesAreTheirUnion is about features that moved. They change the map at both places.
 func TestTilesOfTwoBoxesAreTheirUnion(t *testing.T) {
 	paris, berlin := [4]float64{2.35, 48.85, 2.35, 48.85}, [4]float64{13.405, 52.525, 13.405, 52.525}
-	got := triples(AppendTiles(nil, []int{14}, 64, paris, berlin))
+	got := triples(AppendTiles(nil, []int{14}, 64, 0, paris, berlin))
 	if want := [][3]int{{14, 8298, 5637}, {14, 8802, 5372}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("tiles %v, want %v", got, want)
 	}
 	square := [4]float64{13.4, 52.52, 13.41, 52.53} // 4 tiles, one of them berlin's
-	tiles := AppendTiles(nil, []int{14}, 4, berlin, square)
+	tiles := AppendTiles(nil, []int{14}, 4, 0, berlin, square)
 	if checkDistinct(t, tiles); len(tiles) != 4 {
 		t.Errorf("tiles %v: want the 4 of the square", tiles)
 	}
-	if tiles := AppendTiles(nil, []int{14}, 4, paris, square); tiles[0].Z >= 14 || len(tiles) > 4 {
+	if tiles := AppendTiles(nil, []int{14}, 4, 0, paris, square); tiles[0].Z >= 14 || len(tiles) > 4 {
 		t.Errorf("tiles %v: want a lower zoom for 5", tiles)
 	}
 }
@@ -166,7 +166,7 @@ func FuzzTiles(f *testing.F) {
 		if south > north {
 			box[1], box[3] = north, south
 		}
-		tiles := AppendTiles(nil, []int{zoom}, limit, box)
+		tiles := AppendTiles(nil, []int{zoom}, limit, 0, box)
 		if checkDistinct(t, tiles); len(tiles) == 0 || len(tiles) > limit {
 			t.Fatalf("%d tiles of %d", len(tiles), limit)
 		}
@@ -190,7 +190,7 @@ func TestABufferAddsTheNeighboursThatReachAPoint(t *testing.T) {
 			lng := (x+right/4096)/(1<<zoom)*360 - 180
 			lat := math.Atan(math.Sinh(math.Pi*(1-2*(y+down/4096)/(1<<zoom)))) * 180 / math.Pi
 			got, want := map[Tile]bool{}, map[Tile]bool{}
-			for _, tile := range AppendBufferedTiles(nil, []int{zoom}, 4, buffer, [4]float64{lng, lat, lng, lat}) {
+			for _, tile := range AppendTiles(nil, []int{zoom}, 4, buffer, [4]float64{lng, lat, lng, lat}) {
 				got[tile] = true
 			}
 			for _, tile := range []Tile{{zoom, x, y}, {zoom, x + dx, y}, {zoom, x, y + dy}, {zoom, x + dx, y + dy}} {

@@ -128,3 +128,8 @@ func (i *idle) forget(t testing.TB) {
 	}
 	delete(i.conns, t)
 }
+
+// CreateSlotSQL returns the statement that creates a slot by hand.
+func CreateSlotSQL(name string) string {
+	return "SELECT pg_create_logical_replication_slot('" + name + "', 'pgoutput')"
+}

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -302,7 +301,7 @@ func TestAcceptIsRefusedWhileABridgeRunsOrWithoutASlot(t *testing.T) {
 	if _, err = read(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
 		t.Fatalf("got %v", err)
 	}
-	testkit.Exec(t, s.URL, slot.CreateSlotSQL(s.Config.Slot.Name))
+	testkit.Exec(t, s.URL, testkit.CreateSlotSQL(s.Config.Slot.Name))
 	if _, err := read(); err != nil {
 		t.Fatalf("with the advised slot: %v", err)
 	}

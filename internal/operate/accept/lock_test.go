@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestAPlanActsOnlyOnTheSlotAndTheCheckpointThatItHasRead(t *testing.T) {
@@ -36,7 +35,7 @@ func TestAPlanActsOnlyOnTheSlotAndTheCheckpointThatItHasRead(t *testing.T) {
 	}
 	replaceSlot := func() {
 		testkit.DropSlots(t, s.URL)
-		testkit.Exec(t, s.URL, slot.CreateSlotSQL(s.Slot))
+		testkit.Exec(t, s.URL, testkit.CreateSlotSQL(s.Slot))
 	}
 	wantOvertaken := func(a *accept.Acceptance, since string) {
 		t.Helper()

@@ -215,7 +215,7 @@ func TestOnlyASilentHolderLosesTheLock(t *testing.T) {
 	scans := scanning.take().In(t.Context())
 
 	streams := streaming.take().In(t.Context())
-	testkit.Exec(t, streaming.admin, slot.CreateSlotSQL(streaming.source.Slot.Slot))
+	testkit.Exec(t, streaming.admin, testkit.CreateSlotSQL(streaming.source.Slot.Slot))
 	stream, err := slot.Connect(streams, streaming.source.Slot)
 	streaming.must(err)
 	defer stream.Close()

@@ -24,7 +24,7 @@ func TestAStartDropsNoSlotThatIsInUseAndAcceptsThatItIsGone(t *testing.T) {
 	}
 
 	testkit.Exec(t, url, "CREATE PUBLICATION events")
-	testkit.Exec(t, url, slot.CreateSlotSQL(at.Slot))
+	testkit.Exec(t, url, testkit.CreateSlotSQL(at.Slot))
 	server, err := slot.Inspect(ctx, sql, at)
 	if err != nil {
 		t.Fatal(err)

@@ -85,7 +85,7 @@ func (g *rig) inspected() *slot.Server {
 }
 
 func (g *rig) withSlot() *slot.Server {
-	g.exec(slot.CreateSlotSQL(g.name))
+	g.exec(testkit.CreateSlotSQL(g.name))
 	return g.inspected()
 }
 
