@@ -79,6 +79,7 @@ type Event struct {
 	from *Binding
 	// created is the text of created_at, unchanged.
 	created []byte
+	scanned timestamp
 	// buf is the reused memory into which the row's values are copied.
 	buf []byte
 

@@ -55,7 +55,7 @@ func (b *Binding) fillKey(ev *Event) {
 		// The id of a change is its position, which can recur after a restore. The time of the commit tells the two apart.
 		ev.buf = AppendKey(ev.buf, ev.ID, ev.CommittedAt.UnixMicro())
 	} else {
-		ev.buf = b.AppendKey(ev.buf, ev.ID, ev.created)
+		ev.buf = b.appendKey(ev.buf, ev.ID, ev.created, &ev.scanned)
 	}
 	ev.Key = ev.buf[start:len(ev.buf):len(ev.buf)]
 }
@@ -63,20 +63,24 @@ func (b *Binding) fillKey(ev *Event) {
 // AppendKey appends the key of a row of the table: see the function AppendKey. created is the row's created_at as text,
 // or nil if it is NULL.
 func (b *Binding) AppendKey(dst, id, created []byte) []byte {
+	return b.appendKey(dst, id, created, new(timestamp))
+}
+
+func (b *Binding) appendKey(dst, id, created []byte, scanned *timestamp) []byte {
 	if b.idOID == oidUUID {
 		return AppendKey(dst, id, Undated)
 	}
-	at, _, ok := b.parseCreated(created) // without a zone it counts as UTC, because the server's TimeZone may change
+	at, _, ok := b.parseCreated(created, scanned) // without a zone it counts as UTC, because the server's TimeZone may change
 	if !ok {
 		return AppendKey(dst, id, Undated)
 	}
 	return AppendKey(dst, id, at.UnixMicro())
 }
 
-// parseCreated is parseTimestamp for the type of created_at.
-func (b *Binding) parseCreated(text []byte) (t time.Time, zoned, ok bool) {
+// parseCreated is timestamp.parse for the type of created_at.
+func (b *Binding) parseCreated(text []byte, scanned *timestamp) (t time.Time, zoned, ok bool) {
 	if b.createdOID != oidInt8 {
-		return parseTimestamp(text)
+		return scanned.parse(text)
 	}
 	const year1, year10000 = -62135596800000, 253402300800000
 	ms, err := strconv.ParseInt(string(text), 10, 64)
@@ -123,7 +127,7 @@ func (b *Binding) fillCreatedAt(ev *Event, row decoder.Tuple) *PoisonError {
 	if ev.created == nil || isInfinite(ev.created) {
 		return nil
 	}
-	at, zoned, ok := b.parseCreated(ev.created)
+	at, zoned, ok := b.parseCreated(ev.created, &ev.scanned)
 	if !ok && b.createdOID == oidInt8 {
 		return b.poison(ev, b.name[partCreatedAt], "not a time in milliseconds since 1970")
 	}

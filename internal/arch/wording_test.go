@@ -19,7 +19,7 @@ import (
 var readsText = map[string][]string{
 	"a server's text that has no code": {
 		"internal/bridge/permissions/subjects.go refusedSubject", "internal/deliver/page.go",
-		"event/timestamp.go", "inbox/pull.go", "internal/consumers/durable.go request", "internal/geo/lookup/refused.go giveUp",
+		"inbox/pull.go", "internal/consumers/durable.go request", "internal/geo/lookup/refused.go giveUp",
 		"internal/operate/doctor/connection.go refusedNetwork", "internal/operate/doctor/natsuser.go checkPermissions", "internal/pg/pgjson",
 		"internal/pg/pgsession", "internal/sandbox/pgcluster", "publish/ensure.go lacksStorage", "publish/optional.go", "slot/catalog.go take",
 	},
