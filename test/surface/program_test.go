@@ -58,7 +58,7 @@ func TestExitCodesStay(t *testing.T) {
 
 func TestConfigurationKeysStay(t *testing.T) {
 	now := offers{"the file": {config.DefaultFile, config.FileVariable}}
-	for _, k := range append(config.Keys(), config.DeprecatedKeys()...) {
+	for _, k := range config.Keys() {
 		now.add(k.Path, strings.Fields(k.Env())...)
 		for _, value := range k.Values {
 			now.add(k.Path, "="+value)
