@@ -47,20 +47,21 @@ func New(configuration string, log *slog.Logger) (*Bridge, error) {
 		log = slog.Default()
 	}
 	b := &Bridge{configuration: configuration, log: log}
-	if _, _, err := b.load(); err != nil {
+	if _, err := b.load(); err != nil {
 		return nil, exported(err)
 	}
 	b.serve(health.Stopped("Run has not been called"))
 	return b, nil
 }
 
-func (b *Bridge) load() (*config.Config, *config.Origins, error) {
+func (b *Bridge) load() (*config.Config, error) {
 	if strings.TrimSpace(b.configuration) == "" { // config.Load would look for a file
-		return nil, nil, &exitcode.Error{
+		return nil, &exitcode.Error{
 			Code: exitcode.Usage, Err: errors.New("the configuration is empty"), Hint: "pass the text of a tidegate.yaml, which tidegate init writes",
 		}
 	}
-	return config.Load(config.Options{File: "configuration", Text: b.configuration, Environ: []string{}})
+	cfg, _, err := config.Load(config.Options{File: "configuration", Text: b.configuration, Environ: []string{}})
+	return cfg, err
 }
 
 // Run publishes until ctx ends. It then waits for the messages in flight, stores its position, closes its connections, and returns nil.
@@ -85,7 +86,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 }
 
 func (b *Bridge) run(ctx context.Context) error {
-	cfg, _, err := b.load()
+	cfg, err := b.load()
 	if err != nil {
 		return err
 	}

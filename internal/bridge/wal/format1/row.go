@@ -110,7 +110,8 @@ func (r *row) restoreColumns(o *source.Outbox, table []event.Column) {
 }
 
 // shapeLike turns a change of a feature that had no outbox row into a row of the outbox. Such a change was parked with the columns id,
-// feature_id, event_type, feature_version, created_at and previous_routing_key, in that order. They get the outbox's names, and its other columns are added as NULL.
+// feature_id, event_type, feature_version, created_at and previous_routing_key, in that order. They get the outbox's names, and its
+// other columns are added as NULL.
 func (r *row) shapeLike(o *source.Outbox, table []event.Column) {
 	c := o.Table.Columns
 	for i, name := range []string{c.ID, c.FeatureID, c.EventType, c.FeatureVersion, c.CreatedAt, c.PreviousRoutingKey} {
