@@ -130,7 +130,11 @@ func (r *Row) varies(header string) bool {
 var varyingHeaders = map[string]bool{
 	event.HeaderPosition: true, event.HeaderCommittedAt: true, event.HeaderLate: true,
 	HeaderBatchID: true, HeaderBatchSequence: true, HeaderBatchCommit: true,
+	headerUnannounced: true,
 }
+
+// headerUnannounced is in stored messages of the changes that format 1 had parked without an outbox row. A new message lacks it.
+const headerUnannounced = "Tidegate-Unannounced"
 
 // Headers of the messages of an atomic batch. The stream stores them.
 const (

@@ -20,7 +20,7 @@ import (
 // comparedHeaders tell two events with one id apart. A new header belongs here only if no row that an earlier release has published gets it.
 var comparedHeaders = []string{
 	"Nats-Msg-Id", "Tidegate-Id", "Tidegate-Event-Type", "Tidegate-Aggregate-Type", "Tidegate-Aggregate-Id", "Tidegate-Version",
-	"Tidegate-Null", "Tidegate-Marker", "Tidegate-Unannounced", "Content-Type", "Schema-Version", "traceparent", "tracestate",
+	"Tidegate-Null", "Tidegate-Marker", "Content-Type", "Schema-Version", "traceparent", "tracestate",
 	// These occur only in the bucket of parked rows.
 	"Tidegate-Parked", "Tidegate-Reason", "Tidegate-Table", "Tidegate-Key", "Tidegate-Run", "Tidegate-Aggregate", "Tidegate-Hash", "Tidegate-Place",
 	"Tidegate-Remapped", "Tidegate-Has-Left", "Tidegate-Queue", "Tidegate-Parts", "Tidegate-Parked-At", "Tidegate-Row-Committed-At",
@@ -28,7 +28,7 @@ var comparedHeaders = []string{
 
 // ignoredHeaders may differ between two messages of one row.
 var ignoredHeaders = []string{
-	"Tidegate-Position", "Tidegate-Committed-At", "Tidegate-Late", "Nats-Batch-Id", "Nats-Batch-Sequence", "Nats-Batch-Commit",
+	"Tidegate-Position", "Tidegate-Committed-At", "Tidegate-Late", "Tidegate-Unannounced", "Nats-Batch-Id", "Nats-Batch-Sequence", "Nats-Batch-Commit",
 	"ce-specversion", "ce-id", "ce-source", "ce-type", "ce-subject", "ce-time", "ce-datacontenttype", "ce-partitionkey", "ce-traceparent", "ce-tracestate",
 }
 
